@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 /// The versions of [`Wire`].
 const VERSIONS: Versions = Versions(&[(2, Level::FIRST)]);
 
+/// The place of [`Wire::Heard`] among the variants, which postcard writes first.
+const HEARD: u8 = 3;
+
 /// One thing said. The order of variants is part of the format: new ones go to the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Wire {
@@ -55,9 +58,10 @@ pub(crate) fn brings_entries(bytes: &[u8]) -> bool {
     matches!(Wire::decode(bytes), Ok(Wire::Append { .. } | Wire::Piece { .. }))
 }
 
-/// Whether `bytes` can be sent a little later: the answer to a heartbeat.
+/// Whether `bytes` can be sent a little later: the answer to a heartbeat. This is asked of every
+/// message that is sent, so it reads only the variant. Decoding would copy all entries of an append.
 pub(crate) fn may_wait(bytes: &[u8]) -> bool {
-    matches!(Wire::decode(bytes), Ok(Wire::Heard { .. }))
+    matches!(bytes, [_version, HEARD, ..])
 }
 
 /// A place in the log of entries.
@@ -269,6 +273,13 @@ mod tests {
                 Some(message) => assert_eq!(Wire::of_raft(message), wire),
                 None => assert!(ours, "{wire:?}"),
             }
+        }
+    }
+
+    #[test]
+    fn only_the_answer_to_a_heartbeat_may_wait() {
+        for wire in one_of_each() {
+            assert_eq!(super::may_wait(&wire.encode()), matches!(wire, Wire::Heard { .. }), "{wire:?}");
         }
     }
 
