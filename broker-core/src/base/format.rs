@@ -8,6 +8,7 @@
 
 use super::level::Level;
 use bytes::Bytes;
+use postcard::ser_flavors::Flavor;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::cell::{Cell, RefCell};
@@ -79,7 +80,34 @@ impl std::error::Error for Unreadable {}
 
 /// Appends `value` to `out`.
 pub(crate) fn append<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
-    *out = postcard::to_extend(value, std::mem::take(out)).expect("encoding into memory does not fail");
+    postcard::serialize_with_flavor(value, Appended(out)).expect("encoding into memory does not fail");
+}
+
+/// Where postcard writes. Its own writers call `memcpy` for every number, and most have one byte.
+struct Appended<'a>(&'a mut Vec<u8>);
+
+impl Flavor for Appended<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        match *bytes {
+            [byte] => self.0.push(byte),
+            [low, high] => self.0.extend_from_slice(&[low, high]),
+            _ => self.0.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
 }
 
 /// `value` behind its version.
@@ -124,9 +152,9 @@ thread_local! {
 }
 
 fn put<T: Serialize>(begin: &[u8], value: &T) -> Bytes {
-    let mut scratch = SCRATCH.take();
-    scratch.extend_from_slice(begin);
-    let mut written = postcard::to_extend(value, scratch).expect("encoding into memory does not fail");
+    let mut written = SCRATCH.take();
+    written.extend_from_slice(begin);
+    append(value, &mut written);
     if written.len() > SCRATCH_BYTES_MAX {
         // What is kept is not to have room for more.
         return written.into_boxed_slice().into();

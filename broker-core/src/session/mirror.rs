@@ -5,7 +5,7 @@ use super::feed::Feed;
 use super::gateway::Gateway;
 pub use super::stretch::Pushed;
 use crate::base::ids::{ConnId, Position, ShardId};
-use crate::shard::Attachment;
+use crate::shard::{Attachment, ShardSet};
 
 /// A request for the queue of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,12 +86,12 @@ impl Gateway {
             let Some(mut client) = self.client(id) else { continue };
             client.pump_paced();
             client.pump_local();
-            let shards: Vec<ShardId> = match client.conn.link_mut() {
+            let shards = match client.conn.link_mut() {
                 Some(link) => link.feeds.iter().map(|feed| feed.shard).collect(),
-                None => Vec::new(),
+                None => ShardSet::default(),
             };
             let mut result = Ok(());
-            for shard in shards {
+            for shard in shards.iter() {
                 let Some(feed) = client.conn.link_mut().and_then(|link| link.feeds.get_mut(shard)) else {
                     break;
                 };

@@ -33,6 +33,7 @@ pub enum Pushed {
         /// How to deliver it.
         queued: Queued,
         /// The message.
+        #[serde(deserialize_with = "Message::read_shared")]
         message: Rc<Message>,
     },
     /// Send PUBREL.

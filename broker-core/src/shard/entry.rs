@@ -318,6 +318,7 @@ pub struct Publish {
     /// that this one may hold it.
     pub inbound: Option<PacketId>,
     /// The message.
+    #[serde(deserialize_with = "Message::read_shared")]
     pub message: Rc<Message>,
 }
 

@@ -64,25 +64,19 @@ impl TopicFilter {
         if topic.is_dollar() && self.filter.starts_with(['+', '#']) {
             return false;
         }
-        // Most differ before the filter's first wildcard.
-        let same =
-            self.filter.bytes().zip(topic.as_str().bytes()).take_while(|(one, other)| one == other).count();
-        match self.filter.as_bytes().get(same) {
-            None => return topic.as_str().len() == same,
-            Some(b'+' | b'#' | b'/') => {}
-            Some(_) => return false,
-        }
-        let mut levels = topic.levels();
-        for wanted in self.levels() {
-            match (wanted, levels.next()) {
+        // Wildcards are whole levels, so bytes can be compared without cutting anything into levels.
+        let (mut filter, mut topic) = (self.filter.as_bytes().as_ref(), topic.as_str().as_bytes());
+        loop {
+            (filter, topic) = match (filter, topic) {
+                ([wanted, filter @ ..], [byte, topic @ ..]) if wanted == byte => (filter, topic),
+                ([b'+', filter @ ..], _) => {
+                    (filter, &topic[topic.iter().take_while(|byte| **byte != b'/').count()..])
+                }
                 // "a/#" matches "a" too: '#' includes the parent level.
-                ("#", _) => return true,
-                ("+", Some(_)) => {}
-                (wanted, Some(level)) if wanted == level => {}
+                ([b'#'], _) | ([] | [b'/', b'#'], []) => return true,
                 _ => return false,
-            }
+            };
         }
-        levels.next().is_none()
     }
 }
 

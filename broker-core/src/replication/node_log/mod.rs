@@ -146,9 +146,9 @@ impl NodeLog {
     /// to be advanced.
     pub fn persisted(&mut self, write: WriteId) -> BTreeSet<ShardId> {
         let mut groups = BTreeSet::new();
-        while let Some(writing) = self.writes.pop_front_if(|writing| writing.id <= write) {
+        while let Some(mut writing) = self.writes.pop_front_if(|writing| writing.id <= write) {
             (self.durable, self.durable_since) = (writing.last, writing.at);
-            groups.extend(writing.groups);
+            groups.append(&mut writing.groups);
         }
         groups
     }

@@ -16,13 +16,10 @@ impl Ownership {
     /// What the replicas do about them waits for the end of the turn: then each writes once, and
     /// sends each other replica one message.
     pub(super) fn pass_on(&mut self, gateway: &mut Gateway) {
-        loop {
+        while self.edge.has_requests() || !self.own.is_empty() {
             let mut out = self.take_room();
             self.edge.send_all_requests(gateway.wall(), &mut out);
             self.send(out, gateway);
-            if self.own.is_empty() {
-                return;
-            }
             while let Some(frame) = self.own.pop_front() {
                 self.on_frame(self.node, frame, gateway);
             }

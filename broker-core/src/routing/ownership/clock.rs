@@ -24,10 +24,10 @@ impl Ownership {
             stepped |= offset.is_step_from(before);
             (shard, offset)
         });
-        let clocks = clocks.collect();
+        let clocks: Vec<_> = clocks.collect();
         // Before the level rises, a member must be able to go back to the older program.
         if stepped && self.directory.level() >= Level::OWNED_SESSIONS {
-            self.log.set_clocks(clocks);
+            self.log.set_clocks(clocks.into_iter().collect());
         }
     }
 }

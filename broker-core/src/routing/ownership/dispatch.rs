@@ -40,20 +40,31 @@ impl Ownership {
     }
 
     /// Sends frames, and keeps their room for others.
+    #[inline]
     pub(super) fn send(&mut self, mut frames: Vec<Addressed>, gateway: &mut Gateway) {
         // Most calls have nothing to send.
         if !frames.is_empty() {
-            for Addressed { to, frame } in frames.drain(..) {
-                if to == self.node {
-                    self.own.push_back(frame);
-                } else if self.up.contains(&to) {
-                    self.unhurried.send(to, &frame, gateway);
-                }
-            }
+            self.send_each(&mut frames, gateway);
         }
         if (self.room.capacity()..=ROOM_MAX).contains(&frames.capacity()) {
             self.room = frames;
         }
+    }
+
+    /// Frames are large, so those for other members are encoded where they are.
+    fn send_each(&mut self, frames: &mut Vec<Addressed>, gateway: &mut Gateway) {
+        let mut has_own = false;
+        for Addressed { to, frame } in &*frames {
+            if *to == self.node {
+                has_own = true;
+            } else if self.up.contains(to) {
+                self.unhurried.send(*to, frame, gateway);
+            }
+        }
+        if has_own {
+            self.own.extend(frames.drain(..).filter(|one| one.to == self.node).map(|one| one.frame));
+        }
+        frames.clear();
     }
 
     pub(super) fn on_frame(&mut self, from: NodeId, frame: Frame, gateway: &mut Gateway) {

@@ -183,16 +183,16 @@ impl ShardReplica {
         if has_moved {
             self.advance_group(log, gateway, around, out);
         }
-        let time = self.time(gateway.now(), gateway.wall());
         // What was published before a subscription leaves before its answer.
         if let Some(lead) = self.lead.as_mut().filter(|lead| lead.serves()) {
+            let time = self.clock.time(self.machine.time(), gateway.now(), gateway.wall());
             lead.pass_on(&self.group, time, out);
         }
         if has_moved {
             self.apply_committed(gateway, around, out);
         }
-        let time = self.time(gateway.now(), gateway.wall());
-        if let Some(lead) = self.lead.as_mut().filter(|lead| lead.serves()) {
+        if let Some(lead) = self.lead.as_mut().filter(|lead| lead.serves() && lead.has_work()) {
+            let time = self.clock.time(self.machine.time(), gateway.now(), gateway.wall());
             lead.push_all(&self.machine, (time, gateway.now()), around, out);
         }
     }

@@ -21,7 +21,9 @@ impl Unhurried {
             self.0.entry(to).or_default().push(bytes);
             return;
         }
-        self.send_to(to, gateway);
+        if !self.0.is_empty() {
+            self.send_to(to, gateway);
+        }
         gateway.output(Output::SendPeer { peer: to, frame: bytes });
     }
 

@@ -48,6 +48,11 @@ impl Edge {
         }
     }
 
+    /// Whether [`Edge::send_all_requests`] may have something to send.
+    pub(in crate::routing::ownership) fn has_requests(&self) -> bool {
+        self.alive && !self.requesting.is_empty()
+    }
+
     /// Sends all new requests to shards whose leader is known.
     pub(in crate::routing::ownership) fn send_all_requests(
         &mut self,

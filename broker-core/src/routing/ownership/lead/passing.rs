@@ -418,12 +418,14 @@ impl Lead {
         }
         passing.settle(group);
         let upto = passing.last;
-        for ((to, gateway), numbers) in passing.delegate(group) {
-            out.push(Addressed { to, frame: Frame::Vouch { shard, term, upto, gateway, numbers } });
+        if upto > passing.asked || passing.asks_all {
+            for ((to, gateway), numbers) in passing.delegate(group) {
+                out.push(Addressed { to, frame: Frame::Vouch { shard, term, upto, gateway, numbers } });
+            }
+            let asked = passing.next_to_ask(group).into_iter();
+            out.extend(asked.map(|to| Addressed { to, frame: Frame::Follows { shard, term, upto } }));
         }
-        let asked = passing.next_to_ask(group).into_iter();
-        out.extend(asked.map(|to| Addressed { to, frame: Frame::Follows { shard, term, upto } }));
-        for (gateway, Answers { of: answers, provided }) in std::mem::take(&mut passing.answers) {
+        while let Some((gateway, Answers { of: answers, provided })) = passing.answers.pop_first() {
             out.push(Addressed {
                 to: gateway.node,
                 frame: Frame::Passed { shard, gateway, answers, provided },
