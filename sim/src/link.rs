@@ -81,6 +81,26 @@ impl Road {
     }
 }
 
+/// All connections of a run. They are numbered from 1 on, so a number is a place in a list.
+#[derive(Debug, Default)]
+pub(crate) struct Links(Vec<Link>);
+
+impl Links {
+    /// Adds the connection with the next number.
+    pub(crate) fn push(&mut self, link: Link) {
+        assert_eq!(link.conn.0, self.0.len() as u64 + 1, "connections are opened in order");
+        self.0.push(link);
+    }
+
+    pub(crate) fn get_mut(&mut self, conn: ConnId) -> Option<&mut Link> {
+        self.0.get_mut(usize::try_from(conn.0.checked_sub(1)?).ok()?)
+    }
+
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Link> {
+        self.0.iter_mut()
+    }
+}
+
 /// One connection.
 #[derive(Debug)]
 pub(crate) struct Link {

@@ -11,7 +11,7 @@ use crate::active::Active;
 use crate::client::{Ask, Client, Desk};
 use crate::crowd::Crowd;
 use crate::history::{ClientNo, What};
-use crate::link::{Link, Road};
+use crate::link::{Links, Road};
 use crate::moment;
 use crate::node::{Failure, Node, Start};
 use crate::run::{Opener, Outcome, RunOptions};
@@ -19,13 +19,12 @@ use crate::scenario::Scenario;
 use crate::script::Script;
 use crate::stage::{Happening, NodeIx, Stage};
 use broker_core::face::Output;
-use broker_core::ids::{ConnId, NodeId};
+use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 use operator::Operator;
 use sans_io_sim::parts::link::Net;
 use sans_io_sim::parts::trace::Trace;
-use std::collections::BTreeMap;
 
 /// Everything in a run.
 pub(crate) struct World<'a> {
@@ -36,7 +35,7 @@ pub(crate) struct World<'a> {
     nodes: Vec<Node>,
     crowd: Crowd,
     roads: Vec<Road>,
-    links: BTreeMap<ConnId, Link>,
+    links: Links,
     net: Net<Bytes>,
     active: Active,
     operator: Operator,
@@ -59,7 +58,7 @@ impl<'a> World<'a> {
             options,
             nodes: nodes.collect(),
             roads: crowd.numbers().map(|number| Road::new(scenario.seed, number, latency)).collect(),
-            links: BTreeMap::new(),
+            links: Links::default(),
             crowd,
             net: peering::net(scenario),
             active: Active::new(scenario),

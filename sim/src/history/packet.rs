@@ -299,11 +299,20 @@ impl Tag {
 
     /// The name in `payload`; `None` for an empty or foreign payload.
     pub fn parse(payload: &[u8]) -> Option<Tag> {
-        let head = payload.split(|byte| *byte == b'|').next()?;
-        let text = std::str::from_utf8(head).ok()?.strip_prefix('p')?;
-        let (publisher, number) = text.split_once('.')?;
-        Some(Tag { publisher: super::ClientNo(publisher.parse().ok()?), number: number.parse().ok()? })
+        let (publisher, rest) = leading_number(payload.strip_prefix(b"p")?)?;
+        let (number, rest) = leading_number(rest.strip_prefix(b".")?)?;
+        let publisher = super::ClientNo(publisher);
+        matches!(rest, [] | [b'|', ..]).then_some(Tag { publisher, number })
     }
+}
+
+/// The decimal number that `bytes` begin with, and what follows it.
+fn leading_number(bytes: &[u8]) -> Option<(u32, &[u8])> {
+    let (mut number, mut rest) = (0_u32, bytes);
+    while let [digit @ b'0'..=b'9', behind @ ..] = rest {
+        (number, rest) = (number.checked_mul(10)?.checked_add((digit - b'0').into())?, behind);
+    }
+    (rest.len() < bytes.len()).then_some((number, rest))
 }
 
 impl fmt::Display for Tag {
@@ -338,6 +347,8 @@ mod tests {
             assert_eq!(Tag::parse(&payload), Some(tag));
         }
         assert_eq!(Tag::parse(b""), None);
-        assert_eq!(Tag::parse(b"p1"), None);
+        for foreign in ["p1", "p1.", "p.1", "p1.2x", "p1.2.3", "q1.2", "p1.4294967296"] {
+            assert_eq!(Tag::parse(foreign.as_bytes()), None, "{foreign}");
+        }
     }
 }

@@ -19,15 +19,15 @@ impl World<'_> {
                 let node = self.crowd.node_of(client);
                 let ix = self.node_ix(node);
                 let road = &mut self.roads[client.index()];
-                self.links.insert(conn, Link::open(&mut self.stage, road, conn, client, ix));
+                self.links.push(Link::open(&mut self.stage, road, conn, client, ix));
             }
             Ask::Write(conn, bytes) => {
-                if let Some(link) = self.links.get_mut(&conn) {
+                if let Some(link) = self.links.get_mut(conn) {
                     link.client_writes(&mut self.stage, road, bytes);
                 }
             }
             Ask::Close(conn, in_order) => {
-                if let Some(link) = self.links.get_mut(&conn) {
+                if let Some(link) = self.links.get_mut(conn) {
                     link.client_closes(&mut self.stage, road, in_order);
                 }
             }
@@ -60,7 +60,7 @@ impl World<'_> {
             }
             other => unreachable!("the node carries out {other:?} itself"),
         };
-        let Some(link) = self.links.get_mut(&conn) else {
+        let Some(link) = self.links.get_mut(conn) else {
             return;
         };
         let road = &mut self.roads[link.client.index()];
@@ -81,7 +81,7 @@ impl World<'_> {
             Direction::ToBroker => {
                 while let Some(piece) = self
                     .links
-                    .get_mut(&conn)
+                    .get_mut(conn)
                     .and_then(|link| link.arrive_at_broker(&mut self.stage, &self.roads[link.client.index()]))
                 {
                     self.arrive_at_broker(conn, piece);
@@ -90,7 +90,7 @@ impl World<'_> {
             Direction::ToClient | Direction::Both => {
                 while let Some(piece) = self
                     .links
-                    .get_mut(&conn)
+                    .get_mut(conn)
                     .and_then(|link| link.arrive_at_client(&mut self.stage, &self.roads[link.client.index()]))
                 {
                     self.arrive_at_client(conn, piece);
@@ -128,7 +128,7 @@ impl World<'_> {
     }
 
     fn arrive_at_broker(&mut self, conn: ConnId, piece: Piece<Bytes>) {
-        let Some(link) = self.links.get_mut(&conn) else {
+        let Some(link) = self.links.get_mut(conn) else {
             return;
         };
         let node = &mut self.nodes[link.node.0];
@@ -157,7 +157,7 @@ impl World<'_> {
     }
 
     fn arrive_at_client(&mut self, conn: ConnId, piece: Piece<Bytes>) {
-        let Some(link) = self.links.get_mut(&conn) else {
+        let Some(link) = self.links.get_mut(conn) else {
             return;
         };
         let (number, ix) = (link.client, link.node);
@@ -178,7 +178,7 @@ impl World<'_> {
     fn took(&mut self, ix: NodeIx, conn: ConnId, bytes: usize) {
         let node = &mut self.nodes[ix.0];
         let known =
-            self.links.get(&conn).is_some_and(|link| !link.broker_done && link.accepted == node.life());
+            self.links.get_mut(conn).is_some_and(|link| !link.broker_done && link.accepted == node.life());
         if bytes > 0 && known {
             node.input(&mut self.stage, Input::ClientSent { conn, bytes });
         }

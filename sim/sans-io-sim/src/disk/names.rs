@@ -11,6 +11,8 @@ pub(super) type FileId = u64;
 pub(super) struct Names {
     now: BTreeMap<String, FileId>,
     synced: BTreeMap<String, FileId>,
+    /// The entry of `now` that was asked for last: a log writes to one file for a long time.
+    used: Option<(String, FileId)>,
     pending: Vec<Change>,
     /// Files that have lost a name since the last sync of the folder.
     displaced: Vec<FileId>,
@@ -28,8 +30,11 @@ impl Names {
         self.now.iter().map(|(name, id)| (name, *id))
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<FileId> {
-        self.now.get(name).copied()
+    pub(super) fn get(&mut self, name: &str) -> Option<FileId> {
+        if self.used.as_ref().is_none_or(|(used, _)| used != name) {
+            self.used = self.now.get(name).map(|id| (name.to_owned(), *id));
+        }
+        self.used.as_ref().map(|(_, id)| *id)
     }
 
     pub(super) fn create(&mut self, name: &str, id: FileId) {
@@ -72,6 +77,7 @@ impl Names {
             }
         }
         self.now.clone_from(&self.synced);
+        self.used = None;
         self.displaced.clear();
         count
     }
@@ -88,6 +94,7 @@ impl Names {
 
     fn change(&mut self, change: Change) {
         self.displaced.extend(change.apply(&mut self.now));
+        self.used = None;
         self.pending.push(change);
     }
 }

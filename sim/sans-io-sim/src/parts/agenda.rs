@@ -3,7 +3,9 @@
 use crate::time::{Duration, Instant};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
-use std::collections::binary_heap::PeekMut;
+
+/// How many of the next events are kept in a plain list.
+const SOON_MAX: usize = 32;
 
 /// Future events, in the order of their times. Events for the same time happen in the order in
 /// which they were scheduled.
@@ -11,7 +13,10 @@ use std::collections::binary_heap::PeekMut;
 pub struct Agenda<E> {
     /// The time of the world.
     pub now: Instant,
-    queue: BinaryHeap<Reverse<Entry<E>>>,
+    /// Events that come before all of `later`, the first one last. Most events are for the next
+    /// moments. In the heap each would travel past all the timers, up and down.
+    soon: Vec<Entry<E>>,
+    later: BinaryHeap<Reverse<Entry<E>>>,
     scheduled: u64,
 }
 
@@ -24,7 +29,7 @@ struct Entry<E> {
 
 impl<E> Default for Agenda<E> {
     fn default() -> Self {
-        Agenda { now: Instant::ZERO, queue: BinaryHeap::new(), scheduled: 0 }
+        Agenda { now: Instant::ZERO, soon: Vec::new(), later: BinaryHeap::new(), scheduled: 0 }
     }
 }
 
@@ -32,8 +37,16 @@ impl<E> Agenda<E> {
     /// Schedules `event` for `at`, or for now if `at` is past.
     pub fn schedule(&mut self, at: Instant, event: impl Into<E>) {
         self.scheduled += 1;
-        let (at, number) = (at.max(self.now), self.scheduled);
-        self.queue.push(Reverse(Entry { at, number, event: event.into() }));
+        let at = at.max(self.now);
+        let entry = Entry { at, number: self.scheduled, event: event.into() };
+        if self.later.peek().is_some_and(|Reverse(first)| first.at <= at) {
+            return self.later.push(Reverse(entry));
+        }
+        let earlier = self.soon.iter().rev().take_while(|other| other.at <= at).count();
+        self.soon.insert(self.soon.len() - earlier, entry);
+        if self.soon.len() > SOON_MAX {
+            self.later.extend(self.soon.drain(..SOON_MAX / 2).map(Reverse));
+        }
     }
 
     /// Schedules `event` for `delay` from now.
@@ -43,23 +56,24 @@ impl<E> Agenda<E> {
 
     /// Advances time to the next event. Returns `None` if no event is left until `end`.
     pub fn next(&mut self, end: Instant) -> Option<E> {
-        let Reverse(entry) = self.queue.pop()?;
-        if entry.at > end {
-            return None;
-        }
+        let entry = self.pop().filter(|entry| entry.at <= end)?;
         self.now = entry.at;
         Some(entry.event)
     }
 
     /// When the next event is due.
     pub fn next_at(&self) -> Option<Instant> {
-        self.queue.peek().map(|Reverse(entry)| entry.at)
+        self.soon.last().or_else(|| Some(&self.later.peek()?.0)).map(|entry| entry.at)
     }
 
     /// The next event that is due. This does not advance the time.
     pub fn take_due(&mut self) -> Option<E> {
-        let first = self.queue.peek_mut().filter(|first| first.0.at <= self.now)?;
-        Some(PeekMut::pop(first).0.event)
+        self.next_at().filter(|at| *at <= self.now)?;
+        self.pop().map(|entry| entry.event)
+    }
+
+    fn pop(&mut self) -> Option<Entry<E>> {
+        self.soon.pop().or_else(|| Some(self.later.pop()?.0))
     }
 }
 
@@ -85,7 +99,28 @@ impl<E> Ord for Entry<E> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Agenda, Duration, Instant};
+    use super::{Agenda, Duration, Instant, SOON_MAX};
+    use crate::rng::Rng;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn the_order_holds_however_many_events_wait() {
+        let (mut agenda, mut sorted, mut rng) =
+            (Agenda::<u64>::default(), BTreeSet::new(), Rng::from_seed(1));
+        let mut numbers = 0..;
+        for _ in 0..300 {
+            let spread_us = *rng.pick(&[1, 10, 10_000]);
+            for number in numbers.by_ref().take(rng.index(3 * SOON_MAX)) {
+                let at = agenda.now + Duration::from_micros(rng.below(spread_us));
+                agenda.schedule(at, number);
+                sorted.insert((at, number));
+            }
+            for _ in 0..rng.index(3 * SOON_MAX) {
+                let next = agenda.next_at().zip(agenda.next(Instant::from_millis(10_000)));
+                assert_eq!(next, sorted.pop_first());
+            }
+        }
+    }
 
     #[test]
     fn events_come_by_time_and_then_in_the_order_of_scheduling() {

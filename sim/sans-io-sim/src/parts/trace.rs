@@ -56,6 +56,7 @@ impl Trace {
 
     /// Folds one event: its time, its kind, its `numbers` (identifiers and draw counts) and its
     /// bytes.
+    #[inline]
     pub fn event(&mut self, at: Instant, kind: &'static str, numbers: &[u64], bytes: &[u8]) {
         self.count += 1;
         let mut hash = fold(self.hash, at.as_nanos());
@@ -81,16 +82,20 @@ impl Trace {
     }
 }
 
+#[inline]
 fn fold(hash: u64, word: u64) -> u64 {
     (hash.rotate_left(5) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
+#[inline]
 fn fold_bytes(hash: u64, bytes: &[u8]) -> u64 {
     let (words, tail) = bytes.as_chunks::<8>();
     let hash = words.iter().fold(hash, |hash, word| fold(hash, u64::from_le_bytes(*word)));
-    let mut last = [0; 8];
-    last[..tail.len()].copy_from_slice(tail);
-    fold(fold(hash, u64::from_le_bytes(last)), bytes.len() as u64)
+    let last = match bytes.last_chunk::<8>() {
+        Some(end) if !tail.is_empty() => u64::from_le_bytes(*end) >> (64 - 8 * tail.len()),
+        _ => tail.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)),
+    };
+    fold(fold(hash, last), bytes.len() as u64)
 }
 
 #[cfg(test)]
