@@ -7,7 +7,9 @@ use super::{Because, Checker, Verdict, unless_forgetful};
 use crate::model::{Conn, LifeNo, Missing, Model, Owed, Published, Sub};
 use broker_core::auth::Action;
 use broker_core::time::{Duration, Instant};
-use sim::history::Qos;
+use sim::history::{Qos, Tag};
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 
 pub(super) const ACK_OWNED: Checker = Checker {
     number: 1,
@@ -94,6 +96,7 @@ pub(super) const HEARD_OUT: Checker = Checker {
 /// The first message that did not come back to its own connection, although the connection had
 /// subscribed before it sent the message, and nothing was at fault.
 fn out_of_turn(model: &Model<'_>) -> Option<Because> {
+    let arrived = LazyCell::new(|| arrivals(model));
     let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
     for message in model.published.values().filter(sent_once) {
         let (first, sent_at) = (message.first(), model.at(message.first().place));
@@ -118,7 +121,7 @@ fn out_of_turn(model: &Model<'_>) -> Option<Because> {
                 && sub.matches(&message.topic)
         });
         if let Some(sub) = asked
-            && !arrived(model, life.no, message)
+            && !arrived.contains(&(life.no, message.tag))
             && model.reasons(life.client_id, message.tag).next().is_none()
         {
             let what = format!(
@@ -200,6 +203,7 @@ fn missed(
     taken_in: impl Fn(&Model<'_>, &Published<'_>, &Conn<'_>, Instant) -> bool,
     concerned: impl Fn(&Conn<'_>, &Sub<'_>, Qos) -> bool,
 ) -> Option<Because> {
+    let arrived = LazyCell::new(|| arrivals(model));
     let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
     for message in model.published.values().filter(sent_once) {
         let (first, sent_at) = (message.first(), model.at(message.first().place));
@@ -213,9 +217,9 @@ fn missed(
                 continue;
             }
             let subs = model.subs_of(life.no);
+            let own = message.client_id == Some(life.client_id);
+            let local = own && subs.iter().any(|other| other.options.no_local);
             let sure = subs.iter().find(|sub| {
-                let own = message.client_id == Some(life.client_id);
-                let local = own && subs.iter().any(|other| other.options.no_local);
                 sub.matches(&message.topic)
                     && !sub.is_shared()
                     && !local
@@ -224,7 +228,7 @@ fn missed(
                         .is_some_and(|granted| concerned(conn, sub, granted.min(message.qos)))
             });
             let Some(sub) = sure else { continue };
-            if !arrived(model, life.no, message)
+            if !arrived.contains(&(life.no, message.tag))
                 && model.reasons(life.client_id, message.tag).next().is_none()
             {
                 let what = format!(
@@ -260,14 +264,14 @@ fn is_welcome(model: &Model<'_>, message: &Published<'_>, publisher: &Conn<'_>, 
     message.refused.is_none()
         && message.expiry_s.is_none()
         && model.ground.calm(started_at, sent_at + CALM)
-        && model.allowed(publisher, Action::Publish, message.topic.as_str()) == Some(true)
+        && model.may(publisher, Action::Publish, &message.topic) == Some(true)
 }
 
 fn reachable(model: &Model<'_>, message: &Published<'_>, conn: &Conn<'_>) -> bool {
     let small = conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some());
     let heard = !model.ground.half_open(conn.client, conn.opened_at, model.ground.last_at);
     let drained = !conn.hears_until_the_end(&model.ground);
-    heard && drained && !small && model.allowed(conn, Action::Subscribe, message.topic.as_str()) == Some(true)
+    heard && drained && !small && model.may(conn, Action::Subscribe, &message.topic) == Some(true)
 }
 
 /// Whether `conn` was open at `at` and stayed open for long enough after it.
@@ -275,8 +279,12 @@ fn stays(model: &Model<'_>, conn: &Conn<'_>, at: Instant) -> bool {
     model.ground.end.is_some() && conn.opened_at <= at && conn.kept_until >= at + CALM
 }
 
-fn arrived(model: &Model<'_>, life: LifeNo, message: &Published<'_>) -> bool {
-    model.deliveries_of(life).iter().any(|delivery| delivery.tag == Some(message.tag))
+/// Which life has received which message.
+fn arrivals(model: &Model<'_>) -> BTreeSet<(LifeNo, Tag)> {
+    let of_lives = model.sessions().flat_map(|(life, _, deliveries)| {
+        deliveries.iter().filter_map(|delivery| Some((life.no, delivery.tag?)))
+    });
+    of_lives.collect()
 }
 
 fn no_silent_drop(model: &Model<'_>) -> Verdict {

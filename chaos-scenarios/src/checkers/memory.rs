@@ -73,6 +73,11 @@ fn subscriptions(model: &Model<'_>, life: &Life<'_>, limits: &Limits) -> Option<
 /// Checks the queue by the messages that were accepted while the client was away and delivered
 /// after. All of them were queued at once.
 fn queue(model: &Model<'_>, life: &Life<'_>, limits: &Limits) -> Option<Because> {
+    // In a cluster a session has a queue in each shard.
+    let most = limits.queue_messages_max as usize * model.scenario.shards();
+    if model.deliveries_of(life.no).len() <= most {
+        return None;
+    }
     life.conns.windows(2).find_map(|pair| {
         let (before, after) = (&model.conns[&pair[0]], &model.conns[&pair[1]]);
         let settled_at = before.settled_at(&model.ground)?;
@@ -88,8 +93,6 @@ fn queue(model: &Model<'_>, life: &Life<'_>, limits: &Limits) -> Option<Because>
             })
         });
         let places: Vec<Place> = waiting.map(|delivery| delivery.place).collect();
-        // In a cluster a session has a queue in each shard.
-        let most = limits.queue_messages_max as usize * model.scenario.shards();
         (places.len() > most).then(|| {
             let what = format!("{} messages were queued at once, {most} is the most", places.len(),);
             Because::at(model, places[places.len() - 1], what).after([asked])

@@ -104,24 +104,23 @@ fn no_publish_after_rel(model: &Model<'_>) -> Option<Because> {
 }
 
 /// Packets that the connections of a life processed, in order.
-fn received_in<'a>(model: &Model<'a>, life: &Life<'_>) -> Vec<(Place, &'a Packet)> {
-    packets(model, life)
-        .into_iter()
-        .filter_map(|(place, sent, _, packet)| (!sent).then_some((place, packet)))
-        .collect()
+fn received_in<'a>(model: &Model<'a>, life: &Life<'_>) -> impl Iterator<Item = (Place, &'a Packet)> {
+    packets(model, life).filter_map(|(place, sent, _, packet)| (!sent).then_some((place, packet)))
 }
 
 /// Packets of a life in order: place, whether the client sent it, connection, packet.
-fn packets<'a>(model: &Model<'a>, life: &Life<'_>) -> Vec<(Place, bool, ConnId, &'a Packet)> {
+fn packets<'a>(
+    model: &Model<'a>,
+    life: &Life<'_>,
+) -> impl Iterator<Item = (Place, bool, ConnId, &'a Packet)> {
     let mut places: Vec<Place> =
         life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
     places.sort_unstable();
-    let packets = places.into_iter().filter_map(|place| match &model.record(place).what {
+    places.into_iter().filter_map(|place| match &model.record(place).what {
         What::Sent { conn, packet, .. } => Some((place, true, *conn, packet)),
         What::Received { conn, packet, .. } => Some((place, false, *conn, packet)),
         _ => None,
-    });
-    packets.collect()
+    })
 }
 
 /// A QoS 2 exchange that a client takes part in.

@@ -70,7 +70,7 @@ fn stale(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
 
 /// The subscriptions that may have asked for retained messages of `topic` before `until`.
 fn asking<'s, 'a>(subs: &'s [Sub<'a>], topic: &TopicName, until: Place) -> impl Iterator<Item = &'s Sub<'a>> {
-    let matching = subs.iter().filter(move |sub| sub.matches(topic) && sub.requested < until);
+    let matching = subs.iter().filter(move |sub| sub.requested < until && sub.matches(topic));
     matching.filter(|sub| !sub.is_shared() && sub.options.retain_handling != 2)
 }
 
@@ -218,13 +218,13 @@ fn retained_copies_allowed(
         subs.iter().any(|other| {
             let granted = other.granted().is_some_and(|(place, _)| place < sub.requested);
             let kept = other.unsubscribing.is_none_or(|place| place > sub.requested);
-            !other.carried && other.options.filter == sub.options.filter && granted && kept
+            !other.carried && granted && kept && other.options.filter == sub.options.filter
         })
     };
     let triggers =
         asking(subs, topic, until).filter(|sub| sub.options.retain_handling == 0 || !known(sub)).count();
     let as_published =
-        subs.iter().any(|sub| sub.options.retain_as_published && sub.matches(topic) && sub.requested < until);
+        subs.iter().any(|sub| sub.options.retain_as_published && sub.requested < until && sub.matches(topic));
     // A QoS 1 message may come live more than once if its publisher sent it more than once.
     let live = if model.sent_in_one_life(message) && message.qos == Qos::ExactlyOnce {
         1

@@ -47,7 +47,7 @@ pub(super) fn unsolicited(model: &Model<'_>, life: &Life<'_>) -> Option<(Because
         // A retained message is read at SUBSCRIBE and may arrive after UNSUBACK. For a message
         // without a name nobody knows when it was sent, so the same applies.
         let sent = message.filter(|_| !delivery.retained).map_or(0, |message| message.first().place);
-        let explained = subs.iter().any(|sub| sub.matches(&topic) && sub.perhaps(sent, delivery.place));
+        let explained = subs.iter().any(|sub| sub.perhaps(sent, delivery.place) && sub.matches(&topic));
         if explained {
             return None;
         }

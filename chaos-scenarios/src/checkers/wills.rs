@@ -63,7 +63,7 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
     if conn.left.is_some_and(|(_, left)| left.reason != WITH_WILL) {
         return None;
     }
-    if model.allowed(conn, Action::Publish, will.topic.as_str()) != Some(true) {
+    if model.may(conn, Action::Publish, &will.topic) != Some(true) {
         return None;
     }
     let delay = Duration::from_secs(delay_s.into());
@@ -182,7 +182,7 @@ fn may_have(model: &Model<'_>, life: &Life<'_>, will: &Published<'_>) -> bool {
     let allowed = life.conns.iter().all(|conn| {
         let conn = &model.conns[conn];
         let limited = conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some());
-        !limited && model.allowed(conn, Action::Subscribe, will.topic.as_str()) == Some(true)
+        !limited && model.may(conn, Action::Subscribe, &will.topic) == Some(true)
     });
     allowed && model.reasons(life.client_id, will.tag).next().is_none()
 }

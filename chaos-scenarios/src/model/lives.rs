@@ -96,13 +96,14 @@ pub(super) fn read<'a>(
     let restless = restless(history, ground);
     let mut lives = Vec::new();
     for (client_id, list) in by_client_id {
+        let list: &[&Conn<'a>] = &list.iter().map(|id| &conns[id]).collect::<Vec<_>>();
         let first_life = lives.len();
-        for conn in in_order_of_acceptance(conns, list) {
+        for conn in in_order_of_acceptance(list) {
             let last = lives.get(first_life..).and_then(<[Life<'a>]>::last);
             let previous = last.and_then(|life| life.conns.last()).map(|before| &conns[before]);
             let began = match previous {
                 Some(previous) if conn.resumed() => {
-                    may_have_changed(ground, conns, list, previous, conn).then_some(Began::Perhaps)
+                    may_have_changed(ground, list, previous, conn).then_some(Began::Perhaps)
                 }
                 None if conn.resumed() => Some(Began::Perhaps),
                 _ => Some(Began::Anew),
@@ -189,12 +190,9 @@ pub(super) fn expectation(
     }
 }
 
-fn in_order_of_acceptance<'c, 'a>(
-    conns: &'c BTreeMap<ConnId, Conn<'a>>,
-    list: &[ConnId],
-) -> Vec<&'c Conn<'a>> {
+fn in_order_of_acceptance<'c, 'a>(list: &[&'c Conn<'a>]) -> Vec<&'c Conn<'a>> {
     let mut accepted: Vec<&Conn<'a>> =
-        list.iter().map(|id| &conns[id]).filter(|conn| conn.accepted().is_some()).collect();
+        list.iter().copied().filter(|conn| conn.accepted().is_some()).collect();
     accepted.sort_by_key(|conn| conn.accepted());
     accepted
 }
@@ -225,20 +223,14 @@ fn may_act_between(ground: &Ground<'_>, other: &Conn<'_>, last: &Conn<'_>, conn:
 }
 
 /// Whether `conn` may have resumed another session than the one that `previous` had.
-fn may_have_changed(
-    ground: &Ground<'_>,
-    conns: &BTreeMap<ConnId, Conn<'_>>,
-    list: &[ConnId],
-    previous: &Conn<'_>,
-    conn: &Conn<'_>,
-) -> bool {
+fn may_have_changed(ground: &Ground<'_>, list: &[&Conn<'_>], previous: &Conn<'_>, conn: &Conn<'_>) -> bool {
     let clean = conn.connect.is_some_and(|(_, _, connect)| connect.clean_start);
     if previous.expiry_s().0 == 0 || clean {
         return true;
     }
     let between: Vec<&Conn<'_>> = list
         .iter()
-        .map(|id| &conns[id])
+        .copied()
         .filter(|other| other.id != previous.id && other.id != conn.id)
         .filter(|other| may_act_between(ground, other, previous, conn))
         .collect();
@@ -260,14 +252,14 @@ fn may_have_changed(
 fn may_end(
     ground: &Ground<'_>,
     conns: &BTreeMap<ConnId, Conn<'_>>,
-    list: &[ConnId],
+    list: &[&Conn<'_>],
     life: &Life<'_>,
 ) -> Option<Place> {
     let last = &conns[life.conns.last().expect("a life has a connection")];
     let accepted = last.accepted().expect("an accepted connection");
     let mut ends: Vec<Place> = Vec::new();
     // The next client with this identifier may find the session gone, or end it.
-    let resetting = list.iter().map(|id| &conns[id]).filter(|other| other.id != last.id && may_reset(other));
+    let resetting = list.iter().filter(|other| other.id != last.id && may_reset(other));
     for other in resetting {
         let (sent, sent_at, _) = other.connect.expect("listed by its CONNECT");
         if sent > accepted {
@@ -285,7 +277,7 @@ fn may_end(
         let left = last.left.map(|(place, _)| place);
         let crash = ground.downs.iter().find(|down| down.place > accepted && down.node == last.node);
         let crash = crash.map(|down| down.place);
-        let taken = list.iter().filter_map(|id| conns[id].connect).map(|(place, _, _)| place);
+        let taken = list.iter().filter_map(|conn| conn.connect).map(|(place, _, _)| place);
         let taken = taken.filter(|place| *place > accepted).min();
         ends.extend([gone.map(|(place, _)| place), left, crash, taken].into_iter().flatten());
     } else if let Some((place, _)) = gone

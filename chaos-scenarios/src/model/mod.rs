@@ -161,9 +161,7 @@ impl<'a> Model<'a> {
     /// Whether the client of `conn` was allowed `action` on `topic` as long as it was connected.
     /// `None` if the access list changed its mind meanwhile.
     pub fn allowed(&self, conn: &Conn<'_>, action: Action, topic: &str) -> Option<bool> {
-        let (_, sent_at, _) = conn.connect?;
-        let until = conn.closed.map_or(self.ground.last_at, |(_, at, _)| at);
-        self.allowed_between(conn.client, action, topic, (sent_at, until))
+        self.may(conn, action, &TopicName::parse(topic.into()).ok()?)
     }
 
     /// Whether a client was allowed `action` on `topic` during this time. `None` if the access list
@@ -175,11 +173,27 @@ impl<'a> Model<'a> {
         topic: &str,
         (from, until): (Instant, Instant),
     ) -> Option<bool> {
-        let topic = TopicName::parse(topic.into()).ok()?;
+        self.allowed_on(client, action, &TopicName::parse(topic.into()).ok()?, (from, until))
+    }
+
+    /// Like [`Model::allowed`], for a topic that is parsed already.
+    pub(crate) fn may(&self, conn: &Conn<'_>, action: Action, topic: &TopicName) -> Option<bool> {
+        let (_, sent_at, _) = conn.connect?;
+        let until = conn.closed.map_or(self.ground.last_at, |(_, at, _)| at);
+        self.allowed_on(conn.client, action, topic, (sent_at, until))
+    }
+
+    fn allowed_on(
+        &self,
+        client: ClientNo,
+        action: Action,
+        topic: &TopicName,
+        (from, until): (Instant, Instant),
+    ) -> Option<bool> {
         let begun = self.scenario.acl.iter().map(|list| list.from).filter(|at| from < *at && *at <= until);
         let mut answers = std::iter::once(from)
             .chain(begun)
-            .map(|at| self.scenario.permissions(client, at).allows(action, &topic));
+            .map(|at| self.scenario.permissions(client, at).allows(action, topic));
         let first = answers.next()?;
         answers.all(|answer| answer == first).then_some(first)
     }

@@ -3,11 +3,13 @@
 
 use super::publishes::Published;
 use super::subscriptions::Sub;
-use super::{LifeNo, Model, Place};
+use super::{Life, LifeNo, Model, Place};
 use broker_core::auth::Action;
 use broker_core::event::DropReason;
 use broker_core::ids::ConnId;
+use broker_core::topic::TopicName;
 use sim::history::{Qos, Tag};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A message that a session must receive. For a shared subscription, any member of the group may
@@ -52,19 +54,47 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
         }
     }
     let nobody = BTreeSet::new();
+    let mut subscribers: BTreeMap<&TopicName, Vec<Subscriber<'_, '_>>> = BTreeMap::new();
     let mut owed = Vec::new();
     let binding = model.published.values().filter(|message| is_binding(model, message));
     for message in binding {
         let receivers = received.get(&message.tag).unwrap_or(&nobody);
-        for life in model.lives.iter().filter(|life| life.at_rest) {
-            for (place, sub) in model.subs_of(life.no).iter().enumerate() {
-                if let Some(debt) = debt(model, message, receivers, life.no, place, sub) {
-                    owed.push(debt);
-                }
-            }
-        }
+        let matching = subscribers.entry(&message.topic).or_insert_with(|| subscribed(model, &message.topic));
+        owed.extend(matching.iter().filter_map(|subscriber| debt(model, message, receivers, subscriber)));
     }
     owed
+}
+
+/// A subscription to a topic, with what is the same for all messages of that topic.
+struct Subscriber<'m, 'a> {
+    life: &'m Life<'a>,
+    /// The place of `sub` among the subscriptions of `life`.
+    place: usize,
+    sub: &'m Sub<'a>,
+    /// Whether the session ever subscribed to the filter with No Local.
+    no_local: bool,
+    /// Whether one of its connections may have lacked the right to the topic, or limited the size of
+    /// packets.
+    is_restricted: bool,
+}
+
+/// The subscriptions that match `topic`, of the lives that came to rest.
+fn subscribed<'m, 'a>(model: &'m Model<'a>, topic: &TopicName) -> Vec<Subscriber<'m, 'a>> {
+    let restricts = |conn: &ConnId| {
+        let conn = &model.conns[conn];
+        model.may(conn, Action::Subscribe, topic) != Some(true)
+            || conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some())
+    };
+    let mut found = Vec::new();
+    for life in model.lives.iter().filter(|life| life.at_rest) {
+        let subs = model.subs_of(life.no);
+        let restricted = LazyCell::new(|| life.conns.iter().any(restricts));
+        for (place, sub) in subs.iter().enumerate().filter(|(_, sub)| sub.matches(topic)) {
+            let no_local = subs.iter().any(|other| other.options.no_local && other.filter == sub.filter);
+            found.push(Subscriber { life, place, sub, no_local, is_restricted: *restricted });
+        }
+    }
+    found
 }
 
 /// Whether the broker must deliver a message. The message must be acknowledged and must not be a
@@ -72,7 +102,10 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
 fn is_binding(model: &Model<'_>, message: &Published<'_>) -> bool {
     // In 3.1.1 a publish that is not allowed is acknowledged like any other.
     // [MQTT-3.3.5-2 of 3.1.1]
-    let allowed = message.sent.iter().all(|sending| may(model, sending.conn, Action::Publish, message));
+    let allowed = message
+        .sent
+        .iter()
+        .all(|sending| model.may(&model.conns[&sending.conn], Action::Publish, &message.topic) == Some(true));
     message.qos != Qos::AtMostOnce
         && message.acknowledged.is_some()
         && message.refused.is_none()
@@ -80,22 +113,16 @@ fn is_binding(model: &Model<'_>, message: &Published<'_>) -> bool {
         && allowed
 }
 
-fn may(model: &Model<'_>, conn: ConnId, action: Action, message: &Published<'_>) -> bool {
-    model.allowed(&model.conns[&conn], action, message.topic.as_str()) == Some(true)
-}
-
 fn debt(
     model: &Model<'_>,
     message: &Published<'_>,
     receivers: &BTreeSet<LifeNo>,
-    no: LifeNo,
-    place: usize,
-    sub: &Sub<'_>,
+    &Subscriber { life, place, sub, no_local, is_restricted }: &Subscriber<'_, '_>,
 ) -> Option<Owed> {
-    let life = model.life(no);
+    let no = life.no;
     let acknowledged = message.acknowledged?;
     let sent = message.first().place;
-    if !sub.matches(&message.topic) || may_be_kept_from_its_publisher(model, message, no, sub) {
+    if no_local && message.client_id == Some(life.client_id) {
         return None;
     }
     if model.surely(no, sub, sent, acknowledged)? == Qos::AtMostOnce {
@@ -106,13 +133,7 @@ fn debt(
     if sub.is_shared() && model.subs.iter().flatten().any(wants_less) {
         return None;
     }
-    let limited = |conn: &ConnId| {
-        let conn = &model.conns[conn];
-        conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some())
-    };
-    let excusable = message.expiry_s.is_some()
-        || !life.conns.iter().all(|conn| may(model, *conn, Action::Subscribe, message))
-        || life.conns.iter().any(limited);
+    let excusable = message.expiry_s.is_some() || is_restricted;
     let arrived = if sub.is_shared() {
         receivers.iter().any(|other| model.subs_of(*other).iter().any(|theirs| theirs.filter == sub.filter))
     } else {
@@ -129,18 +150,6 @@ fn debt(
     };
     let group = sub.is_shared().then(|| sub.filter.to_string());
     Some(Owed { tag: message.tag, life: no, sub: place, group, sent, acknowledged, excusable, missing })
-}
-
-/// Whether the session published the message itself, and ever subscribed to the filter with No
-/// Local.
-fn may_be_kept_from_its_publisher(
-    model: &Model<'_>,
-    message: &Published<'_>,
-    life: LifeNo,
-    sub: &Sub<'_>,
-) -> bool {
-    let mut same = model.subs_of(life).iter().filter(|other| other.filter == sub.filter);
-    message.client_id == Some(model.life(life).client_id) && same.any(|other| other.options.no_local)
 }
 
 /// A reason recorded for any client. The end of a session is a reason only for QoS 2, where the

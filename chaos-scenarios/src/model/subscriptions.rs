@@ -98,8 +98,11 @@ impl<'a> Model<'a> {
         if sub.carried || since >= from || sub.unsubscribing.is_some() {
             return None;
         }
-        let same = self.subs_of(life).iter().filter(|other| other.options.filter == sub.options.filter);
-        let replacing = same.filter(|other| other.requested > sub.requested && other.requested < until);
+        let later = self
+            .subs_of(life)
+            .iter()
+            .filter(|other| other.requested > sub.requested && other.requested < until);
+        let replacing = later.filter(|other| other.options.filter == sub.options.filter);
         let least = replacing.map(|other| match other.answered {
             Some((_, Grant::Granted(qos))) => qos,
             Some((_, Grant::Refused(_) | Grant::Undone(_))) => Qos::AtMostOnce,
