@@ -6,6 +6,7 @@
 //! of them.
 
 mod architectures;
+mod cores;
 mod held;
 mod load;
 mod members;
@@ -36,6 +37,8 @@ pub(crate) struct Options {
     pub(crate) misuse: bool,
     /// Whether to measure the memory and disk of a cluster's members instead.
     pub(crate) members: bool,
+    /// Whether to measure what a second processor core brings instead.
+    pub(crate) cores: bool,
     /// Measure instead what so many held messages do to a node and to a cluster.
     pub(crate) held: Vec<u32>,
     /// Measure only brokers or architectures whose name contains this.
@@ -75,6 +78,8 @@ fn measure(options: &Options) -> Result<String, Failure> {
         misuse::run(options, &runtime)
     } else if !options.held.is_empty() {
         held::run(options, &runtime)
+    } else if options.cores {
+        cores::run(options)
     } else if options.members {
         members::run(options, &runtime)
     } else if options.architectures {
@@ -116,6 +121,12 @@ fn options() -> Options {
                 .help("Measure instead how much memory and disk the members of a cluster need"),
         )
         .arg(
+            Arg::new("cores")
+                .long("cores")
+                .action(ArgAction::SetTrue)
+                .help("Measure instead how many more messages a node delivers with a second thread"),
+        )
+        .arg(
             Arg::new("held")
                 .long("held")
                 .value_name("MESSAGES")
@@ -139,6 +150,7 @@ fn options() -> Options {
         idle: number("idle") as usize,
         architectures: matches.get_flag("architectures"),
         misuse: matches.get_flag("misuse"),
+        cores: matches.get_flag("cores"),
         members: matches.get_flag("members"),
         held: matches.get_many("held").into_iter().flatten().copied().collect(),
         only: matches.get_one::<String>("only").cloned(),

@@ -1,5 +1,5 @@
 //! Between two threads: which pipes have something new for the other side. The other side is told
-//! once for all that one side did in a row, and not at all while it has not looked yet.
+//! once for several pipes, and not at all while it has not looked yet.
 
 use super::pipe::{Pipe, Side, lock};
 use super::portable::Parcel;
@@ -10,6 +10,10 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
+
+/// The other thread is told as soon as so many pipes have news. Otherwise it would be idle during a
+/// long turn, and this one during its work afterwards.
+const TOLD_AT_ONCE: usize = 16;
 
 /// What one thread leaves for another one.
 pub(super) struct Tray {
@@ -78,6 +82,8 @@ impl Line {
         told.push(pipe.clone());
         if told.len() == 1 {
             self.courier.borrow().wake_by_ref();
+        } else if told.len() == TOLD_AT_ONCE {
+            self.to_other.leave(|state| state.rung.append(&mut told));
         }
     }
 }
@@ -121,5 +127,20 @@ impl<F: FnMut(Arc<Pipe>, Parcel) + Unpin> Future for Courier<F> {
 impl fmt::Debug for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Line").field("side", &self.side).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Line, Pipe, Side, TOLD_AT_ONCE, Tray, lock};
+
+    #[test]
+    fn the_other_thread_has_work_before_a_long_turn_ends() {
+        let tray = Tray::new();
+        let line = Line::new(Side::Core, tray.clone());
+        for told in 1..=3 * TOLD_AT_ONCE {
+            line.tell(&Pipe::new());
+            assert_eq!(lock(&tray.state).rung.len(), told - told % TOLD_AT_ONCE);
+        }
     }
 }

@@ -1,8 +1,8 @@
 //! More threads for sockets, for a node that has more to do than one thread can.
 //!
 //! A connection begins on the node's own thread, which reads, decides and writes, and needs nobody
-//! else for that. While that thread is busy, it gives the sockets of connections that have something
-//! to say to other threads, until all have as much to do ([`balance`]). They come back when those have
+//! else for that. While that thread is busy, it gives the sockets of connections that are in
+//! use to other threads, until all have as much to do ([`balance`]). They come back when those have
 //! more to do, when one thread can do it all, and when their clients are silent.
 //!
 //! ```text
@@ -13,7 +13,7 @@
 //! The connection notices nothing: its end of the pipe reads and writes like the socket, and has it again
 //! once it has come back. A pipe holds
 //! as little as a socket's own buffer, so a slow client is as slow as before. Each thread tells the
-//! other one once for everything that its tasks did in a row ([`line`]).
+//! other one about several pipes at once ([`line`]).
 
 mod balance;
 mod line;

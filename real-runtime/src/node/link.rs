@@ -14,7 +14,7 @@
 use super::outbox::Outbox;
 use super::portion::Portion;
 use super::silent::Seen;
-use super::{Node, SharedNode};
+use super::{Node, SharedNode, Spread};
 use crate::net::Stream;
 use broker_core::ids::ConnId;
 use bytes::Bytes;
@@ -29,6 +29,10 @@ use tokio::time::Sleep;
 
 /// How many reads one connection gets before the others have their turn.
 const READS_A_POLL: usize = 4;
+
+/// A socket stays with the node's own thread for so many reads and writes. A move costs more than it
+/// saves for a client that connects, publishes a reading and leaves.
+pub(super) const USES_AT_HOME: u8 = 8;
 
 /// A connection, shared by its task and by the turns that write to it.
 #[derive(Debug)]
@@ -53,6 +57,8 @@ struct Io<S> {
     farewell: bool,
     /// What was seen since the last look for silent connections.
     seen: Seen,
+    /// How often bytes were read or written, up to [`USES_AT_HOME`].
+    uses: u8,
     /// Whether the task is to give up the socket.
     is_to_go: bool,
     /// Wakes the connection's task. If a turn finds the socket full, the task is also woken when
@@ -83,6 +89,15 @@ impl<S> Io<S> {
             self.seen = Seen::Something;
         }
     }
+
+    /// Offers the socket, which was just used, to other threads. Returns whether it has moved.
+    fn offer(&mut self, threads: &mut Option<Box<dyn Spread<S>>>) -> bool {
+        if self.uses < USES_AT_HOME {
+            self.uses += 1;
+            return false;
+        }
+        threads.as_mut().is_some_and(|threads| threads.take(&mut self.stream))
+    }
 }
 
 impl<S: Stream> Link<S> {
@@ -97,6 +112,7 @@ impl<S: Stream> Link<S> {
             stalled: false,
             farewell: false,
             seen: Seen::New,
+            uses: 0,
             is_to_go: false,
             waker: Waker::noop().clone(),
         };
@@ -169,7 +185,7 @@ impl<S: Stream> Link<S> {
 
     /// Writes what is queued, at the end of a turn. Returns the number of bytes that the core may
     /// count as sent.
-    pub(super) fn flush(&self) -> usize {
+    pub(super) fn flush(&self, threads: &mut Option<Box<dyn Spread<S>>>) -> usize {
         let mut io = self.io.borrow_mut();
         let io = &mut *io;
         io.touched = false;
@@ -184,6 +200,11 @@ impl<S: Stream> Link<S> {
                 io.phase = Phase::Deaf;
             }
             // In `Closing`, the task finds the same error itself.
+            io.waker.wake_by_ref();
+        }
+        // Subscribers with QoS 0 never say anything, so writing has to move their sockets.
+        if io.phase == Phase::Open && io.outbox.is_empty() && io.offer(threads) {
+            // The task still waits for the socket itself.
             io.waker.wake_by_ref();
         }
         match io.phase {
@@ -238,7 +259,7 @@ impl<S: Stream> LinkTask<S> {
                     let (began, length) = (node.clock.now(), read.bytes.len());
                     node.received(conn, read.bytes);
                     let work = node.clock.now().saturating_since(began);
-                    let has_moved = node.spread.as_mut().is_some_and(|threads| threads.take(&mut io.stream));
+                    let has_moved = io.offer(&mut node.spread);
                     if io.portion.learn(length, work) || read.filled || has_moved {
                         break;
                     }

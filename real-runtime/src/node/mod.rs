@@ -480,16 +480,17 @@ impl<S: Stream> Node<S> {
         }
     }
 
+    /// Members come first: they work on their frames while this node writes to its clients.
     fn flush(&mut self) {
+        self.flush_peers();
         let mut touched = std::mem::take(&mut self.touched);
         for link in touched.drain(..) {
-            let sent = link.flush();
+            let sent = link.flush(&mut self.spread);
             if sent > 0 {
                 self.sent(link.conn(), sent);
             }
         }
         self.touched = touched;
-        self.flush_peers();
     }
 }
 

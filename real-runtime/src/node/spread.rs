@@ -8,7 +8,7 @@ use broker_core::time::Instant;
 pub trait Spread<S> {
     /// Called in each turn: decides how many connections move next.
     fn look(&mut self, now: Instant);
-    /// Called for a connection that has just said something. If it is to move, puts something into
+    /// Called for a connection that was just read or written. If it is to move, puts something into
     /// the place of `stream` that reads and writes as that did, and returns true.
     fn take(&mut self, stream: &mut S) -> bool;
 }

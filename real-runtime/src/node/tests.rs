@@ -1,6 +1,7 @@
 //! Tests the loop with a scripted core, in-memory streams and a scripted disk.
 
 mod silent;
+mod spread;
 
 use super::{Authenticator, Bounds, CheckBounds, Node, Parts, SharedNode, Turns};
 use crate::auth::{Anonymous, PasswordGate, Passwords};

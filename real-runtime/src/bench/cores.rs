@@ -1,0 +1,170 @@
+//! Measures what a second thread for sockets brings, also on a machine with only two cores.
+//!
+//! Ordinary clients need as much processor time as the broker, and would take the second core. So these
+//! subscribe with QoS 0, and most of them read hundreds of messages in one call. The broker still
+//! sends each message on its own, because a publisher has only one under way.
+
+use crate::report::{row, spread};
+use crate::subject::{Running, free_addresses, quorate};
+use crate::{Options, failed, probe};
+use broker_core::codec::packet::{Connect, Publish, Subscribe, SubscribeFilter};
+use broker_core::codec::{Packet, Version, encode};
+use broker_core::ids::PacketId;
+use bytes::{Bytes, BytesMut};
+use real_runtime::failure::Failure;
+use real_runtime::measure::Door;
+use std::io::{self, Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
+use std::time::{Duration, Instant};
+use std::{fs, panic, thread};
+
+const PUBLISHERS: usize = 4;
+/// The subscribers of each publisher.
+const SUBSCRIBERS: usize = 250;
+const PAYLOAD_BYTES: usize = 64;
+/// How long the node gets to share its sockets out.
+const WARM_UP: Duration = Duration::from_secs(5);
+const MEASURED: Duration = Duration::from_secs(3);
+/// A message that takes longer is lost.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The answers of MQTT 3.1.1 that let a client in, and grant QoS 0 to SUBSCRIBE number 1.
+const CONNACK: &[u8] = &[0x20, 2, 0, 0];
+const SUBACK: &[u8] = &[0x90, 3, 0, 1, 0];
+const TITLES: [&str; 4] =
+    ["thousand deliveries a second", "CPU a delivery, µs", "broker, % of a core", "clients, % of a core"];
+
+/// Measures nodes without and with a thread for sockets, in turn, and returns the table.
+pub(crate) fn run(options: &Options) -> Result<String, Failure> {
+    let mut nodes = [("one thread", 0, Vec::new()), ("two threads", 1, Vec::new())];
+    for round in 1..=options.rounds {
+        for (name, io_threads, rounds) in &mut nodes {
+            eprintln!("round {round}: {name}");
+            rounds.push(measure(&start(*io_threads)?)?);
+        }
+    }
+    let mut out = format!(
+        "Made by `bench --cores --rounds {}`, {}.\n\
+         {PUBLISHERS} publishers with {SUBSCRIBERS} subscribers each, QoS 0, {PAYLOAD_BYTES} bytes.\n\n",
+        options.rounds,
+        probe::machine()
+    );
+    out += &row("", TITLES.map(str::to_owned).into_iter());
+    out += &row("---", TITLES.map(|_| "---:".to_owned()).into_iter());
+    for (name, _, rounds) in nodes {
+        let cell = |column: usize| {
+            let mut figures: Vec<f64> = rounds.iter().map(|round| round[column]).collect();
+            figures.sort_by(f64::total_cmp);
+            spread(&figures, 1.0)
+        };
+        out += &row(name, (0..TITLES.len()).map(cell));
+    }
+    Ok(out)
+}
+
+fn start(io_threads: u8) -> Result<Running, Failure> {
+    let program = quorate().ok_or_else(|| failed("find quorate", "build it first: cargo build --release"))?;
+    let folder = tempfile::tempdir().map_err(|error| failed("make a temporary folder", error))?;
+    let (address, file) = (free_addresses(1)?[0], folder.path().join("quorate.toml"));
+    let text = format!(
+        "listen = [\"{address}\"]\ndata = {:?}\n[log]\nlevel = \"error\"\n[net]\nio_threads_max = {io_threads}\n",
+        folder.path().join("data")
+    );
+    fs::write(&file, text).map_err(|error| failed("write a configuration", error))?;
+    let mut command = Command::new(program);
+    command.args(["serve", "--config"]).arg(file);
+    let mut node = Running::begin("quorate", command, Door::from(address), folder)?;
+    node.until_it_listens()?;
+    Ok(node)
+}
+
+/// One round. Returns the figures of [`TITLES`].
+fn measure(node: &Running) -> Result<[f64; 4], Failure> {
+    let topics = (0..PUBLISHERS).map(|number| Audience::connect(node.door().address(), number));
+    let mut topics = topics.collect::<io::Result<Vec<_>>>().map_err(|error| failed("connect", error))?;
+    deliver(&mut topics, WARM_UP)?;
+    let own = std::process::id();
+    let (begun, broker, clients) = (Instant::now(), probe::cpu(node.process())?, probe::cpu(own)?);
+    let delivered = deliver(&mut topics, MEASURED)? as f64;
+    let [time, broker, clients] =
+        [begun.elapsed(), probe::cpu(node.process())? - broker, probe::cpu(own)? - clients]
+            .map(|time| time.as_secs_f64());
+    Ok([delivered / time / 1e3, broker * 1e6 / delivered, broker / time * 100.0, clients / time * 100.0])
+}
+
+/// Lets all publishers publish for a time. Returns how many messages have arrived.
+fn deliver(topics: &mut [Audience], time: Duration) -> Result<usize, Failure> {
+    let end = Instant::now() + time;
+    let delivered: io::Result<usize> = thread::scope(|scope| {
+        let threads: Vec<_> =
+            topics.iter_mut().map(|topic| scope.spawn(move || topic.publish_until(end))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap_or_else(|why| panic::resume_unwind(why))).sum()
+    });
+    delivered.map_err(|error| failed("deliver all messages", error))
+}
+
+/// A publisher and its subscribers.
+struct Audience {
+    topic: String,
+    publisher: TcpStream,
+    subscribers: Vec<TcpStream>,
+}
+
+impl Audience {
+    fn connect(address: SocketAddr, number: usize) -> io::Result<Self> {
+        let topic = format!("cores/{number}");
+        let filters = vec![SubscribeFilter { filter: topic.as_str().into(), options: Default::default() }];
+        let id = PacketId::new(1).expect("1 is an identifier");
+        let subscribe =
+            bytes_of(&Packet::Subscribe(Subscribe { id, properties: Default::default(), filters }));
+        let subscriber = |index| {
+            let mut socket = connect(address, format!("subscriber-{number}-{index}"))?;
+            socket.write_all(&subscribe)?;
+            expect(&socket, SUBACK).map(|()| socket)
+        };
+        let subscribers = (0..SUBSCRIBERS).map(subscriber).collect::<io::Result<_>>()?;
+        Ok(Audience { topic, publisher: connect(address, format!("publisher-{number}"))?, subscribers })
+    }
+
+    /// Publishes one message after the other. The next one waits for the first subscriber, the last
+    /// one, and one more in turn. Returns the number of deliveries, once each has all messages in order.
+    fn publish_until(&mut self, end: Instant) -> io::Result<usize> {
+        let (mut messages, mut sent, mut read) = (0, Vec::new(), [0; SUBSCRIBERS]);
+        let mut catch_up = |index: usize, sent: &[u8]| {
+            expect(&self.subscribers[index], &sent[std::mem::replace(&mut read[index], sent.len())..])
+        };
+        while Instant::now() < end {
+            let payload = format!("{messages:PAYLOAD_BYTES$}");
+            let packet = bytes_of(&Packet::Publish(Publish::new(self.topic.as_str(), payload)));
+            self.publisher.write_all(&packet)?;
+            sent.extend_from_slice(&packet);
+            for index in [SUBSCRIBERS - 1, messages % SUBSCRIBERS, 0] {
+                catch_up(index, &sent)?;
+            }
+            messages += 1;
+        }
+        (0..SUBSCRIBERS).try_for_each(|index| catch_up(index, &sent))?;
+        Ok(messages * SUBSCRIBERS)
+    }
+}
+
+/// A client with a blocking socket: a runtime that watched it would be woken by every message.
+fn connect(address: SocketAddr, id: String) -> io::Result<TcpStream> {
+    let mut socket = TcpStream::connect(address)?;
+    socket.set_nodelay(true)?;
+    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.write_all(&bytes_of(&Packet::Connect(Box::new(Connect::new(Version::V3, id)))))?;
+    expect(&socket, CONNACK).map(|()| socket)
+}
+
+fn expect(mut socket: &TcpStream, wanted: &[u8]) -> io::Result<()> {
+    let mut found = vec![0; wanted.len()];
+    socket.read_exact(&mut found)?;
+    if found == wanted { Ok(()) } else { Err(io::Error::other("the broker sent something else")) }
+}
+
+fn bytes_of(packet: &Packet) -> Bytes {
+    let mut bytes = BytesMut::new();
+    encode(Version::V3, packet, &mut bytes);
+    bytes.freeze()
+}
