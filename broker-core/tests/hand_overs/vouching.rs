@@ -1,7 +1,9 @@
-//! Who hears a message answers its publisher for the leader, but not for a former one.
+//! A message that passes is answered in the name of the present leader, and of no other one.
 
 use crate::elected;
+use broker_core::face::Input;
 use broker_core::ids::{NodeId, ShardId};
+use bytes::Bytes;
 
 /// The kinds of the frames `Passed` and `NotVouched`.
 const PASSED: u8 = 0x23;
@@ -31,4 +33,25 @@ fn who_cannot_reach_the_publisher_leaves_the_answer_to_the_leader() {
         let answer = nodes.ask_to_vouch(shard, term, (leader, others[0], others[1]));
         assert_eq!(answer, [(leader, NOT_VOUCHED)]);
     }
+}
+
+#[test]
+fn the_node_of_a_publisher_believes_only_the_leader_that_it_follows() {
+    let is_believed = |term: &u8| {
+        let (mut nodes, shard) = (elected(1), ShardId(0));
+        let leader = nodes.leaders()[&shard];
+        let own = if leader == NodeId(1) { 2 } else { 1 };
+        let gateway = NodeId(own.into());
+        nodes.connect(gateway);
+        // The first publish is an entry. The second one is to pass, and stays on its way.
+        nodes.publish(gateway, shard);
+        nodes.settle();
+        nodes.publish(gateway, shard);
+        assert_eq!(nodes.acknowledged, 1);
+        let (head, answers, provided) = ([6, PASSED, 0, own, 1, 0], [1, 0, 1, 1], [1, *term, 1]);
+        let frame = Bytes::from([&head[..], &answers, &provided].concat());
+        nodes.input(gateway, Input::PeerFrame { peer: leader, frame });
+        nodes.acknowledged == 2
+    };
+    assert_eq!((0..10).filter(is_believed).count(), 1, "a leader has one term");
 }
