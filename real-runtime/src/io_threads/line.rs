@@ -83,6 +83,15 @@ impl Line {
         if told.len() == 1 {
             self.courier.borrow().wake_by_ref();
         } else if told.len() == TOLD_AT_ONCE {
+            drop(told);
+            self.tell_now();
+        }
+    }
+
+    /// Hands the other side all pipes that it is to look at.
+    pub(super) fn tell_now(&self) {
+        let mut told = self.told.borrow_mut();
+        if !told.is_empty() {
             self.to_other.leave(|state| state.rung.append(&mut told));
         }
     }
@@ -116,10 +125,7 @@ impl<F: FnMut(Arc<Pipe>, Parcel) + Unpin> Future for Courier<F> {
         drop(state);
         sockets.into_iter().for_each(|(pipe, socket)| (courier.welcome)(pipe, socket));
         rung.iter().for_each(|pipe| pipe.answer(line.side));
-        let mut told = line.told.borrow_mut();
-        if !told.is_empty() {
-            line.to_other.leave(|state| state.rung.append(&mut told));
-        }
+        line.tell_now();
         if is_closed { Poll::Ready(()) } else { Poll::Pending }
     }
 }

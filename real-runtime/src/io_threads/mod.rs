@@ -17,6 +17,7 @@
 
 mod balance;
 mod line;
+mod pick;
 mod pipe;
 mod portable;
 mod pump;
@@ -29,6 +30,7 @@ use crate::tls::SecureStream;
 use balance::{Balance, LOOK_EVERY, Move, Way};
 use broker_core::time::Instant;
 use line::{Courier, Line, Tray};
+use pick::Picker;
 use pipe::{End, Pipe, Side, WAY_BYTES_MAX, lock};
 use portable::{Parcel, send_off};
 use pump::{Pump, Scratch};
@@ -58,6 +60,8 @@ pub struct IoThreads {
     balance: Balance,
     looked_at: Instant,
     next: Option<Move>,
+    /// Picks from the sockets of the node's own thread.
+    picker: Picker,
 }
 
 /// One of them.
@@ -65,12 +69,27 @@ struct Helper {
     line: Rc<Line>,
     tray: Arc<Tray>,
     used_ns: Arc<AtomicU64>,
+    /// Picks from its sockets.
+    picker: Picker,
 }
 
 impl IoThreads {
     /// At most so many threads.
     pub fn new(threads_max: usize, now: Instant) -> Self {
-        IoThreads { threads_max, threads: Vec::new(), balance: Balance::new(), looked_at: now, next: None }
+        let (threads, next, picker) = Default::default();
+        IoThreads { threads_max, threads, balance: Balance::new(), looked_at: now, next, picker }
+    }
+
+    /// The picker of the thread that has this socket. `None` if the socket cannot move.
+    fn picker_of(&mut self, stream: &SecureStream<TcpStream>) -> Option<&mut Picker> {
+        match stream {
+            SecureStream::Plain(..) | SecureStream::Accepted(_) => Some(&mut self.picker),
+            SecureStream::Distant(distant, _) => {
+                let helper = self.threads.iter_mut().find(|helper| distant.is_at(&helper.line))?;
+                Some(&mut helper.picker)
+            }
+            SecureStream::Web(_) | SecureStream::Dialled(_) => None,
+        }
     }
 
     /// Looks at what each thread has to do, and decides which sockets may move.
@@ -81,6 +100,9 @@ impl IoThreads {
         }
         let left = self.next.map_or(0, |next| next.count);
         self.next = self.balance.look(passed, own_use(), &others, left);
+        let count = self.next.map_or(0, |next| next.count);
+        self.picker.plan(count);
+        self.threads.iter_mut().for_each(|helper| helper.picker.plan(count));
         if !self.next.is_some_and(|next| next.way == Way::To(self.threads.len())) {
             return;
         }
@@ -108,7 +130,8 @@ impl Spread<SecureStream<TcpStream>> for IoThreads {
 
     fn take(&mut self, stream: &mut SecureStream<TcpStream>) -> bool {
         settle(stream);
-        let Some(next) = self.next.as_mut().filter(|next| next.count > 0) else { return false };
+        let is_picked = self.picker_of(stream).is_some_and(Picker::picks);
+        let Some(next) = self.next.as_mut().filter(|next| is_picked && next.count > 0) else { return false };
         match (next.way, &*stream) {
             (Way::To(thread), SecureStream::Plain(..) | SecureStream::Accepted(_)) => {
                 let helper = &self.threads[thread];
@@ -128,6 +151,14 @@ impl Spread<SecureStream<TcpStream>> for IoThreads {
             }
             _ => false,
         }
+    }
+
+    fn serves(&self, stream: &SecureStream<TcpStream>) -> bool {
+        matches!(stream, SecureStream::Distant(..))
+    }
+
+    fn wake(&self) {
+        self.threads.iter().for_each(|helper| helper.line.tell_now());
     }
 }
 
@@ -155,7 +186,7 @@ impl Helper {
         is_started.recv().map_err(io::Error::other)??;
         let line = Line::new(Side::Core, to_helper.clone());
         spawn_local(Courier { line: line.clone(), from_other: to_core, welcome: |_, _| {} });
-        Ok(Helper { line, tray: to_helper, used_ns })
+        Ok(Helper { line, tray: to_helper, used_ns, picker: Picker::default() })
     }
 
     /// The processor time that it has used.

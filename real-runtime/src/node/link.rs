@@ -123,6 +123,10 @@ impl<S: Stream> Link<S> {
         self.conn
     }
 
+    pub(super) fn is_served_by(&self, threads: &dyn Spread<S>) -> bool {
+        threads.serves(&self.io.borrow().stream)
+    }
+
     /// Queues `bytes`. Returns true if the link was not yet on the current turn's list of links to
     /// write to.
     pub(super) fn push(&self, bytes: Bytes) -> bool {

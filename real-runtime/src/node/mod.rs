@@ -405,7 +405,9 @@ impl<S: Stream> Node<S> {
         }
         self.tell_room(now);
         self.gather_traces(now);
-        self.flush();
+        // Members come first: they work on their frames while this node writes to its clients.
+        self.flush_peers();
+        self.flush_clients();
         if self.stopping && !self.idle {
             // Only a turn that found nothing to do may be the last.
             self.mark();
@@ -478,19 +480,6 @@ impl<S: Stream> Node<S> {
                 self.events.write(now, &event);
             }
         }
-    }
-
-    /// Members come first: they work on their frames while this node writes to its clients.
-    fn flush(&mut self) {
-        self.flush_peers();
-        let mut touched = std::mem::take(&mut self.touched);
-        for link in touched.drain(..) {
-            let sent = link.flush(&mut self.spread);
-            if sent > 0 {
-                self.sent(link.conn(), sent);
-            }
-        }
-        self.touched = touched;
     }
 }
 

@@ -1,8 +1,12 @@
-//! When sockets are offered to other threads.
+//! When sockets are offered to other threads, and when those get their work.
 
 use super::{Bench, Bytes, ConnId, DuplexStream, Input, Instant, Output, duplex, run};
 use crate::node::Spread;
 use crate::node::link::USES_AT_HOME;
+use std::cell::{Cell, RefCell};
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Waker};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Puts its stream in the place of the first one that is offered, and keeps that one open.
@@ -42,5 +46,52 @@ fn a_client_that_only_listens_moves_after_some_messages_and_is_still_heard() {
         assert_eq!(at_home.read(&mut [0; 100]).await.expect("open"), messages);
         moved.write_all(b"ping").await.expect("open");
         bench.until("it is read where it is now", |seen| seen.received == 4).await;
+    });
+}
+
+/// Serves every second stream that it is asked about. Notes which clients have news when it is woken.
+struct EverySecond {
+    serves_next: Cell<bool>,
+    clients: RefCell<Vec<DuplexStream>>,
+    had_news: Rc<RefCell<Vec<Vec<bool>>>>,
+}
+
+impl Spread<DuplexStream> for EverySecond {
+    fn look(&mut self, _: Instant) {}
+
+    fn take(&mut self, _: &mut DuplexStream) -> bool {
+        false
+    }
+
+    fn serves(&self, _: &DuplexStream) -> bool {
+        self.serves_next.replace(!self.serves_next.get())
+    }
+
+    fn wake(&self) {
+        let mut context = Context::from_waker(Waker::noop());
+        let has_news = |client: &mut DuplexStream| pin!(client.read_u8()).poll(&mut context).is_ready();
+        self.had_news.borrow_mut().push(self.clients.borrow_mut().iter_mut().map(has_news).collect());
+    }
+}
+
+#[test]
+fn other_threads_get_their_work_before_the_node_writes_to_its_own_sockets() {
+    run(async {
+        let bench = Bench::new(|_, input, out| {
+            if let Input::SnapshotStored { .. } = input {
+                let send = |conn| Output::SendClient { conn: ConnId(conn), bytes: Bytes::from_static(b"x") };
+                out.extend((1..=4).map(send));
+            }
+        });
+        let (clients, streams): (Vec<_>, Vec<_>) = (1..=4).map(|_| duplex(100)).unzip();
+        let had_news = Rc::new(RefCell::new(Vec::new()));
+        let threads =
+            EverySecond { serves_next: false.into(), clients: clients.into(), had_news: had_news.clone() };
+        bench.node.borrow_mut().spread_over(Box::new(threads));
+        assert!(streams.into_iter().all(|stream| bench.open(stream)));
+        bench.disk.change(|disk| disk.reports.snapshots.push(Default::default()));
+        bench.until("all is sent", |seen| seen.sent == 4).await;
+        let first = had_news.take().into_iter().find(|news| news.contains(&true));
+        assert_eq!(first, Some(vec![false, true, false, true]));
     });
 }
