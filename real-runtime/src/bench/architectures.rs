@@ -3,16 +3,14 @@
 
 use crate::load::{Load, Shape, Workload};
 use crate::report::{row, spread};
-use crate::subject::{Running, free_addresses, quorate};
+use crate::subject::{Running, cluster_table, free_addresses, new_folder};
 use crate::{Options, failed, probe};
 use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
 use real_runtime::config::ArchitectureOption;
 use real_runtime::failure::Failure;
 use real_runtime::measure::{BenchClient, Door};
-use std::fs;
 use std::io;
-use std::process::Command;
 use std::time::Duration;
 use tokio::runtime::LocalRuntime;
 use tokio::time::timeout;
@@ -116,33 +114,17 @@ pub(crate) async fn until_heard(first: &Door, last: &Door) -> io::Result<()> {
 
 /// Starts the nodes. The centralized architecture has only one.
 pub(crate) fn start(name: &'static str, architecture: ArchitectureOption) -> Result<Vec<Running>, Failure> {
-    let program = quorate().ok_or_else(|| failed("find quorate", "build it first: cargo build --release"))?;
     let is_cluster = architecture != ArchitectureOption::Centralized;
     let count = if is_cluster { NODES } else { 1 };
     let addresses = free_addresses(2 * count)?;
     let (clients, members) = addresses.split_at(count);
-    let list: Vec<String> = (1..)
-        .zip(members)
-        .map(|(node, address)| format!("{{ node = {node}, address = \"{address}\" }}"))
-        .collect();
     let mut nodes = Vec::with_capacity(count);
     for (index, address) in clients.iter().enumerate() {
-        let folder = tempfile::tempdir().map_err(|error| failed("make a temporary folder", error))?;
-        let data = folder.path().join("data");
-        let mut text = format!("listen = [\"{address}\"]\ndata = {data:?}\n[log]\nlevel = \"error\"\n");
-        if is_cluster {
-            text += &format!(
-                "[cluster]\nname = \"bench\"\nnode = {}\nlisten = \"{}\"\narchitecture = \"{name}\"\nmembers = [{}]\n",
-                index + 1,
-                members[index],
-                list.join(", ")
-            );
-        }
-        let file = folder.path().join("quorate.toml");
-        fs::write(&file, text).map_err(|error| failed("write a configuration", error))?;
-        let mut command = Command::new(&program);
-        command.args(["serve", "--config"]).arg(file);
-        nodes.push(Running::begin(name, command, Door::from(*address), folder)?);
+        let options = match is_cluster {
+            true => format!("{}architecture = \"{name}\"", cluster_table(members, index)),
+            false => String::new(),
+        };
+        nodes.push(Running::node(name, *address, &options, new_folder()?)?);
     }
     nodes.iter_mut().try_for_each(Running::until_it_listens)?;
     Ok(nodes)

@@ -5,19 +5,17 @@
 //! sends each message on its own, because a publisher has only one under way.
 
 use crate::report::{row, spread};
-use crate::subject::{Running, free_addresses, quorate};
+use crate::subject::{Running, free_addresses, new_folder};
 use crate::{Options, failed, probe};
 use broker_core::codec::packet::{Connect, Publish, Subscribe, SubscribeFilter};
 use broker_core::codec::{Packet, Version, encode};
 use broker_core::ids::PacketId;
 use bytes::{Bytes, BytesMut};
 use real_runtime::failure::Failure;
-use real_runtime::measure::Door;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{fs, panic, thread};
+use std::{panic, thread};
 
 const PUBLISHERS: usize = 4;
 /// The subscribers of each publisher.
@@ -63,17 +61,8 @@ pub(crate) fn run(options: &Options) -> Result<String, Failure> {
 }
 
 fn start(io_threads: u8) -> Result<Running, Failure> {
-    let program = quorate().ok_or_else(|| failed("find quorate", "build it first: cargo build --release"))?;
-    let folder = tempfile::tempdir().map_err(|error| failed("make a temporary folder", error))?;
-    let (address, file) = (free_addresses(1)?[0], folder.path().join("quorate.toml"));
-    let text = format!(
-        "listen = [\"{address}\"]\ndata = {:?}\n[log]\nlevel = \"error\"\n[net]\nio_threads_max = {io_threads}\n",
-        folder.path().join("data")
-    );
-    fs::write(&file, text).map_err(|error| failed("write a configuration", error))?;
-    let mut command = Command::new(program);
-    command.args(["serve", "--config"]).arg(file);
-    let mut node = Running::begin("quorate", command, Door::from(address), folder)?;
+    let options = format!("net.io_threads_max = {io_threads}");
+    let mut node = Running::node("quorate", free_addresses(1)?[0], &options, new_folder()?)?;
     node.until_it_listens()?;
     Ok(node)
 }

@@ -3,7 +3,7 @@
 
 mod clients;
 
-use crate::subject::{Running, free_addresses, quorate};
+use crate::subject::{Running, free_addresses, new_folder, quorate};
 use crate::{Options, failed, probe};
 use broker_core::codec::packet::{Ack, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode};
@@ -13,7 +13,6 @@ use clients::Misuse;
 use real_runtime::failure::Failure;
 use real_runtime::measure::{BenchClient, Door};
 use std::fmt::Write as _;
-use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -131,22 +130,17 @@ struct Target {
 
 impl Target {
     fn start() -> Result<Self, Failure> {
-        let program = quorate().ok_or_else(|| failed("find quorate", "build it first"))?;
-        let folder = tempfile::tempdir().map_err(|error| failed("make a temporary folder", error))?;
+        let program = quorate()?;
+        let folder = new_folder()?;
         let addresses = free_addresses(2)?;
         let (plain, tls) = (addresses[0], addresses[1]);
         prepare(&program, folder.path()).map_err(|error| failed("prepare a broker", error))?;
         let path = folder.path().display();
-        let text = format!(
-            "listen = [\"{plain}\"]\ndata = \"{path}/data\"\nallow_anonymous = true\npassword_file = \"{path}/passwords\"\n\
-             [log]\nlevel = \"error\"\n\
+        let options = format!(
+            "allow_anonymous = true\npassword_file = \"{path}/passwords\"\n\
              [tls]\nlisten = [\"{tls}\"]\ncertificate = \"{path}/certs/broker.crt\"\nkey = \"{path}/certs/broker.key\"\n"
         );
-        let file = folder.path().join("quorate.toml");
-        fs::write(&file, text).map_err(|error| failed("write a configuration", error))?;
-        let mut command = Command::new(program);
-        command.args(["serve", "--config"]).arg(file);
-        let mut broker = Running::begin("quorate", command, Door::from(plain), folder)?;
+        let mut broker = Running::node("quorate", plain, &options, folder)?;
         broker.until_it_listens()?;
         Ok(Target { broker, tls })
     }

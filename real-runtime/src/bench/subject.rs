@@ -45,7 +45,7 @@ impl Subject {
     /// Where its program is, if it is installed.
     pub(crate) fn program(self) -> Option<PathBuf> {
         match self {
-            Subject::QuorateAsync | Subject::QuorateSync | Subject::QuorateTls => quorate(),
+            Subject::QuorateAsync | Subject::QuorateSync | Subject::QuorateTls => quorate().ok(),
             Subject::Mosquitto => find("mosquitto"),
             Subject::Rumqttd => find("rumqttd"),
         }
@@ -54,7 +54,7 @@ impl Subject {
     /// Starts it and waits until it accepts connections.
     pub(crate) fn start(self) -> Result<Running, Failure> {
         let program = self.program().ok_or_else(|| failed("start", self.name()))?;
-        let folder = tempfile::tempdir().map_err(|error| failed("make a temporary folder", error))?;
+        let folder = new_folder()?;
         let address = free_addresses(1)?[0];
         let mut door = Door::from(address);
         if self == Subject::QuorateTls {
@@ -137,8 +137,24 @@ pub(crate) struct Running {
 }
 
 impl Running {
+    /// Starts a node that serves clients at `address`, and logs only errors. `options` are further
+    /// lines of its configuration.
+    pub(crate) fn node(
+        name: &'static str,
+        address: SocketAddr,
+        options: &str,
+        folder: tempfile::TempDir,
+    ) -> Result<Self, Failure> {
+        let (file, data) = (folder.path().join("quorate.toml"), folder.path().join("data"));
+        let text = format!("listen = [\"{address}\"]\ndata = {data:?}\nlog.level = \"error\"\n{options}");
+        fs::write(&file, text).map_err(|error| failed("write a configuration", error))?;
+        let mut command = Command::new(quorate()?);
+        command.args(["serve", "--config"]).arg(file);
+        Running::begin(name, command, Door::from(address), folder)
+    }
+
     /// Starts a process of a broker, which keeps its files in `folder`.
-    pub(crate) fn begin(
+    fn begin(
         name: &'static str,
         mut command: Command,
         door: Door,
@@ -191,10 +207,24 @@ impl Drop for Running {
     }
 }
 
-/// Where our own program is, if it is built.
-pub(crate) fn quorate() -> Option<PathBuf> {
-    let ours = std::env::current_exe().ok()?;
-    Some(ours.with_file_name("quorate")).filter(|path| path.is_file())
+/// Where our own program is.
+pub(crate) fn quorate() -> Result<PathBuf, Failure> {
+    let ours = std::env::current_exe().map_err(|error| failed("find quorate", error))?;
+    let program = Some(ours.with_file_name("quorate")).filter(|path| path.is_file());
+    program.ok_or_else(|| failed("find quorate", "build it first: cargo build --release"))
+}
+
+/// The table `[cluster]` of the member that listens on `members[index]`.
+pub(crate) fn cluster_table(members: &[SocketAddr], index: usize) -> String {
+    let member = |(node, address)| format!("{{ node = {node}, address = \"{address}\" }}");
+    let list = (1..).zip(members).map(member).collect::<Vec<_>>().join(", ");
+    let (node, listen) = (index + 1, members[index]);
+    format!("[cluster]\nname = \"bench\"\nnode = {node}\nlisten = \"{listen}\"\nmembers = [{list}]\n")
+}
+
+/// A folder that is removed when it is dropped.
+pub(crate) fn new_folder() -> Result<tempfile::TempDir, Failure> {
+    tempfile::tempdir().map_err(|error| failed("make a temporary folder", error))
 }
 
 /// As many unused addresses on this machine as `count` says.

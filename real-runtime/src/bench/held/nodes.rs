@@ -3,7 +3,7 @@
 use super::fill::Publisher;
 use crate::architectures::until_let_in;
 use crate::members::taken;
-use crate::subject::{free_addresses, quorate};
+use crate::subject::{cluster_table, free_addresses, new_folder, quorate};
 use crate::{failed, probe};
 use broker_core::codec::QoS;
 use real_runtime::failure::Failure;
@@ -35,15 +35,10 @@ pub(super) struct Snapshots {
 impl Nodes {
     /// Starts nodes that may hold `messages` retained messages, and a little more.
     pub(super) fn start(count: usize, messages: usize) -> Result<Self, Failure> {
-        let program =
-            quorate().ok_or_else(|| failed("find quorate", "build it first: cargo build --release"))?;
-        let folder = tempfile::tempdir().map_err(|error| failed("make a temporary folder", error))?;
+        let program = quorate()?;
+        let folder = new_folder()?;
         let addresses = free_addresses(2 * count)?;
         let (clients, members) = addresses.split_at(count);
-        let list: Vec<String> = (1..)
-            .zip(members)
-            .map(|(node, address)| format!("{{ node = {node}, address = \"{address}\" }}"))
-            .collect();
         let retained_max = messages + 1_000;
         for (index, address) in clients.iter().enumerate() {
             let place = folder.path().join(index.to_string());
@@ -53,12 +48,7 @@ impl Nodes {
                 place.join("data")
             );
             if count > 1 {
-                text += &format!(
-                    "[cluster]\nname = \"bench\"\nnode = {}\nlisten = \"{}\"\nmembers = [{}]\n",
-                    index + 1,
-                    members[index],
-                    list.join(", ")
-                );
+                text += &cluster_table(members, index);
             }
             fs::create_dir(&place)
                 .and_then(|()| fs::write(place.join("quorate.toml"), text))

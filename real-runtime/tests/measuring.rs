@@ -1,0 +1,26 @@
+//! The program `bench` starts its nodes, and fills its tables. No test judges how fast they are.
+
+#![cfg(all(target_os = "linux", not(madsim)))]
+
+use std::process::Command;
+
+/// Runs one round, and returns the rows of the table without its head.
+fn rows(arguments: &[&str]) -> Vec<Vec<String>> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+    let output = command.args(["--rounds", "1"]).args(arguments).output().expect("it is built");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let cells = |row: &str| row.split_terminator('|').map(|cell| cell.trim().to_owned()).collect();
+    let text = String::from_utf8(output.stdout).expect("text");
+    text.lines().filter_map(|line| line.strip_prefix('|')).skip(2).map(cells).collect()
+}
+
+/// `bench --cores` fails unless each of its 1,000 subscribers gets every message in order.
+#[test]
+fn a_busy_node_delivers_everything_with_one_thread_and_with_two() {
+    let rows = rows(&["--cores"]);
+    assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["one thread", "two threads"]);
+    for row in rows {
+        let deliveries = row[1].split(' ').next().and_then(|median| median.parse::<f64>().ok());
+        assert!(deliveries.is_some_and(|deliveries| deliveries > 0.0), "{row:?}");
+    }
+}
