@@ -14,6 +14,7 @@ mod identifiers;
 mod in_between;
 mod leaders;
 mod leases;
+mod lost_answer;
 mod many;
 mod members;
 mod passing;
@@ -35,7 +36,7 @@ use super::Story;
 use std::sync::LazyLock;
 
 /// Stories that are made for several nodes, the swarm first.
-const OWN: [Story; 45] = [
+const OWN: [Story; 46] = [
     crate::generator::cluster::CLUSTER_SWARM,
     queued::STORY,
     gateways::PUBLISHER,
@@ -81,6 +82,7 @@ const OWN: [Story; 45] = [
     broken_link::STORY,
     heard_by_one::STORY,
     subscribing::STORY,
+    lost_answer::STORY,
 ];
 
 /// Single-node stories that say nothing, or take too long, in a cluster.

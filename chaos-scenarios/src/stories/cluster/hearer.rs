@@ -8,7 +8,7 @@ use sim::scenario::{Architecture, FaultKind, Scenario};
 
 pub(super) const STORY: Story = Story::new(
     "answered-by-the-hearer",
-    "the node that hears a message answers its publisher for a leader that has been replaced, without those who have subscribed since; or its answer is lost, and the publisher waits for ever",
+    "the node that hears a message answers its publisher for a leader that has been replaced, without those who have subscribed since",
     "ours",
     make,
 );
