@@ -36,7 +36,11 @@ pub struct Why {
 /// fail.
 pub fn why(case: &Case, points: u64, runs: usize, jobs: usize, heard: &dyn Fn()) -> Option<Why> {
     let judged = case.trial();
-    let (cause, seen_at) = (judged.cause()?, judged.seen_at());
+    let cause = judged.cause()?;
+    // A lost message is reported at its acknowledgement. The crash that loses it comes later.
+    let history = case.perform(RunOptions::default()).history;
+    let causes = judged.finding().into_iter().flat_map(|finding| &finding.because.causes);
+    let seen_at = causes.map(|place| history.records[*place].at).fold(judged.seen_at(), Instant::max);
     let mut chances = between(case, &cause, (Instant::ZERO, seen_at), points, runs, jobs, heard);
     if let Some((before, after)) = steepest(&chances) {
         chances.extend(between(case, &cause, (before.from, after.from), points, runs, jobs, heard));

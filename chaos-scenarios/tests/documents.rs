@@ -61,11 +61,13 @@ fn the_page_about_chaos_shows_what_its_commands_print() {
             let _ = writeln!(text, "{line}");
         });
     };
-    show("run --scenario queued-at-crash --mistake early-acknowledgement --until-failure", 1);
+    show("run --scenario queued-at-crash --mistake early-acknowledgement --from 5 --until-failure", 1);
     show("shrink queued-at-crash 5 --mistake early-acknowledgement", usize::MAX);
     show("why target/findings/queued-at-crash-5/run.json", usize::MAX);
     show("replay target/findings/queued-at-crash-5/run.json --mistake none", usize::MAX);
     text.push_str("```\n");
+    assert!(text.contains("first: queued-at-crash 5:"), "the page shrinks another seed than it finds");
+    assert!(text.contains("it is decided between"), "the page shows no moment that decides");
     hold("chaos.md", "a planted mistake", &text);
 }
 

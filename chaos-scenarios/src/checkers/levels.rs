@@ -56,15 +56,17 @@ fn too_early(model: &Model<'_>) -> Option<Because> {
 /// A member that uses a lower level than before, although its disk kept all that it had written.
 fn falls_back(model: &Model<'_>) -> Option<Because> {
     let mut known: BTreeMap<NodeId, MemberReport<'_>> = BTreeMap::new();
-    // After any other end of a process, unsynced writes may be lost or were never made.
-    let lost =
-        model.ground.downs.iter().filter(|down| !matches!(down.why, NodeDown::Killed | NodeDown::Stopped));
-    let lost: Vec<(Place, NodeId)> = lost.map(|down| (down.place, down.node)).collect();
     accounts(model).filter(|account| !has_lost_its_disk(model, account.node)).find_map(|account| {
         let (node, level) = (account.node, account.level);
         let before = known.insert(node, account).filter(|before| before.level > level)?;
-        let may_fall =
-            lost.iter().any(|(place, which)| *which == node && (before.place..account.place).contains(place));
+        let downs = model.ground.downs.iter().filter(|down| down.node == node);
+        let mut downs = downs.filter(|down| (before.place..account.place).contains(&down.place));
+        let may_fall = downs.any(|down| match down.why {
+            NodeDown::Stopped => false,
+            NodeDown::Killed => down.at <= model.ground.written_at(node, model.at(before.place)),
+            // Unsynced writes may be lost or were never made.
+            _ => true,
+        });
         let what = format!("node {node} used level {level}, and level {} before", before.level);
         (!may_fall).then(|| Because::at(model, account.place, what).after([before.place]))
     })

@@ -247,6 +247,20 @@ impl<'a> Ground<'a> {
             + peers
     }
 
+    /// When a node had surely handed to its operating system what it decided to write at `at`. Such a write
+    /// waits in the process for the sync that runs.
+    pub(crate) fn written_at(&self, node: NodeId, at: Instant) -> Instant {
+        let spec = self.scenario.topology.nodes.iter().find(|spec| spec.node == node);
+        let extra_ms = self.windows.iter().filter_map(|window| match window.kind {
+            FaultKind::SlowSync { node: slow, extra_ms } if *slow == node && window.from <= at => {
+                Some(extra_ms)
+            }
+            _ => None,
+        });
+        at + Duration::from_micros(spec.map_or(0, |spec| spec.sync_us.max))
+            + Duration::from_millis(extra_ms.sum())
+    }
+
     /// By how much the nodes' clocks may be wrong over the whole run.
     pub fn clock_slack(&self) -> Duration {
         self.clock_slack

@@ -1,5 +1,5 @@
 //! A log for simulated disks, under engines without threads. The calls of a simulated disk take no
-//! time. The loop itself writes to the log at once, and syncs it later, in the loop's own time. A
+//! time. The loop itself writes to the log, and syncs it later, in the loop's own time. A
 //! crash in between loses what was not synced.
 //!
 //! The log does one thing at a time, in the same order as the real disk's thread (`thread.rs`).
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 /// A log whose syncs take time.
 pub struct TimedStorage<D> {
     wal: Wal<D>,
-    /// Writes that the log has no room for yet.
+    /// Writes that wait for the end of a sync, or for room in the log.
     backlog: Backlog,
     bounds: DiskBounds,
     sync_takes: Box<dyn FnMut() -> Duration>,
@@ -145,6 +145,7 @@ impl<D: Disk> TimedStorage<D> {
                 self.reports.persisted = Some(last);
                 self.bytes -= bytes;
                 self.full &= self.bytes > self.bounds.queue_bytes_max / 2;
+                self.append()?;
             }
             TimedWork::SnapshotPart => {
                 if let Some((mut job, upto)) = self.job.take() {
@@ -163,6 +164,10 @@ impl<D: Disk> TimedStorage<D> {
 
     /// Appends the writes that there is room for.
     fn append(&mut self) -> Result<(), WalError> {
+        // The running sync would save them too. On a real disk it does not.
+        if matches!(self.under_way, Some((TimedWork::Sync { .. }, _))) {
+            return Ok(());
+        }
         if let Some(last) = self.backlog.append_to(&mut self.wal)? {
             self.waiting = Some(last);
             self.due = self.due.or_else(|| Some(Instant::now() + self.bounds.sync_delay_max));

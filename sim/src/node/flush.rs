@@ -35,9 +35,19 @@ impl Flush {
         }
     }
 
+    /// A write comes while a sync runs. It is appended after that, and keeps its urgency.
+    pub(super) fn held_back(&mut self, urgent: bool) {
+        self.urgent |= urgent;
+    }
+
+    /// Whether a sync runs.
+    pub(super) fn is_syncing(&self) -> bool {
+        self.under_way.is_some()
+    }
+
     /// Whether a sync must start. If so, it counts as running from now on.
     pub(super) fn next(&mut self, now: Instant) -> Option<Next> {
-        if self.under_way.is_some() {
+        if self.is_syncing() {
             return None;
         }
         let write = self.waiting?;
@@ -76,10 +86,11 @@ mod tests {
         let now = Instant::ZERO;
         flush.appended(now, WriteId(1), true, PATIENCE);
         assert_eq!(flush.next(now), Some(Next::Sync));
-        flush.appended(now, WriteId(2), true, PATIENCE);
-        flush.appended(now, WriteId(3), true, PATIENCE);
+        flush.appended(now, WriteId(2), false, PATIENCE);
+        flush.held_back(true);
         assert_eq!(flush.next(now), None);
         assert_eq!(flush.done(), WriteId(1));
+        flush.appended(now, WriteId(3), false, PATIENCE);
         assert_eq!(flush.next(now), Some(Next::Sync));
         assert_eq!(flush.done(), WriteId(3));
         assert!(flush.is_idle());

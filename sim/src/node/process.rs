@@ -43,7 +43,7 @@ pub(super) struct Process {
     pub(super) turn_planned: bool,
     broker: Box<dyn Broker>,
     wal: Wal<SimDisk>,
-    /// The writes that the log has no room for.
+    /// The writes that wait for the end of a sync, or for room in the log.
     backlog: Backlog,
     /// The room that the core was last told about.
     room: Room,
@@ -139,7 +139,7 @@ impl Process {
                 self.wake_at = None;
                 self.inbox.push_back(Input::Wake);
             }
-            Happening::SyncDone(..) => self.sync_done(node)?,
+            Happening::SyncDone(..) => self.sync_done(node, stage)?,
             Happening::SyncDue(..) => {
                 self.plan_sync(node, stage);
                 return Ok(());
@@ -149,7 +149,7 @@ impl Process {
                 self.wal.prepare().map_err(Failure::Wal)?;
                 self.append(node, stage, true)?;
             }
-            Happening::SnapshotDone(..) => self.snapshot_done(node.local(stage))?,
+            Happening::SnapshotDone(..) => self.snapshot_done(node, stage)?,
             Happening::Checked(_, _, conn) => self.checked(stage, conn, scenario),
             _ => return Ok(()),
         }
@@ -244,7 +244,12 @@ impl Process {
                     stage.note("persist", &[ix, write.0, record.lsn.0, urgent.into()], &record.body);
                 }
                 self.backlog.push(write, records);
-                self.append(node, stage, urgent)?;
+                // The running sync would save this write too. On a real disk it does not.
+                if self.flush.is_syncing() {
+                    self.flush.held_back(urgent);
+                } else {
+                    self.append(node, stage, urgent)?;
+                }
             }
             Output::Snapshot(snapshot) => {
                 stage.note("snapshot", &[ix, snapshot.upto.0], b"");
@@ -288,6 +293,11 @@ impl Process {
         Ok(())
     }
 
+    /// Appends what has come during a sync.
+    fn append_held(&mut self, node: &Node, stage: &mut Stage) -> Result<(), Failure> {
+        if self.backlog.is_empty() { Ok(()) } else { self.append(node, stage, false) }
+    }
+
     /// Tells the core how much room the log has left.
     fn tell_room(&mut self, now: Instant) -> Result<(), Failure> {
         self.wal.look();
@@ -312,10 +322,11 @@ impl Process {
 
     /// Syncs the disk when the time of the sync is over. Therefore, a crash during that time finds
     /// nothing synced.
-    fn sync_done(&mut self, node: &mut Node) -> Result<(), Failure> {
+    fn sync_done(&mut self, node: &mut Node, stage: &mut Stage) -> Result<(), Failure> {
         self.wal.sync().map_err(Failure::Wal)?;
         let write = self.flush.done();
         self.inbox.push_back(Input::Persisted { write });
+        self.append_held(node, stage)?;
         // Now and then, do what a disk thread does when it has nothing else to do.
         if self.flush.is_idle() && node.host.dice.percent(25) {
             self.wal.attest().map_err(Failure::Wal)?;
@@ -324,10 +335,12 @@ impl Process {
         Ok(())
     }
 
-    fn snapshot_done(&mut self, now: Instant) -> Result<(), Failure> {
+    fn snapshot_done(&mut self, node: &Node, stage: &mut Stage) -> Result<(), Failure> {
         let Some(snapshot) = self.snapshot.take() else {
             return Ok(());
         };
+        self.append_held(node, stage)?;
+        let now = node.local(stage);
         let (wal, broker, upto) = (&mut self.wal, &mut self.broker, snapshot.upto);
         // The snapshot may cover records that are themselves waiting for room.
         let stored =

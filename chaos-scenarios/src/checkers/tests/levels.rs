@@ -53,11 +53,16 @@ fn who_leaves_before_the_level_rises_or_joins_after_it_is_not_asked() {
 
 #[test]
 fn a_level_falls_back_only_where_writes_may_be_lost() {
-    for (why, may_fall) in
-        [(NodeDown::Killed, false), (NodeDown::Stopped, false), (NodeDown::PowerLost, true)]
-    {
+    // A sync takes 3 ms at most.
+    for (why, after_ms, may_fall) in [
+        (NodeDown::Killed, 3, true),
+        (NodeDown::Killed, 4, false),
+        (NodeDown::Stopped, 1, false),
+        (NodeDown::PowerLost, 4, true),
+    ] {
         let mut tale = founded();
         knows(&mut tale, HERE, Level::NEWEST, &[1, 2, 3]);
+        tale.wait_ms(after_ms - 1);
         tale.goes_down(why, &[]);
         tale.starts();
         knows(&mut tale, HERE, Level::FIRST, &[1, 2, 3]);

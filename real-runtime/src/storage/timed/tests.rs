@@ -65,6 +65,7 @@ fn a_sync_takes_time_and_the_next_one_is_of_all_that_came_meanwhile() {
         assert_eq!(disk.syncs.load(Ordering::SeqCst), before, "a crash now would lose it");
         bench.write(10, true);
         bench.write(10, false);
+        assert_eq!(bench.storage.wal.last_lsn(), Lsn(1), "the running sync must not save these");
         assert_eq!((bench.persisted().await, elapsed(begun)), (Some(1), SYNC));
         assert_eq!((bench.persisted().await, elapsed(begun)), (Some(3), 2 * SYNC));
     });
