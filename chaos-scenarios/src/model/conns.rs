@@ -139,6 +139,18 @@ impl<'a> Conn<'a> {
         ground.calm(closed_at.min(noticed_at), until.max(detached_at)).then_some(detached_at)
     }
 
+    /// When the client sent the last PINGREQ that was answered. The broker still held the connection then.
+    /// Unlike `alive_at`, this does not say that earlier packets have taken effect.
+    pub(super) fn pinged_at(&self, history: &History) -> Option<Instant> {
+        let records = self.places.iter().map(|place| &history.records[*place]);
+        let pings = records
+            .clone()
+            .filter(|record| matches!(record.what, What::Sent { packet: Packet::PingReq, .. }));
+        let answers =
+            records.filter(|record| matches!(record.what, What::Received { packet: Packet::PingResp, .. }));
+        pings.zip(answers).last().map(|(ping, _)| ping.at)
+    }
+
     /// When the node had surely noticed the end of the connection and read all its bytes.
     fn noticed_at(&self, ground: &Ground<'_>) -> Option<Instant> {
         // A node that goes down loses all its connections, no matter when their clients notice. A

@@ -131,6 +131,7 @@ pub(super) fn read<'a>(
 
 /// What must be true of Session Present in the CONNACK of `conn`.
 pub(super) fn expectation(
+    history: &History,
     ground: &Ground<'_>,
     conns: &BTreeMap<ConnId, Conn<'_>>,
     list: &[ConnId],
@@ -160,7 +161,8 @@ pub(super) fn expectation(
     if unclear.iter().any(|other| may_reset(other)) {
         return Expectation::Either;
     }
-    let away = connack_at.saturating_since(last.alive_at);
+    let held_at = last.pinged_at(history).map_or(last.alive_at, |at| at.max(last.alive_at));
+    let away = connack_at.saturating_since(held_at);
     // If the client has not seen the last connection end, the broker may have closed it for its
     // silence, and the session may have ended with it. If the broker reported a takeover instead,
     // the session still existed at that time.

@@ -155,7 +155,9 @@ impl<'a> Model<'a> {
     /// What Session Present must be in the CONNACK of `conn`.
     pub fn expectation(&self, conn: &Conn<'_>) -> Expectation {
         let list = conn.client_id().and_then(|client_id| self.by_client_id.get(client_id));
-        list.map_or(Expectation::Either, |list| lives::expectation(&self.ground, &self.conns, list, conn))
+        list.map_or(Expectation::Either, |list| {
+            lives::expectation(self.history, &self.ground, &self.conns, list, conn)
+        })
     }
 
     /// Whether the client of `conn` was allowed `action` on `topic` as long as it was connected.

@@ -1,5 +1,6 @@
 //! Stories for clusters.
 
+mod applied_late;
 mod blackout;
 mod bounds;
 mod broken_link;
@@ -14,11 +15,13 @@ mod identifiers;
 mod in_between;
 mod leaders;
 mod leases;
+mod left_behind;
 mod lost_answer;
 mod many;
 mod members;
 mod passing;
 mod queued;
+mod recovered;
 mod restarts;
 mod resumed;
 mod retained;
@@ -36,7 +39,7 @@ use super::Story;
 use std::sync::LazyLock;
 
 /// Stories that are made for several nodes, the swarm first.
-const OWN: [Story; 46] = [
+const OWN: [Story; 54] = [
     crate::generator::cluster::CLUSTER_SWARM,
     queued::STORY,
     gateways::PUBLISHER,
@@ -83,6 +86,14 @@ const OWN: [Story; 46] = [
     heard_by_one::STORY,
     subscribing::STORY,
     lost_answer::STORY,
+    recovered::SNAPSHOT,
+    recovered::LOG,
+    applied_late::STORY,
+    takeover::BEHIND_A_WILL,
+    unequal_disks::IN_A_SYNC,
+    leases::WITHIN,
+    left_behind::PUBLISH,
+    left_behind::RELEASE,
 ];
 
 /// Single-node stories that say nothing, or take too long, in a cluster.

@@ -9,7 +9,8 @@ use sim::history::Qos;
 use sim::scenario::{FaultKind, NodeSpec, Scenario, Span};
 
 /// Each story, with the name of the architecture that it is about.
-pub(super) const ALL: [(&str, Story); 2] = [("flooding", ONE_MESSAGE), ("routes", TWO_SESSIONS)];
+pub(super) const ALL: [(&str, Story); 3] =
+    [("flooding", ONE_MESSAGE), ("routes", TWO_SESSIONS), ("routes", RESTART)];
 
 const ONE_MESSAGE: Story = Story::new(
     "flooding/one-message",
@@ -23,6 +24,13 @@ const TWO_SESSIONS: Story = Story::new(
     "a client identifier connects on both sides of a partition",
     "vernemq#180",
     two_sessions,
+);
+
+const RESTART: Story = Story::new(
+    "routes/restart",
+    "a node starts again, and the others are not told what its sessions have subscribed to",
+    "ours",
+    restart,
 );
 
 fn one_message(seed: u64) -> Scenario {
@@ -61,6 +69,22 @@ fn two_sessions(seed: u64) -> Scenario {
         }
     }
     plot.ends(9_000)
+}
+
+fn restart(seed: u64) -> Scenario {
+    let mut plot = three_nodes(RESTART.name, "routes", seed);
+    let subscriber = plot.durable("subscriber");
+    plot.at_home(subscriber, NodeId(1));
+    plot.subscribe(500, subscriber, "t/#", Qos::AtLeastOnce);
+    // The session stays at its node.
+    plot.spec(subscriber).nodes.truncate(1);
+    let back_ms = plot.ms(2_100, 3_000);
+    plot.fault(2_000, back_ms, FaultKind::Kill { node: NodeId(1) });
+    // By then the nodes have long met again, and nothing excuses a loss.
+    let publisher = plot.clean("publisher");
+    plot.at_home(publisher, NodeId(2));
+    plot.publish(18_000, publisher, "t/a", Qos::AtLeastOnce);
+    plot.ends(19_000)
 }
 
 /// Three nodes with some milliseconds of latency between them.

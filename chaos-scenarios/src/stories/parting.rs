@@ -1,7 +1,7 @@
 //! Clients come and go while nothing is at fault. The broker has no excuse for a broken promise.
 
 use super::Story;
-use super::plot::{NOTHING, Plot, RELIABLE};
+use super::plot::{CALM_MS, NOTHING, Plot, RELIABLE};
 use broker_core::ids::NodeId;
 use sim::history::{Disconnect, Qos};
 use sim::scenario::{Action, Scenario, Weights};
@@ -29,10 +29,6 @@ pub(super) const PEACE: Story = Story::new(
     peace,
 )
 .of_one_version();
-
-/// By this time the members of a cluster have found each other, and each leads the shards that it
-/// should lead.
-const CALM_MS: u64 = 15_000;
 
 fn haste(seed: u64) -> Scenario {
     let mut plot = Plot::new("sends-and-leaves", seed);

@@ -6,12 +6,16 @@ use broker_core::rng::Rng;
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Disconnect, Qos, Subscription, Version};
 use sim::scenario::{
-    Action, ClientSpec, Fault, FaultKind, Phases, PublishSpec, Roams, Scenario, Span, StepId, Weights, When,
-    WillSpec, Workload,
+    Action, Architecture, ClientSpec, Fault, FaultKind, Phases, PublishSpec, Roams, Scenario, Span, StepId,
+    Weights, When, WillSpec, Workload,
 };
 
 /// The only node of a single-node story.
 pub(super) const NODE: NodeId = NodeId(1);
+
+/// By this time the members of a cluster have found each other, and each leads the shards that it
+/// should lead.
+pub(super) const CALM_MS: u64 = 15_000;
 
 /// A scenario under construction.
 pub(super) struct Plot {
@@ -38,6 +42,15 @@ impl Plot {
         let mut plot = Plot::new(name, seed);
         cluster::found(&mut plot.scenario, &mut plot.rng);
         plot.nodes = plot.scenario.topology.nodes.iter().map(|node| node.node).collect();
+        plot
+    }
+
+    /// The same on three nodes, so that each has a replica of every shard. The number of shards is one of these.
+    pub(super) fn on_three_nodes(name: &str, seed: u64, shards: &[u16]) -> Self {
+        let mut plot = Plot::in_cluster(name, seed);
+        plot.nodes.truncate(3);
+        plot.scenario.topology.nodes.truncate(3);
+        plot.scenario.architecture = Architecture::Ownership { shards: *plot.rng.pick(shards), replicas: 3 };
         plot
     }
 
@@ -142,6 +155,30 @@ impl Plot {
     pub(super) fn away(&mut self, client: ClientNo, from_ms: u64, until_ms: u64) {
         self.leave(from_ms, client);
         self.connect(until_ms, client);
+    }
+
+    /// Shows how much time the shards of these topics count between two moments. Each topic retains a message
+    /// that expires, and new clients see how long it has left. They come one after another, because that
+    /// interval is told in whole seconds.
+    pub(super) fn read_shard_time(&mut self, topics: &[&str], from_ms: u64, until_ms: u64) {
+        let writer = self.durable_v5("time-writer");
+        for topic in topics {
+            let spec = PublishSpec::new(topic, Qos::AtLeastOnce);
+            self.at(
+                from_ms,
+                writer,
+                Action::Publish(PublishSpec { retain: true, expiry_s: Some(600), ..spec }),
+            );
+        }
+        for number in 0..4 {
+            let reader = self.durable_v5(&format!("time-reader{number}"));
+            self.spec(reader).connect_at = None;
+            let at_ms = until_ms + number * 250;
+            self.connect(at_ms, reader);
+            for topic in topics {
+                self.subscribe(at_ms + 10, reader, topic, Qos::AtLeastOnce);
+            }
+        }
     }
 
     pub(super) fn fault(&mut self, from_ms: u64, until_ms: u64, kind: FaultKind) {

@@ -144,6 +144,25 @@ fn an_expired_session_is_not_present_and_one_that_has_time_left_is() {
 }
 
 #[test]
+fn a_session_is_kept_from_the_last_ping_that_was_answered() {
+    for answers in [1, 2] {
+        let mut tale = Tale::new();
+        let bob = tale.scenario.client(sim::scenario::ClientSpec::durable("bob", sim::history::Version::V5));
+        let connect = short(&tale, bob);
+        tale.join_as(bob, connect.clone(), false);
+        tale.sends(bob, Packet::PingReq);
+        tale.wait_ms(20_000);
+        tale.sends(bob, Packet::PingReq);
+        for _ in 0..answers {
+            tale.got(bob, Packet::PingResp);
+        }
+        tale.closes(bob, Closer::Network);
+        tale.join_as(bob, connect, false);
+        assert_eq!(tale.verdict(22).violation().is_some(), answers == 2);
+    }
+}
+
+#[test]
 fn a_message_of_an_expired_session_is_found() {
     let mut tale = Tale::new();
     let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));

@@ -96,6 +96,13 @@ fn span(seed: u64) -> Scenario {
         let later_ms = plot.ms(at_ms + 100, 7_000);
         plot.publish(later_ms, writer, &topics[0], Qos::AtLeastOnce);
     }
+    // Each later message moves a hub that stands still by one span. These readers fill several.
+    for number in 0..*plot.rng.pick(&[0, 4, 4]) {
+        let reader = plot.clean(&format!("more{number}"));
+        plot.at_home(reader, home);
+        let filters = FILTERS.iter().map(|filter| Subscription::plain(*filter, Qos::AtLeastOnce)).collect();
+        plot.at(at_ms, reader, Action::Subscribe { filters, subscription_id: None });
+    }
     plot.ends(7_500)
 }
 

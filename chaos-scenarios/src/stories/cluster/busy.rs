@@ -37,5 +37,6 @@ fn make(seed: u64) -> Scenario {
         plot.at(at_ms, publisher, Action::Publish(spec));
     }
     plot.connect(BEGIN_MS + 2_500, subscriber);
-    plot.ends(BEGIN_MS + 3_000)
+    plot.read_shard_time(&["clock"], BEGIN_MS - 100, BEGIN_MS + 2_600);
+    plot.ends(BEGIN_MS + 3_500)
 }

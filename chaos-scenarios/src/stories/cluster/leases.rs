@@ -22,6 +22,14 @@ pub(super) const SLEEPER: Story = Story::new(
     sleep,
 );
 
+pub(super) const WITHIN: Story = Story::new(
+    "within-the-lease",
+    "the others give a gateway up while it still serves, and sessions expire whose clients are connected",
+    "ours",
+    within_the_lease,
+)
+.of_one_version();
+
 const TOPICS: [&str; 3] = ["t/a", "t/b", "t/c"];
 
 fn outage(seed: u64) -> Scenario {
@@ -118,4 +126,20 @@ fn leave_for_others(
             plot.connect_to(at_ms, *client, node);
         }
     }
+}
+
+fn within_the_lease(seed: u64) -> Scenario {
+    let mut plot = Plot::in_cluster(WITHIN.name, seed);
+    let order = cluster::shuffled(&mut plot.rng, &plot.nodes);
+    plot.fault(2_000, 12_000, FaultKind::Isolate { node: order[0] });
+    // These clients only ping, and the answers prove that they are connected. One after another moves on.
+    for number in 0..12 {
+        let client = plot.durable_v5(&format!("sensor{number}"));
+        plot.at_home(client, order[0]);
+        plot.spec(client).session_expiry_s = 2;
+        plot.spec(client).keep_alive_s = 1;
+        let at_ms = 5_000 + number * 500 + plot.ms(0, 500);
+        plot.connect_to(at_ms, client, order[1]);
+    }
+    plot.ends(13_000)
 }

@@ -1,10 +1,11 @@
 //! Sessions are taken over from one node to another while messages are on their way in both
 //! directions.
 
+use crate::generator::cluster;
 use crate::stories::Story;
-use crate::stories::plot::{NOTHING, Plot};
+use crate::stories::plot::{CALM_MS, NOTHING, Plot};
 use sim::history::Qos;
-use sim::scenario::{FaultKind, Roams, Scenario, Span, Weights};
+use sim::scenario::{CleanStart, FaultKind, Roams, Scenario, Span, Weights};
 
 pub(super) const STORY: Story = Story::new(
     "takeover-between-nodes",
@@ -100,4 +101,44 @@ fn in_a_row(seed: u64) -> Scenario {
         }
     }
     plot.ends(BEGIN_MS + ROWS * ROW_MS + 2_000)
+}
+
+pub(super) const BEHIND_A_WILL: Story = Story::new(
+    "takeover-behind-a-will",
+    "a CONNECT waits until a slow shard has the will of the session that it ends; a later one takes over meanwhile, and both stay connected",
+    "ours",
+    behind_a_will,
+)
+.of_one_version();
+
+fn behind_a_will(seed: u64) -> Scenario {
+    let mut plot = Plot::on_three_nodes(BEHIND_A_WILL.name, seed, &[4, 8]);
+    let order = cluster::shuffled(&mut plot.rng, &plot.nodes);
+    let (slow, here, there) = (order[0], order[1], order[2]);
+    for to in [here, there] {
+        let extra_ms = plot.ms(200, 500);
+        plot.fault(CALM_MS, CALM_MS + 3_000, FaultKind::PeerLatency { from: slow, to, extra_ms });
+    }
+    let listener = plot.durable("listener");
+    plot.subscribe(20, listener, "will/#", Qos::ExactlyOnce);
+    for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+        let client = plot.durable_v5(name);
+        plot.at_home(client, here);
+        // A delayed will is due when a clean start ends its session.
+        plot.spec(client).clean_start = CleanStart::Always;
+        plot.spec(client).keep_alive_s = 0;
+        let qos = plot.reliable();
+        plot.will(client, &format!("will/{name}"), qos, 5);
+        // A client ignores its connection once a rival has sent a later CONNECT. So the rival sends first,
+        // and a slow link lets it arrive second.
+        let rival = plot.durable_v5(name);
+        plot.spec(rival).connect_at = None;
+        let (at_ms, extra_ms) = (CALM_MS + plot.ms(1_000, 1_500), plot.ms(20, 200));
+        plot.fault(CALM_MS, CALM_MS + 3_000, FaultKind::Latency { client: rival, extra_ms });
+        plot.connect_to(at_ms, rival, here);
+        plot.connect_to(at_ms + 1, client, there);
+        // The client leaves its former connection open, for the broker to close.
+        plot.connect_to(CALM_MS + 4_000, client, here);
+    }
+    plot.ends(CALM_MS + 5_000)
 }

@@ -65,3 +65,44 @@ fn blow(plot: &mut Plot, at_ms: u64) -> u64 {
     }
     at_ms + away_ms + plot.ms(500, 2_500)
 }
+
+pub(super) const IN_A_SYNC: Story = Story::new(
+    "power-fails-in-a-sync",
+    "a message is acknowledged while two of three disks still sync it, and all nodes lose power before they have",
+    "ours",
+    in_a_sync,
+)
+.of_one_version();
+
+/// How long the slow disks take.
+const SYNC_MS: u64 = 100;
+/// The time from one loss of power to the next.
+const ROUND_MS: u64 = 7_000;
+const ROUNDS: u64 = 3;
+
+fn in_a_sync(seed: u64) -> Scenario {
+    let mut plot = Plot::on_three_nodes(IN_A_SYNC.name, seed, &[1, 2]);
+    let fast = plot.any_node();
+    for node in plot.scenario.topology.nodes.iter_mut().filter(|node| node.node != fast) {
+        node.sync_us = Span { min: SYNC_MS * 950, max: SYNC_MS * 1_050 };
+    }
+    let end_ms = 3_000 + ROUNDS * ROUND_MS;
+    let sleeper = plot.durable("sleeper");
+    plot.subscribe(50, sleeper, "t/#", Qos::AtLeastOnce);
+    plot.away(sleeper, 2_000, end_ms - 1_000);
+    let publisher = plot.durable("publisher");
+    for round in 0..ROUNDS {
+        // The disks rest until then. The first message begins a sync, and the others come during it.
+        let at_ms = 3_000 + round * ROUND_MS;
+        for number in 0..3 {
+            plot.publish(at_ms + number * SYNC_MS / 5, publisher, "t/a", Qos::AtLeastOnce);
+        }
+        let fails_ms = at_ms + plot.ms(SYNC_MS / 2, 2 * SYNC_MS);
+        for node in plot.nodes.clone() {
+            // The slow ones elect a leader without the one that has everything.
+            let lasts_ms = if node == fast { 4_000 } else { 100 };
+            plot.fault(fails_ms, fails_ms + lasts_ms, FaultKind::PowerLoss { node });
+        }
+    }
+    plot.ends(end_ms)
+}
