@@ -13,6 +13,17 @@ pub(crate) enum Fate {
     Alone,
 }
 
+impl Fate {
+    /// What scripts are told.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Fate::Switched => "switched",
+            Fate::Refused => "refused",
+            Fate::Alone => "alone",
+        }
+    }
+}
+
 /// A change to a file, as cargo-mutants tells it: what it puts in the place of `range`.
 pub(crate) struct Change {
     pub(crate) name: String,

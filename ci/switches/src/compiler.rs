@@ -6,14 +6,13 @@ use serde_json::Value;
 use std::error::Error;
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// The changes that the compiler refuses, and what is to become of them.
 pub(crate) fn refused(tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>> {
     let check = Command::new("cargo")
         .args(["check", "--quiet", "--locked", "--package=broker-core", "--lib", "--message-format=json"])
         .current_dir(tree)
-        .stderr(Stdio::inherit())
         .output()?;
     let mut refused = Vec::new();
     let mut others = String::new();
@@ -41,7 +40,8 @@ pub(crate) fn refused(tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>>
     }
     // An error elsewhere may follow from one in a change.
     if refused.is_empty() && !check.status.success() {
-        return Err(format!("the core does not compile, and no change is the reason:\n{others}").into());
+        let said = String::from_utf8_lossy(&check.stderr);
+        return Err(format!("the core does not compile, and no change is the reason:\n{others}{said}").into());
     }
     Ok(refused)
 }

@@ -3,7 +3,37 @@
 use crate::places::ArmPlace;
 use std::iter::Peekable;
 use std::ops::Range;
+use std::path::Path;
 use std::vec::IntoIter;
+use std::{fs, io};
+
+/// What the switches ask; it becomes a part of the core's `lib.rs`.
+const SWITCH: &str = r#"
+mod change {
+    use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+    static CHOSEN: AtomicU32 = AtomicU32::new(u32::MAX);
+
+    #[inline]
+    pub(crate) fn on(number: u32) -> bool {
+        let chosen = CHOSEN.load(Relaxed);
+        number == if chosen == u32::MAX { read() } else { chosen }
+    }
+
+    #[cold]
+    fn read() -> u32 {
+        let chosen = std::env::var("QUORATE_CHANGE").map_or(0, |number| number.parse().expect("a number"));
+        CHOSEN.store(chosen, Relaxed);
+        chosen
+    }
+}
+"#;
+
+/// Gives the core in `tree` what the switches ask.
+pub(crate) fn add_switch(tree: &Path) -> io::Result<()> {
+    let root = tree.join("broker-core/src/lib.rs");
+    fs::write(&root, format!("#![allow(warnings)]\n{}{SWITCH}", fs::read_to_string(&root)?))
+}
 
 /// What is written around a part of a file.
 pub(crate) struct Site {

@@ -1,0 +1,156 @@
+//! Switches for deliberate mistakes. A function that a mistake changes begins with its changed body,
+//! behind the switch. A mistake that changes anything but the bodies of functions needs a build of its own.
+
+use crate::change::Fate;
+use crate::compiler;
+use crate::render::{Site, add_switch, render};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+use syn::Block;
+use syn::visit::Visit;
+
+struct Mistake {
+    name: String,
+    /// What it changes. `None` if it needs a build of its own.
+    bodies: Option<Vec<(PathBuf, Body)>>,
+}
+
+/// The changed body of a function.
+#[derive(Debug, PartialEq)]
+struct Body {
+    /// Where the statements of the original begin.
+    start: usize,
+    /// With its braces.
+    text: String,
+}
+
+/// Builds the mistakes of `folder` into `tree`.
+pub(crate) fn build_in(tree: &Path, folder: &Path) -> Result<(), Box<dyn Error>> {
+    let mut sources = BTreeMap::new();
+    let mut mistakes = Vec::new();
+    for one in entries(folder)? {
+        let mut bodies = Some(Vec::new());
+        for changed in files(&one)? {
+            let file = changed.strip_prefix(&one)?.to_owned();
+            let source = fs::read_to_string(tree.join(&file))?;
+            let found = match file.starts_with("broker-core/src") {
+                true => changed_bodies(&source, &fs::read_to_string(&changed)?)?,
+                false => None,
+            };
+            bodies = bodies.zip(found).map(|(mut all, found)| {
+                all.extend(found.into_iter().map(|body| (file.clone(), body)));
+                all
+            });
+            sources.insert(file, source);
+        }
+        mistakes.push(Mistake { name: one.strip_prefix(folder)?.display().to_string(), bodies });
+    }
+    add_switch(tree)?;
+    loop {
+        for (file, source) in &sources {
+            fs::write(tree.join(file), render(source, sites(&mistakes, file)))?;
+        }
+        let refused = compiler::refused(tree)?;
+        if refused.is_empty() {
+            break;
+        }
+        // Two bodies may not fit into one function, such as two that return an `impl Trait`.
+        refused.into_iter().for_each(|(number, _)| mistakes[number - 1].bodies = None);
+    }
+    for (number, mistake) in (1..).zip(&mistakes) {
+        let fate = if mistake.bodies.is_some() { Fate::Switched } else { Fate::Alone };
+        println!("{number}\t{}\t{}", fate.word(), mistake.name);
+    }
+    Ok(())
+}
+
+fn sites(mistakes: &[Mistake], file: &Path) -> Vec<Site> {
+    let mut sites = Vec::new();
+    for (number, mistake) in (1..).zip(mistakes) {
+        let here = mistake.bodies.iter().flatten().filter(|(of, _)| of == file);
+        sites.extend(here.map(|(_, body)| Site::return_early(number, body.start, &body.text)));
+    }
+    sites
+}
+
+/// The bodies in `changed` that differ from those in `source`. `None` if anything else differs.
+fn changed_bodies(source: &str, changed: &str) -> syn::Result<Option<Vec<Body>>> {
+    let (old, new) = (Bodies::of(source)?, Bodies::of(changed)?);
+    if old.around(source) != new.around(changed) {
+        return Ok(None);
+    }
+    let pairs = old.0.into_iter().zip(new.0);
+    let differing = pairs.filter(|(old, new)| source[old.clone()] != changed[new.clone()]);
+    Ok(Some(
+        differing.map(|(old, new)| Body { start: old.start + 1, text: changed[new].to_owned() }).collect(),
+    ))
+}
+
+/// The outermost blocks of a file, as offsets in bytes.
+#[derive(Default)]
+struct Bodies(Vec<Range<usize>>);
+
+impl Bodies {
+    fn of(source: &str) -> syn::Result<Self> {
+        let mut bodies = Bodies::default();
+        bodies.visit_file(&syn::parse_file(source)?);
+        Ok(bodies)
+    }
+
+    /// The text between them.
+    fn around<'a>(&self, source: &'a str) -> Vec<&'a str> {
+        let starts = [0].into_iter().chain(self.0.iter().map(|body| body.end));
+        let ends = self.0.iter().map(|body| body.start).chain([source.len()]);
+        starts.zip(ends).map(|(start, end)| &source[start..end]).collect()
+    }
+}
+
+impl Visit<'_> for Bodies {
+    fn visit_block(&mut self, block: &Block) {
+        self.0.push(block.brace_token.span.join().byte_range());
+    }
+}
+
+/// What is in a folder, in the order of names.
+fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths)
+}
+
+/// The files in a folder and below it.
+fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut all = Vec::new();
+    for path in entries(folder)? {
+        all.extend(if path.is_dir() { files(&path)? } else { vec![path] });
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Body, changed_bodies};
+
+    const SOURCE: &str =
+        "const MAX: u8 = 3;\nfn a() -> u8 { 1 }\nimpl B { fn b(&self) { if c() { d(); } } }\n";
+
+    fn after(from: &str, to: &str) -> Option<Vec<Body>> {
+        changed_bodies(SOURCE, &SOURCE.replace(from, to)).expect("both are Rust")
+    }
+
+    #[test]
+    fn a_function_that_is_changed_anywhere_is_taken_whole() {
+        let start = SOURCE.find(" if c()").expect("it is there");
+        assert_eq!(after("d();", "e();"), Some(vec![Body { start, text: "{ if c() { e(); } }".to_owned() }]));
+    }
+
+    #[test]
+    fn a_change_outside_of_bodies_has_no_switch() {
+        assert_eq!(after("= 3", "= 4"), None);
+        assert_eq!(after("-> u8", "-> u16"), None);
+        assert_eq!(after("impl B {", "impl B { fn more() {}"), None);
+    }
+}
