@@ -40,11 +40,13 @@ pub(crate) fn build_in(tree: &Path, folder: &Path) -> Result<(), Box<dyn Error>>
                 true => changed_bodies(&source, &fs::read_to_string(&changed)?)?,
                 false => None,
             };
-            bodies = bodies.zip(found).map(|(mut all, found)| {
-                all.extend(found.into_iter().map(|body| (file.clone(), body)));
-                all
-            });
-            sources.insert(file, source);
+            match (&mut bodies, found) {
+                (Some(all), Some(found)) => {
+                    all.extend(found.into_iter().map(|body| (file.clone(), body)));
+                    sources.insert(file, source);
+                }
+                _ => bodies = None,
+            }
         }
         mistakes.push(Mistake { name: one.strip_prefix(folder)?.display().to_string(), bodies });
     }
