@@ -18,8 +18,10 @@ impl Level {
     /// Sessions belong to the user who made them; every stored and sent type has a version of its
     /// own.
     pub const OWNED_SESSIONS: Level = Level(2);
+    /// A cluster has a random identity, and its replica count can change.
+    pub(crate) const THIRD: Level = Level(3);
     /// The highest level of this program.
-    pub const NEWEST: Level = Level::OWNED_SESSIONS;
+    pub const NEWEST: Level = Level::THIRD;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {

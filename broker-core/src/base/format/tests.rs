@@ -8,8 +8,11 @@ use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 
 /// What 9b8caab wrote, and what each later level writes that is new. None of it is ever changed.
-const KEPT: [&str; 2] =
-    [include_str!("../../../tests/formats/9b8caab.txt"), include_str!("../../../tests/formats/level-2.txt")];
+const KEPT: [&str; 3] = [
+    include_str!("../../../tests/formats/9b8caab.txt"),
+    include_str!("../../../tests/formats/level-2.txt"),
+    include_str!("../../../tests/formats/level-3.txt"),
+];
 
 /// Holds a type to its bytes in `broker-core/tests/formats`: all that was ever written can be read,
 /// means what it meant, and is written so still. `new` are values of kinds that 9b8caab does not
@@ -39,11 +42,11 @@ pub(crate) fn hold<T: Debug>(
     let line = |(name, value): &(&str, T)| {
         format!("{kind}\t{name}\t{}\t{}", hex_of(&encode(value)), in_former_words(value))
     };
-    let missing: Vec<String> =
-        new.iter().map(line).filter(|line| !KEPT[1].lines().any(|kept| kept == line)).collect();
+    let is_kept = |line: &String| KEPT[1..].iter().flat_map(|file| file.lines()).any(|kept| kept == line);
+    let missing: Vec<String> = new.iter().map(line).filter(|line| !is_kept(line)).collect();
     assert!(
         missing.is_empty(),
-        "broker-core/tests/formats/level-2.txt lacks these lines. If it has others of the same name, {CHANGED}:\n{}",
+        "broker-core/tests/formats/level-3.txt lacks these lines. If it has others of the same name, {CHANGED}:\n{}",
         missing.join("\n")
     );
 }
