@@ -10,7 +10,7 @@ use crate::face::{
     Broker, ClusterSetup, Connected, Durability, Federation, Input, Memory, Output, Rates, Recovered, Room,
     Setup, TimerKind,
 };
-use crate::ids::{ConnId, Lsn, NodeId, ShardId};
+use crate::ids::{COUNTER_MAX, ConnId, Lsn, NodeId, ShardId};
 use crate::replication::local::{self, RecordError};
 use crate::routing::centralized::{Centralized, LoneNode};
 use crate::routing::federated::Federated;
@@ -178,6 +178,9 @@ fn open_home(program: Level, setup: Setup, recovered: Recovered, now: Instant) -
     let (mut last, mut log_bytes, mut snapshot_bytes) = (Lsn(0), 0, 0);
     let mut machine = match recovered.snapshot {
         Some(snapshot) => {
+            if snapshot.upto.0 > COUNTER_MAX {
+                return Err(OpenError::Snapshot(SnapshotError::Malformed));
+            }
             last = snapshot.upto;
             snapshot_bytes = snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum();
             Machine::check_snapshot(program, &snapshot.chunks).map_err(OpenError::Snapshot)?;

@@ -213,6 +213,31 @@ pub enum Event {
     NoRoom,
     /// The disk has room again.
     RoomAgain,
+    /// This node started with an empty data directory, and a member reports that it once had
+    /// another one. It neither votes nor serves, also after a restart, and must be replaced.
+    EmptyMemberFenced {
+        /// The member that reported it.
+        by: NodeId,
+    },
+    /// A peer holds the data of another cluster with the same configuration. The link is not used.
+    ForeignCluster {
+        /// The peer.
+        peer: NodeId,
+        /// The identity of this node's cluster.
+        own: u64,
+        /// The identity of the peer's cluster.
+        theirs: u64,
+    },
+    /// This node's replica has committed entries that its leader lacks, so data directories were
+    /// rolled back. The replica keeps its data and takes no further part in its group.
+    ReplicaDiverged {
+        /// The group.
+        shard: ShardId,
+        /// Its leader.
+        leader: NodeId,
+        /// The two logs differ at or before this entry.
+        index: u64,
+    },
 }
 
 /// A client, as far as it has given its names.

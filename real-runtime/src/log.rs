@@ -2,6 +2,7 @@
 
 mod lines;
 mod recent;
+mod recovery;
 mod troubles;
 
 pub use lines::{change, recent, start};
@@ -224,6 +225,11 @@ impl EventLog {
                     "the member refuses this node, saying: {why}; bring the data folder back, or replace this node with `quorate members replace` by \
                      one with another number and an empty data folder"
                 );
+            }
+            Event::EmptyMemberFenced { by } => recovery::empty_member_fenced(*by),
+            Event::ForeignCluster { peer, own, theirs } => recovery::foreign_cluster(*peer, *own, *theirs),
+            Event::ReplicaDiverged { shard, leader, index } => {
+                recovery::replica_diverged(*shard, *leader, *index);
             }
             Event::LevelRisen { level } => {
                 info!(

@@ -97,7 +97,9 @@ impl Fuzz {
             target("frames of members", of(&["Frame", "Wire"]), |input, _| told(&input[0]).is_some()),
             target("frames of operators", of(&["Question", "Answer"]), operators_frame),
             target("entries of a shard", of(&["Entry"]), |input, _| {
-                local::check_entry(Level::NEWEST, &input[0]).is_ok() && local::decode_entry(&input[0]).is_ok()
+                let is_accepted = local::check_entry(Level::NEWEST, &input[0]).is_ok();
+                assert!(!is_accepted || local::decode_entry(&input[0]).is_ok(), "accepted, but undecodable");
+                is_accepted
             }),
             target("snapshots of a shard", of(&["ShardState"]), |input, _| {
                 let restored =
@@ -162,7 +164,7 @@ impl Fuzz {
 /// Bytes of each kind as they were written by all versions.
 fn kept() -> BTreeMap<String, Vec<Vec<Bytes>>> {
     let mut kinds: BTreeMap<String, Vec<Vec<Bytes>>> = BTreeMap::new();
-    for file in ["9b8caab.txt", "level-2.txt"] {
+    for file in ["9b8caab.txt", "level-2.txt", "level-3.txt"] {
         let text =
             fs::read_to_string(root().join("broker-core/tests/formats").join(file)).expect("it is there");
         for line in text.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {

@@ -4,6 +4,10 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::num::NonZeroU16;
 
+/// Upper bound on a stored or received counter: above any value that a node reaches, and far from
+/// overflowing.
+pub(crate) const COUNTER_MAX: u64 = 1 << 60;
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*

@@ -6,6 +6,7 @@
 
 pub mod directory;
 mod hash;
+pub(crate) mod identity;
 mod introduction;
 mod layout;
 pub mod placement;

@@ -5,6 +5,7 @@ use crate::base::ids::NodeId;
 use crate::base::level::Level;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The members of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +29,15 @@ impl Configuration {
         voters.sort_unstable();
         voters.dedup();
         Configuration { voters, ..Configuration::default() }
+    }
+
+    /// Whether a group can have this configuration: no node is listed twice in a role, no learner
+    /// votes, and only a replica that is still joining has no voters.
+    pub(crate) fn is_valid(&self) -> bool {
+        let is_distinct = |nodes: &[NodeId]| nodes.iter().collect::<BTreeSet<_>>().len() == nodes.len();
+        [&self.voters, &self.outgoing, &self.learners].into_iter().all(|nodes| is_distinct(nodes))
+            && self.voting().all(|voter| !self.learners.contains(&voter))
+            && (!self.voters.is_empty() || (self.outgoing.is_empty() && self.learners.is_empty()))
     }
 
     /// Whether the group is between two configurations.

@@ -77,15 +77,17 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Option<u8>> {
     }
 }
 
-/// Whether a program whose newest level is `program` can apply an entry.
+/// Whether a program whose newest level is `program` can apply an entry. Decodes all of it.
 ///
 /// # Errors
 /// Says why it cannot.
 pub fn check_entry(program: Level, bytes: &[u8]) -> Result<(), Unreadable> {
     match bytes.first() {
-        Some(&version) if VERSIONS.are_read_by(program, version) => Ok(()),
-        Some(&version) => Err(Unreadable::Version(version)),
-        None => Err(Unreadable::Malformed),
+        Some(&version) if !VERSIONS.are_read_by(program, version) => Err(Unreadable::Version(version)),
+        _ => match decode_entry(bytes).map_err(|_| Unreadable::Malformed)?.op.level() {
+            level if level > program => Err(Unreadable::Level(level)),
+            _ => Ok(()),
+        },
     }
 }
 

@@ -1,5 +1,6 @@
 //! Leadership moves to where it should be, and away from who stops.
 
+#[path = "../support/nodes.rs"]
 mod nodes;
 mod vouching;
 

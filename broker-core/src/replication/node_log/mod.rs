@@ -16,6 +16,7 @@ use super::replica::{Base, HardState, LogEntry, Replica, pieces};
 use crate::base::ids::{Index, Lsn, NodeId, ShardId, WriteId};
 use crate::base::level::Level;
 use crate::base::time::{ClockOffset, Instant};
+use crate::cluster::identity::{Affiliation, IDENTITY_SLOT};
 use crate::cluster::{Directory, Introduction, Stranger};
 use crate::face::{Record, Recovered, Snapshot};
 use bytes::Bytes;
@@ -224,6 +225,23 @@ impl NodeLog {
             self.push(&Body::Met { member, as_whom });
         }
         Ok(())
+    }
+
+    /// The latest recorded introduction of a member.
+    pub(crate) fn introduction_of(&self, member: NodeId) -> Option<Introduction> {
+        self.met.get(&member).copied()
+    }
+
+    /// The cluster that this data directory belongs to, if that is known.
+    pub(crate) fn affiliation(&self) -> Option<Affiliation> {
+        self.introduction_of(IDENTITY_SLOT).and_then(Affiliation::from_stored)
+    }
+
+    /// Records the cluster that this data directory belongs to.
+    pub(crate) fn set_affiliation(&mut self, affiliation: Affiliation) {
+        let as_whom = affiliation.to_stored();
+        self.met.insert(IDENTITY_SLOT, as_whom);
+        self.push(&Body::Met { member: IDENTITY_SLOT, as_whom });
     }
 
     /// The offset of this node's wall clock from the time of each shard, as last recorded. What is

@@ -2,7 +2,7 @@
 
 use super::record::{Body, NodeLogError};
 use super::snapshot;
-use crate::base::ids::{Index, Lsn, NodeId, ShardId};
+use crate::base::ids::{COUNTER_MAX, Index, Lsn, NodeId, ShardId};
 use crate::base::level::Level;
 use crate::base::time::ClockOffset;
 use crate::cluster::{Directory, Introduction};
@@ -43,7 +43,7 @@ pub(super) fn read(program: Level, recovered: &Recovered) -> Result<FoundOnDisk,
     let mut found = FoundOnDisk::default();
     if let Some(snapshot) = &recovered.snapshot {
         let held = snapshot::decode(program, &snapshot.chunks)?;
-        if held.life > LIFE_MAX {
+        if held.life > LIFE_MAX || snapshot.upto.0 > COUNTER_MAX {
             return Err(NodeLogError::SnapshotMalformed);
         }
         (found.life, found.replicas) = (held.life, held.replicas);

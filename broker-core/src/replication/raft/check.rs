@@ -8,13 +8,10 @@ use super::ids::node_of;
 use super::tail::GroupLog;
 use super::wire::Wire;
 use crate::base::format::Unreadable;
-use crate::base::ids::{Index, Term};
+use crate::base::ids::{COUNTER_MAX, Index, Term};
 use crate::base::level::Level;
 use raft::{RawNode, StateRole};
 use std::fmt;
-
-/// Above any index and term that a group comes to, and far enough below the end of numbers.
-const NUMBER_MAX: u64 = 1 << 60;
 
 /// A message that was refused. The group is as it was before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +34,11 @@ pub enum StepError {
         /// An entry that it had.
         had: Index,
     },
+    /// The leader has committed other entries than this replica, so data directories were rolled back.
+    Diverged {
+        /// The logs differ at or before this entry.
+        index: Index,
+    },
 }
 
 impl fmt::Display for StepError {
@@ -52,6 +54,9 @@ impl fmt::Display for StepError {
                 "the log ends with entry {last}, and entry {had} had been acknowledged: the disk lost it; remove the node from the \
                  cluster and let it come back under a new number, with an empty data folder"
             ),
+            StepError::Diverged { index } => {
+                write!(f, "the leader and this replica have committed different entries up to entry {index}")
+            }
         }
     }
 }
@@ -71,13 +76,13 @@ impl From<Unreadable> for StepError {
 /// Checks `wire` against what the replica `raw` knows.
 pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepError> {
     let term = term_of(wire);
-    require((1..=NUMBER_MAX).contains(&term.0), "its term is none")?;
+    require((1..=COUNTER_MAX).contains(&term.0), "its term is none")?;
     let last = raw.raft.raft_log.last_index();
     match wire {
         Wire::Append { previous, commit, entries, .. } => {
             require(previous.index.0 >= 1 && previous.term.0 >= 1, "entries follow nothing")?;
             let end = previous.index.0.saturating_add(entries.len() as u64);
-            require(end <= NUMBER_MAX && commit.0 <= NUMBER_MAX, "its indices are none")?;
+            require(end <= COUNTER_MAX && commit.0 <= COUNTER_MAX, "its indices are none")?;
             let mut before = previous.term;
             for entry in entries {
                 require(before <= entry.term && entry.term <= term, "the terms of its entries do not rise")?;
@@ -98,12 +103,10 @@ pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepErro
             Ok(())
         }
         Wire::Piece { base, number, count, .. } => {
-            require((1..=NUMBER_MAX).contains(&base.index.0), "a machine at no place")?;
+            require((1..=COUNTER_MAX).contains(&base.index.0), "a machine at no place")?;
             require(base.term.0 >= 1 && base.term <= term, "a machine of a later term")?;
             require(number < count, "a piece beyond the last one")?;
-            let log = &raw.raft.raft_log;
-            let contradicts = base.index.0 == log.committed && !log.match_term(base.index.0, base.term.0);
-            require(!contradicts, "a machine of entries that were not committed")?;
+            require(base.members.is_valid(), "a snapshot with an invalid configuration")?;
             require(
                 node_of(raw.raft.id).is_some_and(|node| base.members.contains(node)),
                 "a machine for others",

@@ -26,8 +26,8 @@ impl RaftGroup {
         }
         let needed = !self.sending.is_empty();
         self.raw.mut_store().age_offer(needed);
-        // The entries with which it would campaign are not on disk yet.
-        if self.is_installing() {
+        // While a snapshot is installed, the entries with which it would campaign are not on disk.
+        if self.is_installing() || self.is_quarantined {
             return;
         }
         if self.holds_back() {

@@ -10,8 +10,10 @@
 //! ```
 
 use super::check::{self, StepError};
+use super::divergence::Conflict;
 use super::gathered::Gathered;
 use super::ids::{hard_state_of, node_of, raft_id};
+use super::install::SnapshotValidator;
 use super::setup::{Commit, GroupSetup, Reader, Role, config};
 use super::tail::{GroupLog, Offer};
 use super::transfer::{Arrived, Receiving, Sending};
@@ -20,7 +22,7 @@ use crate::base::ids::{Index, Lsn, NodeId, Term};
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::{Base, EntryKind, HardState, LogEntry, Replica};
 use bytes::Bytes;
-use raft::eraftpb::{Entry, Message, MessageType};
+use raft::eraftpb::{Entry, Message};
 use raft::{RawNode, Ready, SnapshotStatus, StateRole};
 use std::collections::VecDeque;
 use std::fmt;
@@ -83,6 +85,10 @@ pub struct RaftGroup {
     pub(super) declines: bool,
     /// What can be applied: everything, unless set.
     pub(super) reader: Option<Reader>,
+    /// Whether a received snapshot can be restored, beyond the check of `reader`.
+    pub(super) validate_snapshot: Option<SnapshotValidator>,
+    /// See [`RaftGroup::quarantine`].
+    pub(super) is_quarantined: bool,
 }
 
 impl RaftGroup {
@@ -140,6 +146,8 @@ impl RaftGroup {
             unsaid: false,
             declines: false,
             reader: None,
+            validate_snapshot: None,
+            is_quarantined: false,
             reluctant: false,
             held_back_ticks: 0,
             gathered: Gathered::default(),
@@ -209,9 +217,18 @@ impl RaftGroup {
         if from == self.setup.node {
             return Err(StepError::Own);
         }
+        if self.is_quarantined {
+            return Ok(());
+        }
         let wire = Wire::decode(message)
             .map_err(|version| version.map_or(StepError::Malformed, StepError::Version))?;
         check::check(&wire, &self.raw)?;
+        if let Some(Conflict { index, is_committed }) = self.find_conflict(&wire) {
+            return if is_committed { Err(StepError::Diverged { index }) } else { Ok(()) };
+        }
+        if let Wire::Vote { granted: false, committed, .. } = &wire {
+            self.abandon_campaign_if_behind(committed.index);
+        }
         // A stored entry is applied one day. A node that cannot do that could not start any more.
         if let (Some(reader), Wire::Append { entries, .. }) = (self.reader, &wire) {
             entries.iter().try_for_each(|entry| reader.check_entry(entry)).map_err(StepError::from)?;
@@ -436,39 +453,6 @@ impl RaftGroup {
             for message in step.messages {
                 self.send(message, out);
             }
-        }
-    }
-
-    /// Sends what may go before the sync. Most of it are appends of the same entries to each
-    /// follower, which are encoded once.
-    fn send_at_once(&mut self, messages: Vec<Message>, out: &mut Vec<(NodeId, Bytes)>) {
-        let mut last = None;
-        for message in messages {
-            if message.get_msg_type() != MessageType::MsgAppend {
-                self.send(message, out);
-                continue;
-            }
-            let to = node_of(message.to).expect("a message is for somebody");
-            let content =
-                (message.term, message.log_term, message.index, message.entries.len(), message.commit);
-            let bytes = match last.take() {
-                Some((same, bytes)) if same == content => bytes,
-                _ => Wire::of_raft(message).encode(),
-            };
-            out.push((to, Bytes::clone(&bytes)));
-            last = Some((content, bytes));
-        }
-    }
-
-    fn send(&mut self, message: Message, out: &mut Vec<(NodeId, Bytes)>) {
-        let to = node_of(message.to).expect("a message is for somebody");
-        if message.get_msg_type() != MessageType::MsgSnapshot {
-            return out.push((to, Wire::of_raft(message).encode()));
-        }
-        match self.raw.store().offer().cloned().filter(|_| self.is_leader()) {
-            Some(offer) => self.sending.begin(to, Term(message.term), offer, out),
-            // It was forgotten within this turn, or this replica does not lead any more.
-            None => self.raw.report_snapshot(message.to, SnapshotStatus::Failure),
         }
     }
 }

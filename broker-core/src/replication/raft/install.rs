@@ -10,7 +10,15 @@ use crate::replication::node_log::NodeLog;
 use crate::replication::replica::Base;
 use bytes::Bytes;
 
+/// Decides whether the chunks of a snapshot can be restored.
+pub(super) type SnapshotValidator = Box<dyn Fn(&[Bytes]) -> bool>;
+
 impl RaftGroup {
+    /// Rejects received snapshots that fail `is_valid`, before they replace the replica's state.
+    pub(crate) fn validate_snapshots(&mut self, is_valid: impl Fn(&[Bytes]) -> bool + 'static) {
+        self.validate_snapshot = Some(Box::new(is_valid));
+    }
+
     /// A piece has arrived.
     pub(super) fn on_piece(
         &mut self,
@@ -39,6 +47,9 @@ impl RaftGroup {
             Ok((base, chunks)) => {
                 if let Some(reader) = self.reader.filter(|_| !chunks.is_empty()) {
                     (reader.machine)(reader.program, &chunks)?;
+                }
+                if self.validate_snapshot.as_ref().is_some_and(|is_valid| !is_valid(&chunks)) {
+                    return Err(StepError::Malformed);
                 }
                 let message = snapshot_to_raft(&base, term, from, self.setup.node);
                 self.raw.step(message).expect("a snapshot of this group is taken");

@@ -5,7 +5,8 @@
 //! memory), `check` (whether what another replica says can be true), `transfer` (machines sent in
 //! pieces), `install` (and received), `gathered` and `propose` (what a leader proposes), `keep`
 //! (what is kept for others), `group` (the order of things), `elections` (when a replica campaigns),
-//! `members` (who is in the group, whom a leader hands over to).
+//! `members` (who is in the group, whom a leader hands over to), `divergence` (replicas that were
+//! rolled back).
 //!
 //! What must be kept, because the crate does not enforce it:
 //! - the only randomness in it is the election timeout; it is set from the seed before every tick;
@@ -16,6 +17,7 @@
 //! - it panics on messages that contradict what it knows, so they are checked before it sees them.
 
 mod check;
+mod divergence;
 mod elections;
 mod gathered;
 mod group;
@@ -23,6 +25,7 @@ mod ids;
 mod install;
 mod keep;
 mod members;
+mod outgoing;
 mod propose;
 mod setup;
 mod tail;

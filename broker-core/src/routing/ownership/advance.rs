@@ -4,6 +4,7 @@ use super::Ownership;
 use super::copies::size_of;
 use super::frame::{Addressed, Frame};
 use super::lead::Surroundings;
+use crate::base::level::Level;
 use crate::base::time::Instant;
 use crate::cluster::{Directory, META};
 use crate::event::Event;
@@ -72,6 +73,9 @@ impl Ownership {
             sessions: sessions as u64,
             messages: messages as u64,
         });
+        if let Some(by) = self.fenced_by {
+            gateway.event(Event::EmptyMemberFenced { by });
+        }
     }
 
     /// Applies what the meta group has committed, as [`Ownership::advance`] does for shards. True
@@ -87,9 +91,13 @@ impl Ownership {
         }));
         let (program, node, programs) = (self.program, self.node, &self.programs);
         let able = |directory: &Directory| Ownership::able(program, node, programs, directory);
+        meta.identity.candidate = (program >= Level::THIRD).then_some(self.identity_candidate);
         let directory = meta.advance(able, &self.linked, gateway, out);
         let unsaid = meta.group.is_unsaid();
         self.meta_stirred = !meta.group.is_settled(&self.log) || directory.is_some();
+        if let Some(id) = meta.identity.decided.take() {
+            self.adopt_identity(id, out);
+        }
         if let Some(directory) = directory {
             self.on_directory(directory, gateway, out);
         }

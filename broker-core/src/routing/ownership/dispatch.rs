@@ -3,11 +3,13 @@
 use super::clock::{moved, moved_item};
 use super::frame::{Addressed, Frame, HubItem, Passed, Provided};
 use super::lead::Question;
+use super::validate::is_valid_directory;
 use super::{Ownership, room};
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::cluster::{Directory, META};
 use crate::event::Event;
+use crate::replication::{RaftGroup, StepError};
 use crate::session::Gateway;
 use crate::session::hub::Way;
 use crate::shard::Passage;
@@ -27,7 +29,8 @@ impl Ownership {
             Ok(Frame::OutOfLevel(level)) => {
                 gateway.event(Event::ProgramTooOld { level, newest: self.program });
             }
-            Ok(Frame::Stranger(why)) => gateway.event(Event::TakenForStranger { peer, why }),
+            Ok(Frame::Stranger(why)) => self.on_refused(peer, why, gateway),
+            Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway),
             Ok(_) if !self.up.contains(&peer) => {}
             Ok(frame) if frame.is_sound(peer, self.placement) => self.on_frame(peer, frame, gateway),
             _ => gateway.event(Event::PeerFrameRefused { peer }),
@@ -77,8 +80,13 @@ impl Ownership {
                     META => self.meta_mut().map_or(Ok(()), |meta| meta.group.step(from, &message)),
                     _ => self.replicas.get_mut(shard).map_or(Ok(()), |replica| replica.step(from, &message)),
                 };
-                if taken.is_err() {
-                    gateway.event(Event::PeerFrameRefused { peer: from });
+                match taken {
+                    Ok(()) => {}
+                    Err(StepError::Diverged { index }) => {
+                        self.group_mut(shard).into_iter().for_each(RaftGroup::quarantine);
+                        gateway.event(Event::ReplicaDiverged { shard, leader: from, index: index.0 });
+                    }
+                    Err(_) => gateway.event(Event::PeerFrameRefused { peer: from }),
                 }
             }
             Frame::Leads { shard, term } => self.on_leads(from, shard, term, gateway, &mut out),
@@ -175,8 +183,10 @@ impl Ownership {
             }
             Frame::Directory(directory) => self.on_directory(*directory, gateway, &mut out),
             Frame::Cluster(directory) => match Directory::decode(&directory) {
-                Ok(directory) => self.on_directory(directory, gateway, &mut out),
-                Err(_) => gateway.event(Event::PeerFrameRefused { peer: from }),
+                Ok(directory) if is_valid_directory(&directory) => {
+                    self.on_directory(directory, gateway, &mut out);
+                }
+                _ => gateway.event(Event::PeerFrameRefused { peer: from }),
             },
             Frame::Change { request, change } => {
                 self.meta_mut().into_iter().for_each(|meta| meta.on_change(from, request, change.clone()));

@@ -7,6 +7,7 @@ use crate::base::format::{self, Versions};
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::base::level::Level;
 use crate::base::time::{Instant, WallTime};
+use crate::cluster::identity::ClusterId;
 use crate::cluster::{Change, Directory, Introduction, Levels, Refusal, Stranger};
 use crate::message::Message;
 use crate::replication::raft;
@@ -19,7 +20,7 @@ use std::fmt;
 use std::rc::Rc;
 
 /// The versions of [`Frame`].
-const VERSIONS: Versions = Versions(&[(5, Level::FIRST), (6, Level::OWNED_SESSIONS)]);
+const VERSIONS: Versions = Versions(&[(5, Level::FIRST), (6, Level::OWNED_SESSIONS), (7, Level::THIRD)]);
 
 /// A message. The order of variants is part of the format: new ones go to the end, and belong to a
 /// level ([`Frame::level`]).
@@ -179,6 +180,9 @@ pub(super) enum Frame {
     /// The sender still leads these shards, and perhaps the group of the directory: the heartbeats of all
     /// whose followers have everything.
     StillLeads { shards: ShardSet, meta: bool },
+    /// The identity of the sender's cluster, if it is known. Sent to every program of level 3,
+    /// whichever level the cluster uses.
+    Identity(Option<ClusterId>),
 }
 
 /// A message that needs no entry.
@@ -302,6 +306,7 @@ impl Frame {
             | Frame::Vouch { .. }
             | Frame::NotVouched { .. }
             | Frame::StillLeads { .. } => Level::OWNED_SESSIONS,
+            Frame::Identity(_) => Level::THIRD,
             _ => Level::FIRST,
         }
     }

@@ -297,7 +297,7 @@ impl Ownership {
         self.replicas.get_mut(group).is_none_or(ShardReplica::is_quiet)
     }
 
-    fn group_mut(&mut self, group: ShardId) -> Option<&mut RaftGroup> {
+    pub(super) fn group_mut(&mut self, group: ShardId) -> Option<&mut RaftGroup> {
         if group == META {
             return self.meta_mut().map(|meta| &mut meta.group);
         }

@@ -8,7 +8,7 @@
 use super::Ownership;
 use super::frame::Frame;
 use crate::base::ids::NodeId;
-use crate::cluster::{Introduction, Levels};
+use crate::cluster::{Introduction, Levels, Stranger};
 use crate::event::Event;
 use crate::face::Output;
 use crate::session::Gateway;
@@ -20,6 +20,10 @@ pub(super) struct Meeting {
     said: bool,
     /// Whether the other side has, and was accepted.
     met: bool,
+    /// Whether the other side has sent a cluster identity that is compatible with this node's.
+    is_identified: bool,
+    /// Whether the link must not be used.
+    is_excluded: bool,
 }
 
 impl Ownership {
@@ -57,20 +61,63 @@ impl Ownership {
         if !self.understands(peer, levels, gateway) {
             return;
         }
+        self.founding.on_introduction(peer);
+        let has_restarted = self.log.introduction_of(peer).is_some_and(|known| known != as_whom);
         match self.log.meet(peer, as_whom) {
-            Ok(()) => {
-                self.meetings.entry(peer).or_default().met = true;
-                self.end_meeting(peer, gateway);
-            }
+            Ok(()) => self.meetings.entry(peer).or_default().met = true,
             Err(why) => {
                 gateway.event(Event::StrangerRefused { peer, why });
                 gateway.output(Output::SendPeer { peer, frame: Frame::Stranger(why).encode() });
             }
         }
+        if has_restarted {
+            self.reset_progress(peer);
+        }
+        // Without this frame, the peer does not count a fenced node as linked.
+        if self.exchanges_identity_with(peer) && self.fenced_by.is_none() {
+            gateway.output(Output::SendPeer { peer, frame: Frame::Identity(self.cluster_id()).encode() });
+        }
+        self.end_meeting(peer, gateway);
+    }
+
+    /// The cluster identity of `peer` does not conflict with this node's.
+    pub(super) fn on_identity_checked(&mut self, peer: NodeId, gateway: &mut Gateway) {
+        if let Some(meeting) = self.meetings.get_mut(&peer) {
+            meeting.is_identified = true;
+            self.end_meeting(peer, gateway);
+        }
+    }
+
+    /// `peer` does not accept this node as the member that it has on record.
+    pub(super) fn on_refused(&mut self, peer: NodeId, why: Stranger, gateway: &mut Gateway) {
+        gateway.event(Event::TakenForStranger { peer, why });
+        self.exclude(peer);
+        self.fence_if_empty(peer, gateway);
+    }
+
+    /// Treats `peer` as unreachable for as long as its current link lasts.
+    pub(super) fn exclude(&mut self, peer: NodeId) {
+        if let Some(meeting) = self.meetings.get_mut(&peer) {
+            meeting.is_excluded = true;
+        } else if self.up.contains(&peer) {
+            self.on_peer_down(peer);
+        }
+    }
+
+    /// Makes all leaders on this node verify the logs of a restarted member again.
+    fn reset_progress(&mut self, peer: NodeId) {
+        self.meta_mut().into_iter().for_each(|meta| meta.group.reset_progress(peer));
+        for (_, replica) in self.replicas.iter_mut() {
+            replica.group_mut().reset_progress(peer);
+        }
     }
 
     fn end_meeting(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        if self.meetings.get(&peer).is_some_and(|meeting| meeting.said && meeting.met) {
+        let Some(&Meeting { said, met, is_identified, is_excluded }) = self.meetings.get(&peer) else {
+            return;
+        };
+        let is_same_cluster = is_identified || !self.exchanges_identity_with(peer);
+        if said && met && is_same_cluster && !is_excluded && self.fenced_by.is_none() {
             self.meetings.remove(&peer);
             self.on_met(peer, gateway);
         }

@@ -2,10 +2,13 @@
 //! of its leader.
 
 use super::frame::{Addressed, Frame};
+use super::identity::IdentityLog;
+use super::validate::is_valid_directory;
 use crate::base::format::{self, UNMARKED, Unreadable, Versions};
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::level::Level;
 use crate::cluster::directory::MetaOp;
+use crate::cluster::identity::IDENTITY_SLOT;
 use crate::cluster::{Change, Directory, META};
 use crate::event::Event;
 use crate::replication::{Commit, RaftGroup, Reader, Role};
@@ -21,6 +24,7 @@ pub(super) struct MetaReplica {
     lead: Option<MetaLead>,
     /// To whom it was handing over at the last check.
     handing_over_to: Option<NodeId>,
+    pub(super) identity: IdentityLog,
 }
 
 /// The leader's state.
@@ -40,7 +44,8 @@ struct MetaLead {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct MetaEntry {
     op: MetaOp,
-    /// The node that waits for the result, and its number for the request.
+    /// The node that waits for the result, and its number for the request. Or a tag of
+    /// [`IdentityLog`].
     asked: Option<(NodeId, u64)>,
 }
 
@@ -72,13 +77,22 @@ pub(super) fn reader(program: Level) -> Reader {
 
 /// Whether a program can take part in a cluster with this directory.
 fn check_directory(program: Level, directory: &Directory) -> Result<(), Unreadable> {
+    if !is_valid_directory(directory) {
+        return Err(Unreadable::Malformed);
+    }
     if directory.level() <= program { Ok(()) } else { Err(Unreadable::Level(directory.level())) }
 }
 
 impl MetaReplica {
     /// `unknown` is the state before any entry.
     pub(super) fn new(group: RaftGroup, unknown: Directory) -> Self {
-        MetaReplica { group, directory: unknown, lead: None, handing_over_to: None }
+        MetaReplica {
+            group,
+            directory: unknown,
+            lead: None,
+            handing_over_to: None,
+            identity: IdentityLog::default(),
+        }
     }
 
     /// The directory as chunks of a machine.
@@ -128,7 +142,10 @@ impl MetaReplica {
         let before = self.directory.version();
         while let Some(commit) = self.group.next_committed() {
             match commit {
-                Commit::Machine { chunks, .. } => self.restore(&chunks),
+                Commit::Machine { index, chunks } => {
+                    self.identity.on_snapshot(index);
+                    self.restore(&chunks);
+                }
                 Commit::Entry { term, data, .. } => self.apply(term, &data, linked, gateway, out),
             }
         }
@@ -185,14 +202,16 @@ impl MetaReplica {
         // Only readable ones were accepted.
         let MetaEntry { op, asked } =
             MetaEntry::decode(Level::NEWEST, data).expect("an entry that is here can be read");
+        let level = self.directory.level();
         let result = self.directory.apply(&op).map(|()| self.directory.version());
+        self.identity.on_entry(asked, (level, self.directory.level()));
         let Some(lead) = self.lead.as_mut() else { return };
         if op == MetaOp::Lead && lead.term == term {
             lead.serves = true;
             gateway.event(Event::Leading { shard: META, term: term.0 });
             announce(term, linked, out);
         }
-        if let Some((to, request)) = asked {
+        if let Some((to, request)) = asked.filter(|(to, _)| *to != IDENTITY_SLOT) {
             out.push(Addressed { to, frame: Frame::Changed { request, result } });
         }
     }
@@ -228,6 +247,7 @@ impl MetaReplica {
     }
 
     fn propose(&mut self, op: MetaOp, asked: Option<(NodeId, u64)>) -> bool {
+        let asked = asked.or_else(|| self.identity.tag(&op));
         self.group.propose(MetaEntry { op, asked }.encode()).is_ok()
     }
 }

@@ -18,6 +18,7 @@ mod edge;
 mod frame;
 mod handover;
 mod heartbeats;
+mod identity;
 mod lead;
 mod levels;
 mod marked;
@@ -32,6 +33,7 @@ mod room;
 mod sound;
 mod ticks;
 mod unhurried;
+mod validate;
 mod verbs;
 
 use crate::base::ids::{Lsn, NodeId, ShardId, WriteId};
@@ -50,6 +52,7 @@ pub use frame::told;
 use frame::{Addressed, Frame};
 use handover::HandOvers;
 use heartbeats::Heartbeats;
+use identity::FoundingGrace;
 use meeting::Meeting;
 use meta::MetaReplica;
 #[expect(deprecated, reason = "released programs may use the former name")]
@@ -102,6 +105,11 @@ pub struct Ownership {
     unhurried: Unhurried,
     /// How this node introduces itself.
     introduction: Introduction,
+    /// The number that this node proposes as the identity of its cluster.
+    identity_candidate: u64,
+    founding: FoundingGrace,
+    /// The member whose report has fenced this node: see [`Ownership::fence_if_empty`].
+    fenced_by: Option<NodeId>,
     /// Links over which not both sides have introduced themselves.
     meetings: BTreeMap<NodeId, Meeting>,
     /// Members that are linked and have introduced themselves.
@@ -144,6 +152,11 @@ impl Ownership {
 
     /// Handles a client's request.
     pub fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+        if self.fenced_by.is_some()
+            && let Intent::Attach { receipt, .. } = &intent
+        {
+            return gateway.give_up(receipt.conn(), identity::FENCED);
+        }
         let mut out = self.take_room();
         self.edge.on_intent(intent, gateway, &mut out);
         self.send(out, gateway);
@@ -160,6 +173,9 @@ impl Ownership {
         self.note_links();
         self.hand_overs.on_peer_up(peer);
         let mut frames = Vec::new();
+        if let Some(id) = self.cluster_id().filter(|_| self.exchanges_identity_with(peer)) {
+            frames.push(Frame::Identity(Some(id)));
+        }
         if self.directory.version() > 0 {
             frames.push(Frame::of_directory(&self.directory));
         }
@@ -223,7 +239,7 @@ impl Ownership {
     /// Handles elections, heartbeats, leases, and what is due.
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         let mut out = Vec::new();
-        if let Some(elapsed) = self.ticks.pass(now) {
+        if let Some(elapsed) = self.ticks.pass(now).filter(|_| !self.suspends_elections(now)) {
             let level = self.directory.level();
             let speaks = elapsed.beats && level >= Level::OWNED_SESSIONS;
             let mut heartbeats = Heartbeats::new(speaks.then_some(&self.linked));

@@ -3,15 +3,17 @@
 use super::copies::Copies;
 use super::edge::Edge;
 use super::handover::HandOvers;
+use super::identity::FoundingGrace;
 use super::replicas::Replicas;
 use super::ticks::Ticks;
 use super::unhurried::Unhurried;
-use super::{Ownership, RENEWAL, levels, members};
+use super::{Ownership, RENEWAL, levels, members, validate};
 use crate::base::format::Unreadable;
 use crate::base::ids::{Lsn, NodeId, ShardId};
 use crate::base::level::Level;
 use crate::base::rng::Rng;
 use crate::base::time::Instant;
+use crate::cluster::identity::Affiliation;
 use crate::cluster::{Introduction, Placement};
 use crate::face::{ClusterSetup, Recovered};
 use crate::replication::node_log::{NodeLog, NodeLogError, Opened};
@@ -70,7 +72,13 @@ impl fmt::Display for MemberOpenError {
                 "the cluster uses level {used}, and this program knows levels up to {newest}; start the newer program that the other members run"
             ),
             MemberOpenError::Group { group, why } => {
-                write!(f, "the replica of shard {group} cannot be used: {why}")
+                write!(f, "the replica of shard {group} cannot be used: {why}")?;
+                if *why == Unreadable::Malformed {
+                    f.write_str(
+                        "; keep this data directory, and run `quorate members replace` for this node",
+                    )?;
+                }
+                Ok(())
             }
             MemberOpenError::NotFounder(node) => {
                 write!(f, "node {node} is not among the members with which the cluster is founded")
@@ -123,6 +131,14 @@ impl Ownership {
         levels::check(program, recorded.as_ref(), &found)?;
         let begins = recorded.is_none();
         let directory = members::first_directory(node, &cluster, recorded)?;
+        if !validate::is_valid_directory(&directory) {
+            return Err(MemberOpenError::Log(NodeLogError::Directory(Unreadable::Malformed)));
+        }
+        let machines = validate::restore_replicas(&found, placement)?;
+        let fenced_by = match log.affiliation() {
+            Some(Affiliation::Fenced { by }) => Some(by),
+            Some(Affiliation::Member(_)) | None => None,
+        };
         if begins {
             log.directory(&directory);
         }
@@ -148,6 +164,9 @@ impl Ownership {
             unhurried: Unhurried::default(),
             leaders: vec![(None, 0); usize::from(cluster.shards)],
             introduction: Introduction { folder: 0, life: 0, start: 0 },
+            identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),
+            founding: FoundingGrace::new(now),
+            fenced_by,
             meetings: BTreeMap::new(),
             up: BTreeSet::new(),
             linked: vec![node],
@@ -164,6 +183,9 @@ impl Ownership {
             found: Some((recovered.records.len() as u64, last)),
         };
         ownership.open_replicas(found);
+        for (shard, machine) in machines {
+            ownership.replicas.get_mut(shard).expect("the replica was just opened").preload(machine);
+        }
         ownership.follow_directory(None);
         let mut numbers = Rng::from_seed(seed).fork("introduction");
         let folder = ownership.log.folder(numbers.next_u64());

@@ -7,6 +7,7 @@ use super::heartbeats::Heartbeats;
 use super::lead::{Lead, Surroundings, propose};
 use super::marked::Marked;
 use super::ticks::Elapsed;
+use super::validate;
 use crate::base::format::{self, Unreadable};
 use crate::base::ids::{Index, NodeId, ShardId, Term};
 use crate::base::level::Level;
@@ -29,6 +30,8 @@ pub(super) struct ShardReplica {
     /// Most turns of a leader do not concern it.
     group: Marked<RaftGroup>,
     pub(super) machine: Machine,
+    /// The state in the snapshot on disk, decoded at startup and not yet handed out by the group.
+    preloaded: Option<Box<Machine>>,
     limits: QueueLimits,
     arrivals: Arrivals,
     clock: ShardClock,
@@ -43,7 +46,15 @@ pub(super) struct ShardReplica {
 }
 
 impl ShardReplica {
-    pub(super) fn new(shard: ShardId, placement: Placement, group: RaftGroup, limits: QueueLimits) -> Self {
+    pub(super) fn new(
+        shard: ShardId,
+        placement: Placement,
+        mut group: RaftGroup,
+        limits: QueueLimits,
+    ) -> Self {
+        group.validate_snapshots(move |chunks| {
+            chunks.is_empty() || validate::restore_shard(shard, placement, chunks).is_some()
+        });
         let machine = Machine::new(shard, placement);
         let arrivals = Arrivals::new(group.last());
         ShardReplica {
@@ -51,6 +62,7 @@ impl ShardReplica {
             placement,
             group: Marked::new(group),
             machine,
+            preloaded: None,
             limits,
             arrivals,
             clock: ShardClock::default(),
@@ -60,6 +72,11 @@ impl ShardReplica {
             effects: Vec::new(),
             given_back_at: Index(0),
         }
+    }
+
+    /// Provides the decoded snapshot that the replica was opened with.
+    pub(super) fn preload(&mut self, machine: Machine) {
+        self.preloaded = Some(Box::new(machine));
     }
 
     /// The leader's state, if this replica leads and serves.
@@ -285,7 +302,9 @@ impl ShardReplica {
     }
 
     fn restore(&mut self, chunks: &[Bytes]) {
-        self.machine = if chunks.is_empty() {
+        self.machine = if let Some(machine) = self.preloaded.take() {
+            *machine
+        } else if chunks.is_empty() {
             Machine::new(self.shard, self.placement)
         } else {
             // Only readable ones were accepted.

@@ -1,6 +1,7 @@
 //! Checks frames of other members before anything is done with them: their sender may be wrong.
 
 use super::frame::{Frame, VolatileTarget};
+use super::validate::is_valid_directory;
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::cluster::{META, Placement};
 use crate::shard::{Attachment, GatewayId, Op, ShardSet, Verdict};
@@ -77,8 +78,9 @@ impl Frame {
             | Frame::SessionIs { shard, .. }
             | Frame::SessionIsTo { shard, .. } => is_shard(*shard),
             Frame::StillLeads { shards, .. } => are_shards(*shards),
-            Frame::Directory(_)
-            | Frame::Cluster(_)
+            Frame::Directory(directory) => is_valid_directory(directory),
+            Frame::Cluster(_)
+            | Frame::Identity(_)
             | Frame::OutOfLevel(_)
             | Frame::Change { .. }
             | Frame::Changed { .. }

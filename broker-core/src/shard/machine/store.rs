@@ -2,7 +2,7 @@
 
 use super::{Due, Machine, sole_placement};
 use crate::base::format;
-use crate::base::ids::{Incarnation, Offset};
+use crate::base::ids::{COUNTER_MAX, Incarnation, Offset};
 use crate::base::level::Level;
 use crate::cluster::Placement;
 use crate::shard::by_session::BySession;
@@ -96,7 +96,9 @@ impl Machine {
         }
         let retained = state.retained.iter().map(|(_, offset)| *offset);
         let referred_to = references(&state.participants, &state.hubs, retained);
-        if !state.log.references().eq(referred_to) {
+        let has_valid_counters =
+            state.next_incarnation.shard() == state.shard && state.log.parts().0.0 <= COUNTER_MAX;
+        if !has_valid_counters || !state.log.references().eq(referred_to) {
             return Err(SnapshotError::Malformed);
         }
         let mut machine = Machine::new(state.shard, placement);

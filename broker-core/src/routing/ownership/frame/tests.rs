@@ -71,6 +71,8 @@ fn frames_keep_their_form() {
         ("Vouch", Frame::Vouch { shard: SHARD, term: 2, upto: 300, gateway: GATEWAY, numbers: vec![4, 300] }),
         ("NotVouched", Frame::NotVouched { shard: SHARD, term: 2, gateway: GATEWAY, numbers: vec![4, 300] }),
         ("StillLeads", Frame::StillLeads { shards: [ShardId(0), SHARD].into_iter().collect(), meta: true }),
+        ("Identity", Frame::Identity(Some(crate::cluster::identity::ClusterId::Founded(300)))),
+        ("Identity", Frame::Identity(Some(crate::cluster::identity::ClusterId::Upgraded(300)))),
     ];
     hold_bytes("Frame", |bytes| Frame::decode(Level::NEWEST, bytes).ok(), Frame::encode, &new);
     hold_part::<Pushed>("Pushed", &[]);

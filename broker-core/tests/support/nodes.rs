@@ -1,11 +1,14 @@
 //! A few nodes whose frames arrive at once, unless they are held up, and whose disks take no time.
 
+#![allow(dead_code, reason = "each test program uses a part")]
+
 use broker_core::auth::{Decision, Permissions};
-use broker_core::broker::{self, Node};
+use broker_core::broker::{self, Node, OpenError};
 use broker_core::cluster::{Member, Placement};
 use broker_core::event::Event;
 use broker_core::face::{Broker, ClusterSetup, Durability, GroupLimits, Input, Output, Recovered, Setup};
 use broker_core::ids::{ConnId, NodeId, ShardId};
+use broker_core::level::Level;
 use broker_core::limits::Limits;
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::topic::TopicName;
@@ -15,6 +18,8 @@ use std::sync::Arc;
 
 /// The first byte of PUBACK.
 const PUBACK: u8 = 0x40;
+/// The first byte of CONNACK.
+const CONNACK: u8 = 0x20;
 /// The kind of a frame between replicas.
 const RAFT: u8 = 0;
 const CONN: ConnId = ConnId(1);
@@ -31,7 +36,18 @@ pub(crate) struct Said {
     pub(crate) asks: Option<NodeId>,
 }
 
+#[derive(Default)]
 pub(crate) struct Nodes {
+    founders: u32,
+    /// The seed of the next node that starts.
+    seed: u64,
+    /// The persisted data of each node.
+    pub(crate) disks: BTreeMap<NodeId, Recovered>,
+    /// The log size at which nodes that start from now on take a snapshot.
+    pub(crate) snapshot_log_bytes: u64,
+    pub(crate) events: Vec<(NodeId, Event)>,
+    /// The return codes of all CONNACKs.
+    pub(crate) connacks: Vec<u8>,
     pub(crate) now: Instant,
     nodes: BTreeMap<NodeId, Node>,
     frames: VecDeque<(NodeId, NodeId, Bytes)>,
@@ -49,31 +65,46 @@ pub(crate) struct Nodes {
 impl Nodes {
     /// Nodes numbered from 1, all linked.
     pub(crate) fn new(count: u32, seed: u64) -> Self {
-        let all: Vec<NodeId> = (1..=count).map(NodeId).collect();
-        let founders: BTreeMap<NodeId, Member> =
-            all.iter().map(|node| (*node, Member::plain(*node, ""))).collect();
-        let cluster = ClusterSetup { founders, shards: SHARDS, replicas: 3, groups: GroupLimits::default() };
-        let open = |node: &NodeId| {
-            let setup = Setup {
-                node: *node,
-                seed: seed + u64::from(node.0),
-                limits: Limits::default(),
-                durability: Durability::Sync,
-                snapshot_log_bytes: 1 << 20,
-                report_every: None,
-                wall: WallTime::default(),
-                cluster: Some(cluster.clone()),
-            };
-            (*node, broker::open(setup, Recovered::default(), Instant::ZERO).expect("nothing to read"))
-        };
-        let nodes = all.iter().map(open).collect();
-        let (frames, deaf, said, acknowledged, pauses, prompt) = Default::default();
-        let mut nodes = Nodes { now: Instant::ZERO, nodes, frames, deaf, said, acknowledged, pauses, prompt };
-        for (place, one) in all.iter().enumerate() {
-            all[..place].iter().for_each(|other| nodes.link(*one, *other));
-        }
+        let mut nodes = Nodes::stopped(count, seed);
+        (1..=count).for_each(|node| nodes.start(NodeId(node)));
         nodes.settle();
         nodes
+    }
+
+    /// A cluster of founders numbered from 1, of which none runs yet.
+    pub(crate) fn stopped(founders: u32, seed: u64) -> Self {
+        Nodes { founders, seed, snapshot_log_bytes: 1 << 20, ..Nodes::default() }
+    }
+
+    /// Starts a node on its disk, and links it to all running nodes.
+    pub(crate) fn start(&mut self, node: NodeId) {
+        self.start_as(Level::NEWEST, node).expect("its disk is valid");
+    }
+
+    /// Like [`Nodes::start`], with a program whose newest level is `program`.
+    pub(crate) fn start_as(&mut self, program: Level, node: NodeId) -> Result<(), OpenError> {
+        let founders = (1..=self.founders).map(NodeId).map(|node| (node, Member::plain(node, ""))).collect();
+        self.seed += 1;
+        let setup = Setup {
+            node,
+            seed: self.seed,
+            limits: Limits::default(),
+            durability: Durability::Sync,
+            snapshot_log_bytes: self.snapshot_log_bytes,
+            report_every: None,
+            wall: WallTime::default() + self.now.saturating_since(Instant::ZERO),
+            cluster: Some(ClusterSetup {
+                founders,
+                shards: SHARDS,
+                replicas: 3,
+                groups: GroupLimits::default(),
+            }),
+        };
+        let opened = broker::open_as(program, setup, self.disks.entry(node).or_default().clone(), self.now)?;
+        let others: Vec<NodeId> = self.nodes.keys().copied().collect();
+        self.nodes.insert(node, opened);
+        others.into_iter().for_each(|other| self.link(node, other));
+        Ok(())
     }
 
     pub(crate) fn link(&mut self, one: NodeId, other: NodeId) {
@@ -94,6 +125,7 @@ impl Nodes {
     /// Hands one input in, and takes what comes of it. Frames wait.
     pub(crate) fn input(&mut self, to: NodeId, input: Input) {
         let (now, node) = (self.now, self.nodes.get_mut(&to).expect("it is there"));
+        let disk = self.disks.entry(to).or_default();
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             node.handle(now, input);
@@ -101,9 +133,14 @@ impl Nodes {
             node.drain(&mut outputs);
             for output in outputs {
                 match output {
-                    Output::Persist { write, .. } => inputs.push_back(Input::Persisted { write }),
+                    Output::Persist { write, records, .. } => {
+                        disk.records.extend(records);
+                        inputs.push_back(Input::Persisted { write });
+                    }
                     Output::Snapshot(snapshot) => {
                         inputs.push_back(Input::SnapshotStored { upto: snapshot.upto });
+                        disk.records.retain(|record| record.lsn > snapshot.upto);
+                        disk.snapshot = Some(snapshot);
                     }
                     Output::SendPeer { peer, frame } => self.frames.push_back((to, peer, frame)),
                     Output::Event(Event::Leading { shard, .. }) => {
@@ -112,11 +149,13 @@ impl Nodes {
                     Output::Event(Event::HandingOver { shard, to: asked }) => {
                         self.said.push(Said { at: now, node: to, shard, asks: Some(asked) });
                     }
+                    Output::Event(event) => self.events.push((to, event)),
                     Output::Authenticate { conn, .. } => {
                         let decision = Decision::Allowed(Arc::new(Permissions::all()));
                         inputs.push_back(Input::Authenticated { conn, decision });
                     }
                     Output::ReadClient { on, .. } => self.pauses = !on,
+                    Output::SendClient { bytes, .. } if bytes[0] == CONNACK => self.connacks.push(bytes[3]),
                     Output::SendClient { bytes, .. } => self.acknowledged += usize::from(bytes[0] == PUBACK),
                     _ => {}
                 }
@@ -134,6 +173,15 @@ impl Nodes {
 
     /// It publishes with QoS 1 to a topic of the shard.
     pub(crate) fn publish(&mut self, node: NodeId, shard: ShardId) {
+        self.send_publish(node, shard, 0x32);
+    }
+
+    /// Like [`Nodes::publish`], with RETAIN, so that the message needs an entry.
+    pub(crate) fn publish_retained(&mut self, node: NodeId, shard: ShardId) {
+        self.send_publish(node, shard, 0x33);
+    }
+
+    fn send_publish(&mut self, node: NodeId, shard: ShardId, first_byte: u8) {
         let placement = Placement::new(SHARDS);
         let names = ('a'..='z').flat_map(|one| ('a'..='z').map(move |other| format!("{one}{other}")));
         let is_of = |name: &String| {
@@ -141,7 +189,7 @@ impl Nodes {
             placement.topic_shard(&topic) == shard
         };
         let name = names.into_iter().find(is_of).expect("a topic of each shard");
-        let bytes = [&[0x32, 6, 0, 2], name.as_bytes(), &[0, 1]].concat().into();
+        let bytes = [&[first_byte, 7, 0, 2], name.as_bytes(), &[0, 1, b'x']].concat().into();
         self.input(node, Input::ClientBytes { conn: CONN, bytes });
     }
 

@@ -1,0 +1,98 @@
+//! The random identity of a cluster.
+//!
+//! Names, secrets and node numbers come from the configuration, so members that start with empty
+//! disks found a cluster that looks exactly like the one whose data they lost. The identity tells
+//! the two apart.
+//!
+//! A cluster needs its identity before it can raise its level, which requires every member. So the
+//! identity is replicated and stored in fields that all levels have, under a reserved node number
+//! that older programs ignore and preserve.
+
+use super::Introduction;
+use crate::base::ids::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// The node number under which the identity is replicated and stored. No member can have it.
+pub(crate) const IDENTITY_SLOT: NodeId = NodeId(u32::MAX);
+
+/// The identity of a cluster. Each variant is decided by exactly one entry of the meta group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ClusterId {
+    /// Decided by the first entry.
+    Founded(u64),
+    /// Decided by the entry that raised the cluster to level 3, if an older program founded it.
+    Upgraded(u64),
+}
+
+impl ClusterId {
+    /// The random number.
+    pub(crate) fn number(self) -> u64 {
+        let (ClusterId::Founded(number) | ClusterId::Upgraded(number)) = self;
+        number
+    }
+
+    /// Whether the two identities prove that there are two clusters. Different variants prove
+    /// nothing: a member that missed the first entry of its cluster may have the later identity.
+    pub(crate) fn conflicts_with(self, other: ClusterId) -> bool {
+        std::mem::discriminant(&self) == std::mem::discriminant(&other) && self != other
+    }
+}
+
+/// The cluster that a data directory belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Affiliation {
+    /// The directory holds data of this cluster.
+    Member(ClusterId),
+    /// The directory was empty when this member reported that the node once had another one. It
+    /// must never be used to found a cluster or to vote.
+    Fenced { by: NodeId },
+}
+
+impl Affiliation {
+    /// The stored form: an introduction of [`IDENTITY_SLOT`], with the variant in `life`.
+    pub(crate) fn to_stored(self) -> Introduction {
+        let (variant, value) = match self {
+            Affiliation::Member(ClusterId::Founded(number)) => (1, number),
+            Affiliation::Member(ClusterId::Upgraded(number)) => (2, number),
+            Affiliation::Fenced { by } => (3, u64::from(by.0)),
+        };
+        Introduction { folder: value, life: variant, start: 0 }
+    }
+
+    /// The inverse of [`Affiliation::to_stored`].
+    pub(crate) fn from_stored(stored: Introduction) -> Option<Self> {
+        match stored.life {
+            1 => Some(Affiliation::Member(ClusterId::Founded(stored.folder))),
+            2 => Some(Affiliation::Member(ClusterId::Upgraded(stored.folder))),
+            3 => u32::try_from(stored.folder).ok().map(|by| Affiliation::Fenced { by: NodeId(by) }),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Affiliation, ClusterId, Introduction, NodeId};
+
+    #[test]
+    fn the_stored_form_is_stable() {
+        let all = [
+            (Affiliation::Member(ClusterId::Founded(7)), 1),
+            (Affiliation::Member(ClusterId::Upgraded(7)), 2),
+            (Affiliation::Fenced { by: NodeId(7) }, 3),
+        ];
+        for (affiliation, life) in all {
+            let stored = Introduction { folder: 7, life, start: 0 };
+            assert_eq!(affiliation.to_stored(), stored);
+            assert_eq!(Affiliation::from_stored(stored), Some(affiliation));
+        }
+    }
+
+    #[test]
+    fn only_identities_of_the_same_origin_conflict() {
+        assert!(ClusterId::Founded(1).conflicts_with(ClusterId::Founded(2)));
+        assert!(ClusterId::Upgraded(1).conflicts_with(ClusterId::Upgraded(2)));
+        assert!(!ClusterId::Founded(1).conflicts_with(ClusterId::Founded(1)));
+        assert!(!ClusterId::Founded(1).conflicts_with(ClusterId::Upgraded(2)));
+    }
+}

@@ -1,0 +1,100 @@
+//! Replicas whose data directory was rolled back, for example to a copy.
+//!
+//! Raft assumes that an acknowledged entry stays on disk. A rollback breaks that in two ways:
+//!
+//! - A follower lacks entries that its leader counts as replicated. The leader forgets the match
+//!   index of every follower that restarts, probes it again, and so repairs it.
+//! - A rolled-back majority elects a leader that lacks committed entries. A replica that still has
+//!   them has *diverged*. It may hold the only copy of acknowledged messages, so it is quarantined
+//!   instead of overwritten.
+
+use super::check::term_of;
+use super::group::RaftGroup;
+use super::ids::raft_id;
+use super::wire::{LogPlace, Wire};
+use crate::base::ids::{Index, NodeId};
+use raft::{INVALID_ID, ProgressState, StateRole};
+
+/// A leader's entry that contradicts the committed log of this replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Conflict {
+    /// The two logs differ at or before this index.
+    pub(super) index: Index,
+    /// Whether the leader has committed its version. Without that, it may just be a deposed leader.
+    pub(super) is_committed: bool,
+}
+
+impl RaftGroup {
+    /// `peer` has restarted, so a leader verifies its log again before relying on it.
+    pub(crate) fn reset_progress(&mut self, peer: NodeId) {
+        if !self.is_leader() {
+            return;
+        }
+        let Some(progress) = self.raw.raft.mut_prs().get_mut(raft_id(peer)) else { return };
+        if progress.state == ProgressState::Replicate {
+            progress.become_probe();
+        }
+        progress.matched = 0;
+        self.told = None;
+    }
+
+    /// Stops this replica until the node restarts: it ignores all messages, and neither votes nor
+    /// campaigns. Its data stays as it is.
+    pub(crate) fn quarantine(&mut self) {
+        self.is_quarantined = true;
+        let term = self.raw.raft.term;
+        self.raw.raft.become_follower(term, INVALID_ID);
+    }
+
+    /// Ends a campaign because a voter has committed up to `committed`, beyond this replica's log.
+    /// Such a campaign can only win with the votes of replicas that were rolled back.
+    pub(super) fn abandon_campaign_if_behind(&mut self, committed: Index) {
+        let is_candidate = matches!(self.raw.raft.state, StateRole::PreCandidate | StateRole::Candidate);
+        if is_candidate && committed > self.last() {
+            let term = self.raw.raft.term;
+            self.raw.raft.become_follower(term, INVALID_ID);
+        }
+    }
+
+    /// Compares the entries or the snapshot in a leader's message with the committed log.
+    pub(super) fn find_conflict(&self, wire: &Wire) -> Option<Conflict> {
+        if term_of(wire) < self.term() {
+            return None;
+        }
+        let committed = Index(self.raw.raft.raft_log.committed);
+        let (index, leader_commit) = match wire {
+            // The usual append continues the current term behind the committed log.
+            Wire::Append { term, previous, .. } if previous.term == *term && previous.index > committed => {
+                return None;
+            }
+            Wire::Append { previous, commit, entries, .. } => {
+                let indices = (previous.index.0 + 1..).map(Index);
+                let places = indices.zip(entries).map(|(index, entry)| LogPlace { index, term: entry.term });
+                // Terms never fall, so no entry behind the committed log can be the first conflict.
+                let overlap = places.take_while(|place| place.index <= committed);
+                let mut all = std::iter::once(*previous).chain(overlap);
+                (all.find(|place| self.contradicts(*place))?.index, *commit)
+            }
+            Wire::Piece { base, .. } if self.contradicts(LogPlace { index: base.index, term: base.term }) => {
+                (base.index, base.index)
+            }
+            _ => return None,
+        };
+        let index = index.min(committed);
+        Some(Conflict { index, is_committed: leader_commit >= index })
+    }
+
+    /// Whether a log with an entry at `place` cannot have the committed entries of this replica.
+    fn contradicts(&self, place: LogPlace) -> bool {
+        let log = &self.raw.raft.raft_log;
+        let (committed, committed_term) = log.commit_info();
+        if place.index.0 > committed {
+            return place.term.0 < committed_term;
+        }
+        match log.term(place.index.0) {
+            Ok(term) if term != 0 => term != place.term.0,
+            // The entry is compacted, but its term was not above that of the last committed entry.
+            _ => place.term.0 > committed_term,
+        }
+    }
+}

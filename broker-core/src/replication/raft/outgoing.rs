@@ -1,0 +1,44 @@
+//! Encodes the crate's outgoing messages.
+
+use super::group::RaftGroup;
+use super::ids::node_of;
+use super::wire::Wire;
+use crate::base::ids::{NodeId, Term};
+use bytes::Bytes;
+use raft::SnapshotStatus;
+use raft::eraftpb::{Message, MessageType};
+
+impl RaftGroup {
+    /// Sends what may go before the sync. Most of it are appends of the same entries to each
+    /// follower, which are encoded once.
+    pub(super) fn send_at_once(&mut self, messages: Vec<Message>, out: &mut Vec<(NodeId, Bytes)>) {
+        let mut last = None;
+        for message in messages {
+            if message.get_msg_type() != MessageType::MsgAppend {
+                self.send(message, out);
+                continue;
+            }
+            let to = node_of(message.to).expect("a message is for somebody");
+            let content =
+                (message.term, message.log_term, message.index, message.entries.len(), message.commit);
+            let bytes = match last.take() {
+                Some((same, bytes)) if same == content => bytes,
+                _ => Wire::of_raft(message).encode(),
+            };
+            out.push((to, Bytes::clone(&bytes)));
+            last = Some((content, bytes));
+        }
+    }
+
+    pub(super) fn send(&mut self, message: Message, out: &mut Vec<(NodeId, Bytes)>) {
+        let to = node_of(message.to).expect("a message is for somebody");
+        if message.get_msg_type() != MessageType::MsgSnapshot {
+            return out.push((to, Wire::of_raft(message).encode()));
+        }
+        match self.raw.store().offer().cloned().filter(|_| self.is_leader()) {
+            Some(offer) => self.sending.begin(to, Term(message.term), offer, out),
+            // It was forgotten within this turn, or this replica does not lead any more.
+            None => self.raw.report_snapshot(message.to, SnapshotStatus::Failure),
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Keeps the data of different clusters apart, and stops members with empty disks from founding a
+//! new cluster beside the old one. The protocol: `docs/protocol/links.md`, "Cluster identity".
+
+use super::Ownership;
+use super::frame::{Addressed, Frame};
+use crate::base::ids::{Index, NodeId};
+use crate::base::level::Level;
+use crate::base::time::{Duration, Instant};
+use crate::cluster::directory::MetaOp;
+use crate::cluster::identity::{Affiliation, ClusterId, IDENTITY_SLOT};
+use crate::event::Event;
+use crate::session::Gateway;
+use std::collections::BTreeSet;
+
+/// How long an empty founder postpones its election timers for founders that it has not heard
+/// from. One of them may hold the data of an existing cluster.
+const FOUNDING_GRACE: Duration = Duration::from_secs(2);
+
+/// The index of the state that a new group begins with.
+const INITIAL_INDEX: Index = Index(1);
+
+/// The reason in the CONNACK of a fenced node.
+pub(super) const FENCED: &str = "this node has lost its data and must be replaced";
+
+/// The state of a node's [`FOUNDING_GRACE`].
+#[derive(Debug)]
+pub(super) struct FoundingGrace {
+    until: Instant,
+    /// Members that have introduced themselves to this process.
+    introduced: BTreeSet<NodeId>,
+}
+
+impl FoundingGrace {
+    pub(super) fn new(now: Instant) -> Self {
+        FoundingGrace { until: now + FOUNDING_GRACE, introduced: BTreeSet::new() }
+    }
+
+    pub(super) fn on_introduction(&mut self, peer: NodeId) {
+        self.introduced.insert(peer);
+    }
+}
+
+/// Derives the identity from the log of the meta group.
+///
+/// A leader attaches a random number to each entry that could decide the identity, in the place of
+/// an operator's request. Every replica that applies the deciding entry takes the same number.
+#[derive(Debug, Default)]
+pub(super) struct IdentityLog {
+    /// The number that this node proposes. `None` for programs below level 3.
+    pub(super) candidate: Option<u64>,
+    is_past_first_entry: bool,
+    /// An identity that was decided, until the node takes it.
+    pub(super) decided: Option<ClusterId>,
+}
+
+impl IdentityLog {
+    /// The tag for an entry that this node proposes.
+    pub(super) fn tag(&self, op: &MetaOp) -> Option<(NodeId, u64)> {
+        let may_decide = match op {
+            MetaOp::Lead => !self.is_past_first_entry,
+            op => matches!(op, MetaOp::Raise { level, .. } if *level >= Level::THIRD),
+        };
+        self.candidate.filter(|_| may_decide).map(|number| (IDENTITY_SLOT, number))
+    }
+
+    /// The replica has restored a snapshot at `index`.
+    pub(super) fn on_snapshot(&mut self, index: Index) {
+        self.is_past_first_entry |= index > INITIAL_INDEX;
+    }
+
+    /// The replica has applied an entry with this tag, which took the cluster from the first to the
+    /// second of `levels`.
+    pub(super) fn on_entry(&mut self, tag: Option<(NodeId, u64)>, levels: (Level, Level)) {
+        let is_first = !std::mem::replace(&mut self.is_past_first_entry, true);
+        let Some((IDENTITY_SLOT, number)) = tag else { return };
+        if is_first {
+            self.decided = Some(ClusterId::Founded(number));
+        } else if levels.0 < Level::THIRD && levels.1 >= Level::THIRD {
+            self.decided.get_or_insert(ClusterId::Upgraded(number));
+        }
+    }
+}
+
+impl Ownership {
+    /// The identity of this node's cluster, once it is known.
+    pub(super) fn cluster_id(&self) -> Option<ClusterId> {
+        match self.log.affiliation()? {
+            Affiliation::Member(id) => Some(id),
+            Affiliation::Fenced { .. } => None,
+        }
+    }
+
+    /// Whether both this node and `peer` understand [`Frame::Identity`].
+    pub(super) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
+        self.program >= Level::THIRD && self.programs.get(&peer).is_some_and(|level| *level >= Level::THIRD)
+    }
+
+    /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
+    pub(super) fn adopt_identity(&mut self, id: ClusterId, out: &mut Vec<Addressed>) {
+        if self.program < Level::THIRD || self.log.affiliation().is_some() {
+            return;
+        }
+        self.log.set_affiliation(Affiliation::Member(id));
+        let peers = self.up.iter().filter(|peer| self.exchanges_identity_with(**peer));
+        out.extend(peers.map(|to| Addressed { to: *to, frame: Frame::Identity(Some(id)) }));
+    }
+
+    /// Handles the identity of a peer: first during the introduction, and again when it is known to
+    /// a peer that has accepted this node.
+    pub(super) fn on_identity(&mut self, peer: NodeId, theirs: Option<ClusterId>, gateway: &mut Gateway) {
+        if let (Some(own), Some(theirs)) = (self.cluster_id(), theirs)
+            && own.conflicts_with(theirs)
+        {
+            gateway.event(Event::ForeignCluster { peer, own: own.number(), theirs: theirs.number() });
+            self.exclude(peer);
+        } else if !self.up.contains(&peer) {
+            self.on_identity_checked(peer, gateway);
+        } else if let Some(id) = theirs {
+            let mut out = Vec::new();
+            self.adopt_identity(id, &mut out);
+            self.send(out, gateway);
+        }
+    }
+
+    /// `by` reports that this node once had other data. A node without replicated data then stops
+    /// for good: together with other empty members it would found a second cluster.
+    pub(super) fn fence_if_empty(&mut self, by: NodeId, gateway: &mut Gateway) {
+        if self.program < Level::THIRD || self.fenced_by.is_some() || !self.is_empty() {
+            return;
+        }
+        self.fenced_by = Some(by);
+        self.log.set_affiliation(Affiliation::Fenced { by });
+        gateway.event(Event::EmptyMemberFenced { by });
+        for peer in self.up.clone() {
+            self.exclude(peer);
+        }
+    }
+
+    /// Whether the Raft timers of this node stand still.
+    pub(super) fn suspends_elections(&self, now: Instant) -> bool {
+        let is_unheard = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
+        let is_in_grace = self.program >= Level::THIRD
+            && now < self.founding.until
+            && self.directory.members().keys().any(is_unheard)
+            && self.is_empty();
+        is_in_grace || self.fenced_by.is_some()
+    }
+
+    /// Whether no replica of this node has an entry.
+    fn is_empty(&self) -> bool {
+        let shards = self.replicas.iter().map(|(_, replica)| replica.group());
+        shards.chain(self.meta.iter().map(|meta| &meta.group)).all(|group| group.last() <= INITIAL_INDEX)
+    }
+}

@@ -1,0 +1,75 @@
+//! Well-formed bytes with impossible contents cause an error, and never a panic.
+
+use crate::nodes::Nodes;
+use crate::{ELECTIONS, ONE, TWO, cluster, commits_everywhere, reporters};
+use broker_core::event::Event;
+use broker_core::face::{Input, Recovered};
+use broker_core::ids::ShardId;
+use broker_core::level::Level;
+use broker_core::time::Duration;
+use bytes::Bytes;
+
+/// 2^64 - 1 in postcard's encoding.
+const LARGEST_NUMBER: [u8; 10] = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
+
+#[test]
+fn an_undecodable_entry_from_a_peer_is_refused_before_it_is_stored() {
+    let mut nodes = Nodes::new(3, 1);
+    // An append of term 9 to shard 0, which follows entry 1 and commits entry 2.
+    let entry = [5, 0xff, 0xff];
+    let append = [&[2, 0, 9, 1, 1, 2, 1, 9, 0, 3][..], &entry].concat();
+    let frame = [&[5, 0, 0, u8::try_from(append.len()).unwrap()][..], &append].concat();
+    nodes.input(ONE, Input::PeerFrame { peer: TWO, frame: frame.into() });
+    assert_eq!(reporters(&nodes, |event| *event == Event::PeerFrameRefused { peer: TWO }), [ONE].into());
+
+    nodes.end(ONE);
+    nodes.start(ONE);
+    nodes.pass(ELECTIONS);
+    nodes.connect(ONE);
+    assert!(commits_everywhere(&mut nodes, ONE, 1));
+}
+
+/// The disk of node 1, with a snapshot that holds retained messages.
+fn disk_with_snapshot() -> Recovered {
+    let mut nodes = cluster(1);
+    nodes.snapshot_log_bytes = 1;
+    nodes.connect(TWO);
+    assert!(commits_everywhere(&mut nodes, TWO, 1));
+    nodes.end(ONE);
+    nodes.start(ONE);
+    nodes.publish_retained(TWO, ShardId(0));
+    nodes.pass(ELECTIONS);
+    Recovered { records: Vec::new(), ..nodes.disks[&ONE].clone() }
+}
+
+/// Whether node 1 opens on this disk. If so, it runs until it has campaigned.
+fn opens(disk: &Recovered) -> bool {
+    let mut nodes = Nodes::stopped(3, 1);
+    nodes.disks.insert(ONE, disk.clone());
+    let opened = nodes.start_as(Level::NEWEST, ONE).is_ok();
+    nodes.pass(Duration::from_millis(2_200));
+    opened
+}
+
+#[test]
+fn a_huge_number_anywhere_in_a_snapshot_never_causes_a_panic_at_startup() {
+    let disk = disk_with_snapshot();
+    let snapshot = disk.snapshot.as_ref().expect("a snapshot was taken");
+    assert!(opens(&disk));
+    let mut refused = 0;
+    // The node's own state, and the state of its first shard.
+    for (number, chunk) in snapshot.chunks.iter().enumerate().take(2) {
+        let starts = (0..chunk.len()).filter(|at| *at == 0 || chunk[at - 1] < 0x80);
+        for start in starts {
+            let end = (start..chunk.len()).find(|at| chunk[*at] < 0x80).map_or(chunk.len(), |last| last + 1);
+            let mut damaged = snapshot.clone();
+            damaged.chunks[number] = Bytes::from([&chunk[..start], &LARGEST_NUMBER, &chunk[end..]].concat());
+            refused += usize::from(!opens(&Recovered { snapshot: Some(damaged), records: Vec::new() }));
+        }
+    }
+    assert!(refused > 100, "only {refused} snapshots were refused");
+
+    let mut last = snapshot.clone();
+    last.upto.0 = u64::MAX;
+    assert!(!opens(&Recovered { snapshot: Some(last), records: Vec::new() }));
+}

@@ -1,0 +1,146 @@
+//! Members with empty disks must not found a second cluster unnoticed.
+
+use crate::nodes::Nodes;
+use crate::{ELECTIONS, ONE, SEEDS, THREE, TWO, cluster, commits_everywhere, reporters};
+use broker_core::event::Event;
+use broker_core::ids::NodeId;
+use broker_core::level::Level;
+use broker_core::time::Duration;
+use std::collections::BTreeSet;
+
+/// The CONNACK return code "server unavailable" of MQTT 3.1.1.
+const UNAVAILABLE: u8 = 3;
+
+fn wipe(nodes: &mut Nodes, wiped: &[NodeId]) {
+    for node in wiped {
+        nodes.end(*node);
+        nodes.disks.remove(node);
+    }
+    nodes.said.clear();
+}
+
+fn fenced(nodes: &Nodes) -> BTreeSet<NodeId> {
+    reporters(nodes, |event| matches!(event, Event::EmptyMemberFenced { by: ONE }))
+}
+
+fn alerted(nodes: &Nodes) -> BTreeSet<NodeId> {
+    reporters(nodes, |event| matches!(event, Event::ForeignCluster { own, theirs, .. } if own != theirs))
+}
+
+#[test]
+fn empty_members_beside_a_survivor_neither_vote_nor_serve() {
+    for (seed, survivor) in (0..SEEDS).zip([Level::NEWEST, Level::OWNED_SESSIONS, Level::FIRST].repeat(3)) {
+        let mut nodes = Nodes::stopped(3, 100 * seed);
+        nodes.start_as(survivor, ONE).unwrap();
+        [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
+        nodes.pass(ELECTIONS);
+        wipe(&mut nodes, &[TWO, THREE]);
+        [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
+        nodes.pass(ELECTIONS);
+        assert_eq!(nodes.said, [], "seed {seed}");
+        assert_eq!(fenced(&nodes), [TWO, THREE].into());
+        nodes.connect(TWO);
+        assert_eq!(nodes.connacks, [UNAVAILABLE]);
+    }
+}
+
+#[test]
+fn a_fenced_member_stays_fenced_when_it_restarts_without_the_survivor() {
+    let mut nodes = cluster(1);
+    wipe(&mut nodes, &[TWO, THREE]);
+    [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
+    nodes.settle();
+    [ONE, TWO, THREE].into_iter().for_each(|node| nodes.end(node));
+    nodes.events.clear();
+    [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
+    nodes.pass(ELECTIONS);
+    assert_eq!(nodes.said, []);
+    assert_eq!(fenced(&nodes), [TWO, THREE].into());
+}
+
+#[test]
+fn empty_members_wait_for_a_survivor_whose_links_are_slow() {
+    for seed in 0..SEEDS {
+        let mut nodes = cluster(seed);
+        wipe(&mut nodes, &[TWO, THREE]);
+        for node in [TWO, THREE] {
+            nodes.start(node);
+            nodes.unlink(ONE, node);
+        }
+        nodes.pass(Duration::from_millis(2_800));
+        [TWO, THREE].into_iter().for_each(|node| nodes.link(ONE, node));
+        nodes.pass(ELECTIONS);
+        assert_eq!(nodes.said, [], "seed {seed}");
+    }
+}
+
+/// Stops node 1, lets nodes 2 and 3 found a new cluster, and starts node 1 again. Both clusters
+/// must report the other one, the new one must keep serving, and node 1 must keep its data.
+fn survivor_returns_late(mut nodes: Nodes) {
+    nodes.end(ONE);
+    wipe(&mut nodes, &[TWO, THREE]);
+    [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
+    nodes.pass(ELECTIONS);
+    nodes.connect(TWO);
+    assert!(commits_everywhere(&mut nodes, TWO, 5));
+
+    let before = nodes.disks[&ONE].records.len();
+    nodes.start(ONE);
+    nodes.pass(ELECTIONS);
+    assert!(commits_everywhere(&mut nodes, TWO, 1));
+    assert_eq!(alerted(&nodes), [ONE, TWO, THREE].into());
+    // The version byte is followed by the kind. Kinds 1 to 4 change a replica.
+    let written = &nodes.disks[&ONE].records[before..];
+    assert!(written.iter().all(|record| !(1..=4).contains(&record.body[1])), "{written:?}");
+}
+
+#[test]
+fn a_survivor_that_returns_late_is_reported_and_left_untouched() {
+    (0..SEEDS).for_each(|seed| survivor_returns_late(cluster(seed)));
+}
+
+#[test]
+fn a_survivor_refuses_a_member_of_the_new_cluster_that_it_has_never_met() {
+    for seed in 0..SEEDS {
+        let mut nodes = Nodes::stopped(3, 100 * seed);
+        [ONE, TWO].into_iter().for_each(|node| nodes.start(node));
+        nodes.pass(ELECTIONS);
+        survivor_returns_late(nodes);
+    }
+}
+
+#[test]
+fn a_founder_that_starts_late_joins_the_cluster() {
+    let mut nodes = Nodes::stopped(3, 1);
+    [ONE, TWO].into_iter().for_each(|node| nodes.start(node));
+    nodes.pass(ELECTIONS);
+    nodes.start(THREE);
+    nodes.pass(ELECTIONS);
+    nodes.end(ONE);
+    nodes.pass(ELECTIONS);
+    nodes.connect(THREE);
+    assert!(commits_everywhere(&mut nodes, THREE, 1));
+    assert_eq!((alerted(&nodes), fenced(&nodes)), (BTreeSet::new(), BTreeSet::new()));
+}
+
+#[test]
+fn a_cluster_of_older_programs_gets_an_identity_when_it_is_upgraded() {
+    let upgraded = |seed| {
+        let mut nodes = Nodes::stopped(3, seed);
+        [ONE, TWO, THREE].into_iter().for_each(|node| nodes.start_as(Level::OWNED_SESSIONS, node).unwrap());
+        for node in [ONE, TWO, THREE] {
+            nodes.pass(ELECTIONS);
+            nodes.end(node);
+            nodes.start(node);
+        }
+        nodes.pass(ELECTIONS);
+        assert_eq!(alerted(&nodes), BTreeSet::new());
+        nodes
+    };
+    let (mut nodes, other) = (upgraded(100), upgraded(200));
+    nodes.end(THREE);
+    nodes.disks.insert(THREE, other.disks[&THREE].clone());
+    nodes.start(THREE);
+    nodes.settle();
+    assert_eq!(alerted(&nodes), [ONE, TWO, THREE].into());
+}
