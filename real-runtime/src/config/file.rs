@@ -2,7 +2,7 @@
 
 use super::names::{Names, Wrong};
 use super::own_number::OwnNumber;
-use super::{Config, options};
+use super::{Config, options, paths};
 use crate::failure::Failure;
 use crate::text_file;
 use serde::de::Deserialize as _;
@@ -19,6 +19,8 @@ const TYPO_DISTANCE_MAX: usize = 3;
 pub struct Source {
     path: PathBuf,
     text: String,
+    /// Whether [`Source::parse`] looks on disk to resolve relative paths.
+    resolves_paths: bool,
 }
 
 /// Something wrong with the value of a key.
@@ -46,15 +48,22 @@ impl Source {
                 path.display()
             ))
         })?;
-        Ok(Source { path: path.to_owned(), text })
+        Ok(Source { path: path.to_owned(), text, resolves_paths: true })
     }
 
     /// Text that is not in a file yet, as if it were at `path`.
     pub(crate) fn of(path: &Path, text: String) -> Self {
-        Source { path: path.to_owned(), text }
+        Source { path: path.to_owned(), text, resolves_paths: false }
     }
 
-    /// Parses the file.
+    /// Leaves relative paths as they are written.
+    #[cfg(not(madsim))]
+    pub(crate) fn without_resolving_paths(self) -> Self {
+        Source { resolves_paths: false, ..self }
+    }
+
+    /// Parses the file. Relative paths start from the working directory if the files are there,
+    /// and otherwise from the directory of this file.
     ///
     /// # Errors
     /// Names file, line and key, and says what to do.
@@ -69,6 +78,9 @@ impl Source {
             .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
         own_number.put(&mut config);
         names.put(&mut config);
+        if self.resolves_paths {
+            paths::resolve(&mut config, &self.path);
+        }
         Ok(config)
     }
 
@@ -198,10 +210,10 @@ fn suggestion(section: &str, name: &str) -> Option<&'static options::OptionDoc> 
 #[cfg(test)]
 mod tests {
     use super::{Complaint, Config, Source};
-    use std::path::PathBuf;
+    use std::path::Path;
 
     fn source(text: &str) -> Source {
-        Source { path: PathBuf::from("q.toml"), text: text.to_owned() }
+        Source::of(Path::new("q.toml"), text.to_owned())
     }
 
     fn refusal(text: &str) -> String {

@@ -20,12 +20,15 @@ mod monitoring;
 mod names;
 mod options;
 mod own_number;
+mod paths;
 mod protection;
 mod proxy;
 mod tls;
 mod websocket;
 
 pub(crate) use acl::permissions;
+#[cfg(not(madsim))]
+pub(crate) use acl::{ANONYMOUS, shadowed_rules};
 pub use acl::{AclAccess, AclAction, AclRule};
 pub use alerts::AlertOptions;
 pub use architecture::ArchitectureOption;

@@ -41,7 +41,7 @@ pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
         )));
     }
     let own = member_in(folder)?;
-    let source = Source::read(&own.join("quorate.toml"))?;
+    let source = Source::read(&own.join("quorate.toml"))?.without_resolving_paths();
     let config = source.checked()?;
     let cluster =
         config.cluster.as_ref().filter(|cluster| cluster.ca.is_some() && cluster.federation().is_none());
@@ -52,7 +52,7 @@ pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
             own.join("quorate.toml").display()
         )));
     };
-    // Its paths are relative to its folder, where the node is started.
+    // The working directory may hold the secret of another cluster, so it is not searched.
     let secret = Secret::read(&own.join(secret))?;
     let name = format!("node-{}", host.replace(':', "-"));
     let names = vec![format!("{name},{}", host.trim_end_matches('.'))];
