@@ -1,12 +1,16 @@
 //! `quorate import-acl`: converts mosquitto's access file to `[[acl]]` rules.
 //!
 //! Mosquitto checks the denials of a user first, then what the user may do, then the patterns for
-//! everybody. In Quorate the first rule that matches decides, so the rules are written in that
-//! order.
+//! everybody, again denials first. In Quorate the first rule that matches decides, so the rules are
+//! written in that order.
+//!
+//! No line is left out. A line that cannot be converted with the same meaning fails the import,
+//! because a missing denial would grant access.
 
-use crate::config::{AclAccess, AclAction, AclRule};
+use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
 use crate::failure::Failure;
 use crate::text_file;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -17,7 +21,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Prints the rules of the file at `path`. Comments in the output say what differs from mosquitto.
 ///
 /// # Errors
-/// If the file cannot be read, or has a line that mosquitto would not accept either.
+/// If the file cannot be read, or has a line that is invalid or cannot be converted.
 pub fn run(path: &Path) -> Result<(), Failure> {
     let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
         Failure::run(format!("cannot read {}: {error}; give the `acl_file` of mosquitto", path.display()))
@@ -28,169 +32,200 @@ pub fn run(path: &Path) -> Result<(), Failure> {
         .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
 }
 
-/// The clients that a line of the file is about.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Whom {
-    /// Clients without a user name.
-    Nameless,
-    User(String),
-    Everybody,
-}
-
-/// A rule, and the clients that it is about. Both decide its place in the output.
-struct Placed {
-    whom: Whom,
-    rule: AclRule,
-}
-
 /// Converts the text of an access file to rules.
 ///
 /// # Errors
-/// Names the first line that mosquitto would not accept either, and says why.
+/// Names the first line that is invalid or cannot be converted, and says why.
 pub fn import(text: &str) -> Result<String, String> {
-    let mut whom = Whom::Nameless;
-    let mut users: Vec<Whom> = Vec::new();
-    let mut rules = Vec::new();
-    let mut left_out = Vec::new();
+    let mut file = AclFile::default();
     for (line, number) in text.lines().zip(1..) {
-        let line = line.trim();
-        let (word, rest) = line.split_once([' ', '\t']).unwrap_or((line, ""));
-        let rest = rest.trim();
-        match word {
-            "" => {}
-            comment if comment.starts_with('#') => {}
-            "user" if !rest.is_empty() => {
-                whom = Whom::User(rest.to_owned());
-                if !users.contains(&whom) {
-                    users.push(whom.clone());
-                }
-            }
-            "topic" | "pattern" if !rest.is_empty() => {
-                let whom = if word == "pattern" { Whom::Everybody } else { whom.clone() };
-                match place(whom, rest) {
-                    Ok(placed) => {
-                        placed
-                            .rule
-                            .check()
-                            .map_err(|why| format!("{number}: {rest:?} has no topic filter: {why}"))?;
-                        rules.push(placed);
-                    }
-                    Err(why) => left_out.push(format!("line {number}, {line:?}: {why}")),
-                }
-            }
-            _ => {
+        // Other white space is part of a name or topic for mosquitto.
+        let line = line.trim_ascii();
+        file.add(line).map_err(|why| format!("{number}: {why}"))?;
+    }
+    Ok(file.to_toml())
+}
+
+/// The lines that were read so far.
+#[derive(Default)]
+struct AclFile<'a> {
+    /// The name in the last `user` line. Topics before the first one are for anonymous clients.
+    user: Option<&'a str>,
+    /// The order in which users first appear.
+    ranks: BTreeMap<Option<&'a str>, usize>,
+    /// Each rule with the rank of its user. Patterns come last.
+    rules: Vec<(usize, AclRule)>,
+}
+
+impl<'a> AclFile<'a> {
+    fn add(&mut self, line: &'a str) -> Result<(), String> {
+        if line.contains('\r') {
+            return Err("lines are separated by CR alone; save the file with LF or CRLF".to_owned());
+        }
+        if line.is_empty() || line.starts_with('#') {
+            return Ok(());
+        }
+        let (keyword, value) = line.split_once([' ', '\t']).unwrap_or((line, ""));
+        // Mosquitto splits at spaces only: `topic deny<TAB>a` allows the topic "deny<TAB>a".
+        let mut words = line.split(' ').filter(|word| !word.is_empty());
+        let has_tab_in_access =
+            words.next() == Some(keyword) && words.next().is_some_and(|word| word.contains('\t'));
+        match (keyword, value.trim_ascii()) {
+            ("user", name) if !name.is_empty() => self.user = Some(name),
+            ("topic" | "pattern", _) if has_tab_in_access => {
                 return Err(format!(
-                    "{number}: {line:?} is not `user`, `topic` or `pattern` with a value; correct it"
+                    "{line:?} has a tab, which mosquitto does not take as a separator; use a space"
                 ));
             }
+            ("pattern", value) if !value.is_empty() => self.rules.push((usize::MAX, rule(None, value)?)),
+            ("topic", value) if !value.is_empty() => self.add_topic(value)?,
+            _ => {
+                return Err(format!("{line:?} is not `user`, `topic` or `pattern` with a value; correct it"));
+            }
         }
+        Ok(())
     }
-    Ok(write(&users, rules, &left_out))
+
+    fn add_topic(&mut self, value: &str) -> Result<(), String> {
+        if let Some(name) = self.user.filter(|name| name.contains(['*', '\0'])) {
+            return Err(format!(
+                "no [[acl]] rule can match exactly the user {name:?}, because `*` is a wildcard there and NUL is not allowed; \
+                 rename the user"
+            ));
+        }
+        if value.contains("%c") || value.contains("%u") {
+            return Err(format!(
+                "{value:?} has `%c` or `%u`, which mosquitto takes literally in a `topic` line, and [[acl]] rules always \
+                 replace; write the name out, or use a `pattern` line, which applies to all clients"
+            ));
+        }
+        let next = self.ranks.len();
+        let rank = *self.ranks.entry(self.user).or_insert(next);
+        self.rules.push((rank, rule(Some(self.user.unwrap_or(ANONYMOUS)), value)?));
+        Ok(())
+    }
+
+    fn to_toml(&self) -> String {
+        let mut out = format!(
+            "# {} rules from mosquitto. Without any rule everything is allowed here.\n\
+             # Belongs to the top of the file, before any section: as in mosquitto, clients may subscribe\n\
+             # to more than they may read, and get what they may read.\n\
+             wide_subscriptions = true\n",
+            self.rules.len()
+        );
+        let has = |is_pattern, access| {
+            self.rules.iter().any(|(_, rule)| rule.user.is_none() == is_pattern && rule.access == access)
+        };
+        if has(true, AclAccess::Deny) && has(false, AclAccess::Allow) {
+            out.push_str(
+                "\n# As in mosquitto, a `topic` line that allows access wins over `pattern deny`. To reverse that,\n\
+                 # move the denials that have neither `user` nor `anonymous` to the top.\n",
+            );
+        }
+        let mut rules = self.rules.clone();
+        if rules.is_empty() {
+            out.push_str("\n# The file has no rules, so mosquitto refuses everything.\n");
+            let (access, action) = (AclAccess::Deny, AclAction::All);
+            rules.push((0, AclRule { user: None, client: None, access, action, filter: "#".to_owned() }));
+        }
+        // The sort is stable: rules with the same key keep their order.
+        rules.sort_by_key(|(rank, rule)| (*rank, rule.access != AclAccess::Deny));
+        for (_, rule) in rules {
+            let text = toml::to_string(&rule).expect("a rule can be written as TOML");
+            write!(out, "\n[[acl]]\n{text}").expect("a String takes everything");
+        }
+        out
+    }
 }
 
-/// The rule for one line, or the reason why there is none.
-fn place(whom: Whom, rest: &str) -> Result<Placed, &'static str> {
-    let (access, action, filter) = match rest.split_once([' ', '\t']) {
-        Some(("read", filter)) => (AclAccess::Allow, AclAction::Subscribe, filter),
-        Some(("write", filter)) => (AclAccess::Allow, AclAction::Publish, filter),
-        Some(("readwrite", filter)) => (AclAccess::Allow, AclAction::All, filter),
-        Some(("deny", filter)) => (AclAccess::Deny, AclAction::All, filter),
-        _ => (AclAccess::Allow, AclAction::All, rest),
-    };
-    let filter = filter.trim().to_owned();
-    let user = match &whom {
-        Whom::Nameless => {
-            return Err("it is for clients without a user name only, which no rule here can say");
+/// The rule for `[read|write|readwrite|deny] TOPIC`.
+fn rule(user: Option<&str>, value: &str) -> Result<AclRule, String> {
+    let (word, filter) = value.split_once([' ', '\t']).unwrap_or(("readwrite", value));
+    let (access, action) = match word {
+        "read" => (AclAccess::Allow, AclAction::Subscribe),
+        "write" => (AclAccess::Allow, AclAction::Publish),
+        "readwrite" => (AclAccess::Allow, AclAction::All),
+        "deny" => (AclAccess::Deny, AclAction::All),
+        _ => {
+            return Err(format!(
+                "{word:?} is not an access type; write `read`, `write`, `readwrite` or `deny` (a topic with a space needs one)"
+            ));
         }
-        Whom::User(name) if name.contains('*') => return Err("`*` in a user name stands for any text here"),
-        Whom::User(_) if filter.contains("%c") || filter.contains("%u") => {
-            return Err("`%c` and `%u` stand for names here, and for themselves there");
-        }
-        Whom::User(name) => Some(name.clone()),
-        Whom::Everybody => None,
     };
-    Ok(Placed { whom, rule: AclRule { user, client: None, access, action, filter } })
-}
-
-fn write(users: &[Whom], rules: Vec<Placed>, left_out: &[String]) -> String {
-    let mut out = format!(
-        "# {} rules from mosquitto. Without any rule everything is allowed here.\n\
-         # Belongs to the top of the file, before any section: as in mosquitto, clients may subscribe\n\
-         # to more than they may read, and get what they may read.\n\
-         wide_subscriptions = true\n",
-        rules.len()
-    );
-    for line in left_out {
-        writeln!(out, "# Left out: {line}.").expect("a String takes everything");
-    }
-    let place = |placed: &Placed| {
-        let user = users.iter().position(|user| *user == placed.whom).unwrap_or(users.len());
-        (user, placed.rule.access != AclAccess::Deny)
-    };
-    let mut rules = rules;
-    if rules.is_empty() {
-        out.push_str("\n# Nothing of the file is left, and there everything else was refused.\n");
-        let (access, action) = (AclAccess::Deny, AclAction::All);
-        let rule = AclRule { user: None, client: None, access, action, filter: "#".to_owned() };
-        rules.push(Placed { whom: Whom::Everybody, rule });
-    }
-    // The sort is stable: rules with the same place keep their order.
-    rules.sort_by_key(place);
-    for Placed { rule, .. } in rules {
-        let text = toml::to_string(&rule).expect("a rule can be written as TOML");
-        write!(out, "\n[[acl]]\n{text}").expect("a String takes everything");
-    }
-    out
+    let filter = filter.trim_ascii().to_owned();
+    let rule = AclRule { user: user.map(str::to_owned), client: None, access, action, filter };
+    rule.check().map_err(|why| format!("{value:?} has no topic filter: {why}"))?;
+    Ok(rule)
 }
 
 #[cfg(test)]
 mod tests {
     use super::import;
-    use crate::config::{AclAccess, AclAction, Config};
+    use crate::config::{Config, permissions};
+    use broker_core::auth::Action;
+    use broker_core::topic::TopicName;
 
-    const FILE: &str = "# ours\ntopic read news/#\n\nuser alice\ntopic home/#\ntopic deny home/safe\n\
-        topic read a topic\nuser bob\ntopic write %u/x\npattern readwrite dev/%c/#\nuser alice\ntopic write log\n";
-
-    #[test]
-    fn rules_come_in_the_order_in_which_mosquitto_looks_at_them() {
-        let text = import(FILE).expect("a good file");
+    /// What the client `c1` may do with `topic` after an import of `file`: "r", "w", "rw" or "".
+    fn rights(file: &str, user: Option<&str>, topic: &str) -> String {
+        let text = import(file).expect("a good file");
         let config: Config = toml::from_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
         assert_eq!(config.check(), Ok(()));
-        let rules: Vec<_> = config
-            .acl
-            .iter()
-            .map(|rule| (rule.user.as_deref(), rule.access, rule.action, rule.filter.as_str()))
-            .collect();
-        let expected = [
-            (Some("alice"), AclAccess::Deny, AclAction::All, "home/safe"),
-            (Some("alice"), AclAccess::Allow, AclAction::All, "home/#"),
-            (Some("alice"), AclAccess::Allow, AclAction::Subscribe, "a topic"),
-            (Some("alice"), AclAccess::Allow, AclAction::Publish, "log"),
-            (None, AclAccess::Allow, AclAction::All, "dev/%c/#"),
-        ];
-        assert_eq!(rules, expected);
-        assert!(
-            text.contains("# Left out: line 2, \"topic read news/#\": it is for clients without"),
-            "{text}"
-        );
-        assert!(text.contains("# Left out: line 9,"), "{text}");
+        let permissions = permissions(&config.acl, "c1", user).expect("plain names");
+        let topic = TopicName::parse(topic.into()).expect("a topic");
+        let actions = [(Action::Subscribe, 'r'), (Action::Publish, 'w')].into_iter();
+        actions.filter(|(action, _)| permissions.allows(*action, &topic)).map(|(_, letter)| letter).collect()
     }
 
     #[test]
-    fn a_file_of_which_nothing_is_left_allows_nothing() {
-        for text in ["", "topic read news/#\n"] {
-            let config: Config = toml::from_str(&import(text).expect("a good file")).expect("rules");
-            assert_eq!(config.acl.len(), 1);
-            assert_eq!((config.acl[0].access, config.acl[0].action), (AclAccess::Deny, AclAction::All));
+    fn imported_rules_decide_as_mosquitto_does() {
+        let file = "# ours\ntopic read news/#\ntopic deny lab/door\n\n\
+            user alice\ntopic home/#\ntopic deny home/safe\ntopic read a topic\ntopic read lab/vault\n\
+            pattern lab/#\npattern deny lab/vault\npattern write dev/%c/%u\n\
+            user bob\ntopic  write   log\r\nuser alice\ntopic deny home/attic\n";
+        let (alice, bob) = (Some("alice"), Some("bob"));
+        for (user, topic, expected) in [
+            (None, "news/today", "r"),
+            (alice, "news/today", ""),
+            (None, "lab/door", ""),
+            (None, "lab/light", "rw"),
+            (bob, "lab/door", "rw"),
+            (alice, "home/hall", "rw"),
+            (alice, "home/safe", ""),
+            (alice, "home/attic", ""),
+            (alice, "a topic", "r"),
+            (bob, "home/hall", ""),
+            (bob, "log", "w"),
+            (bob, "lab/vault", ""),
+            (alice, "lab/vault", "r"),
+            (bob, "dev/c1/bob", "w"),
+            (bob, "dev/c1/alice", ""),
+            (None, "dev/c1/", ""),
+        ] {
+            assert_eq!(rights(file, user, topic), expected, "{user:?} on {topic}");
         }
     }
 
     #[test]
-    fn a_line_that_is_none_is_named() {
+    fn a_file_without_rules_allows_nothing() {
+        for file in ["", "# none\n", "user alice\n"] {
+            assert_eq!(rights(file, None, "a") + &rights(file, Some("alice"), "a"), "", "{file:?}");
+        }
+    }
+
+    #[test]
+    fn a_line_that_is_invalid_or_would_change_its_meaning_fails_the_import() {
         for (text, expected) in [
             ("user a\ntopc b\n", "2: \"topc b\" is not `user`, `topic` or `pattern`"),
             ("user\n", "1: \"user\" is not"),
             ("pattern read a/#/b\n", "1: \"read a/#/b\" has no topic filter: "),
+            ("topic deny a/#/b\n", "1: \"deny a/#/b\" has no topic filter: "),
+            ("user a\ntopic Deny b\n", "2: \"Deny\" is not an access type"),
+            ("pattern none %u/b\n", "1: \"none\" is not an access type"),
+            ("topic living room\n", "1: \"living\" is not an access type"),
+            ("topic read\ta\n", "1: \"topic read\\ta\" has a tab"),
+            ("user a*\ntopic deny b\n", "2: no [[acl]] rule can match exactly the user \"a*\""),
+            ("user a\ntopic deny %u/b\n", "2: \"deny %u/b\" has `%c` or `%u`"),
+            ("# ours\rtopic deny a\r", "1: lines are separated by CR alone"),
         ] {
             let why = import(text).expect_err(text);
             assert!(why.starts_with(expected), "{why}");

@@ -1,6 +1,12 @@
 //! The access list. Selects the rules for one client by its user name and client identifier, and
 //! turns them into the core's permissions.
 
+#[cfg(not(madsim))]
+mod shadowing;
+
+#[cfg(not(madsim))]
+pub(crate) use shadowing::shadowed_rules;
+
 use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::topic::TopicFilter;
 use bytestring::ByteString;
@@ -8,14 +14,13 @@ use serde::{Deserialize, Serialize};
 
 /// One `[[acl]]` table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(try_from = "AclTable", into = "AclTable")]
 pub struct AclRule {
     /// The user names that the rule is about: a name, or a pattern in which `*` stands for any
-    /// text. Without it, the rule is about every client.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// text. Without it, the rule is about every client. `anonymous = true` in the file is stored
+    /// here, as a text that no user name can be.
     pub user: Option<String>,
     /// The client identifiers that the rule is about, likewise.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,
     /// Whether the rule allows or denies.
     pub access: AclAccess,
@@ -24,6 +29,52 @@ pub struct AclRule {
     /// The topics that the rule is about. `%c` stands for the client identifier, `%u` for the user
     /// name.
     pub filter: String,
+}
+
+/// The value of [`AclRule::user`] that matches clients without a user name. MQTT strings cannot
+/// contain U+0000. \[MQTT-1.5.4-2\]
+pub(crate) const ANONYMOUS: &str = "\0anonymous";
+
+/// An [`AclRule`] as it is written in the file. Programs build `AclRule` field by field, so
+/// `anonymous` cannot be a field there.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AclTable {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    anonymous: Option<bool>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    client: Option<String>,
+    access: AclAccess,
+    action: AclAction,
+    filter: String,
+}
+
+impl TryFrom<AclTable> for AclRule {
+    type Error = &'static str;
+
+    fn try_from(table: AclTable) -> Result<Self, Self::Error> {
+        let AclTable { anonymous, user, client, access, action, filter } = table;
+        let user = match (anonymous, user) {
+            (Some(true), Some(_)) => return Err("a rule with `anonymous = true` cannot also have `user`"),
+            (Some(true), None) if filter.contains("%u") => {
+                return Err("a rule with `anonymous = true` has no user name to put in place of `%u`");
+            }
+            (Some(true), None) => Some(ANONYMOUS.to_owned()),
+            (Some(false), None) => Some("*".to_owned()),
+            (_, user) => user,
+        };
+        Ok(AclRule { user, client, access, action, filter })
+    }
+}
+
+impl From<AclRule> for AclTable {
+    fn from(rule: AclRule) -> Self {
+        let AclRule { user, client, access, action, filter } = rule;
+        let anonymous = (user.as_deref() == Some(ANONYMOUS)).then_some(true);
+        AclTable { anonymous, user: user.filter(|_| anonymous.is_none()), client, access, action, filter }
+    }
 }
 
 /// `access`.
@@ -48,11 +99,28 @@ pub enum AclAction {
     All,
 }
 
-/// A client's name would change the meaning of the filter that it is put into (`+`, `#`, `/`).
+/// A client's name would change the meaning of the filter that it is put into (`+`, `#`, `/`,
+/// or `$share` or `$SYS` as the first level).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UnsafeName;
 
+impl AclAction {
+    fn actions(self) -> &'static [Action] {
+        match self {
+            AclAction::Publish => &[Action::Publish],
+            AclAction::Subscribe => &[Action::Subscribe],
+            AclAction::All => &[Action::Publish, Action::Subscribe],
+        }
+    }
+}
+
 impl AclRule {
+    /// The user name, if the rule is about exactly one user.
+    #[cfg(not(madsim))]
+    pub(crate) fn only_user(&self) -> Option<&str> {
+        self.user.as_deref().filter(|user| *user != ANONYMOUS && !user.contains('*'))
+    }
+
     /// Checks the filter, with harmless names in place of `%c` and `%u`.
     pub(crate) fn check(&self) -> Result<(), String> {
         let filter = self.filter.replace("%c", "c").replace("%u", "u");
@@ -66,19 +134,18 @@ impl AclRule {
     /// Adds the core's rules for one client to `into`. Adds none if this rule is not about the
     /// client.
     fn rules_for(&self, client_id: &str, user: Option<&str>, into: &mut Vec<Rule>) -> Result<(), UnsafeName> {
-        let about_user =
-            self.user.as_deref().is_none_or(|wanted| user.is_some_and(|user| glob(wanted, user)));
+        let about_user = match self.user.as_deref() {
+            None => true,
+            Some(ANONYMOUS) => user.is_none(),
+            Some(wanted) => user.is_some_and(|user| glob(wanted, user)),
+        };
         let about_client = self.client.as_deref().is_none_or(|wanted| glob(wanted, client_id));
         if !about_user || !about_client {
             return Ok(());
         }
         let Some(filter) = self.filter_for(client_id, user)? else { return Ok(()) };
         let allow = self.access == AclAccess::Allow;
-        let actions: &[Action] = match self.action {
-            AclAction::Publish => &[Action::Publish],
-            AclAction::Subscribe => &[Action::Subscribe],
-            AclAction::All => &[Action::Publish, Action::Subscribe],
-        };
+        let actions = self.action.actions();
         into.extend(actions.iter().map(|&action| Rule { allow, action, filter: filter.clone() }));
         Ok(())
     }
@@ -110,6 +177,11 @@ impl AclRule {
             rest = &rest[at + 2..];
         }
         text.push_str(rest);
+        // For a client called "$share", `%c/data/#` would be a shared subscription to `#`.
+        let is_reserved = |filter: &str| matches!(filter.split('/').next(), Some("$share" | "$SYS"));
+        if is_reserved(&text) && !is_reserved(&self.filter) {
+            return Err(UnsafeName);
+        }
         TopicFilter::parse(&ByteString::from(text)).map(Some).map_err(|_| UnsafeName)
     }
 }
@@ -198,6 +270,41 @@ mod tests {
         }
         let no_user = permissions(&acl, "c1", None).expect("the rule is skipped");
         assert!(!no_user.allows(Action::Publish, &topic("dev/c1/of/bob/t")));
+    }
+
+    #[test]
+    fn a_name_cannot_become_a_reserved_first_level() {
+        let acl = [rule(None, AclAccess::Allow, AclAction::All, "%c/data/#")];
+        for reserved in ["$share", "$SYS"] {
+            assert_eq!(permissions(&acl, reserved, None), Err(UnsafeName), "{reserved}");
+        }
+        let acl = [rule(None, AclAccess::Allow, AclAction::Subscribe, "$SYS/clients/%c")];
+        let own = permissions(&acl, "c1", None).expect("the rule itself names $SYS");
+        assert!(own.allows(Action::Subscribe, &topic("$SYS/clients/c1")));
+    }
+
+    #[test]
+    fn anonymous_selects_clients_with_or_without_a_user_name() {
+        let parse = |subject: &str, filter: &str| {
+            toml::from_str::<AclRule>(&format!(
+                "{subject}\naccess = 'allow'\naction = 'all'\nfilter = '{filter}'"
+            ))
+        };
+        for (subject, expected) in [
+            ("", [true, true]),
+            ("anonymous = true", [true, false]),
+            ("anonymous = false", [false, true]),
+            ("user = ''", [false, false]),
+        ] {
+            let acl = [parse(subject, "a").expect(subject)];
+            let allows =
+                |user| permissions(&acl, "c1", user).expect("plain").allows(Action::Publish, &topic("a"));
+            assert_eq!([allows(None), allows(Some("anonymous"))], expected, "{subject}");
+            let written = toml::to_string(&acl[0]).expect("TOML");
+            assert_eq!(toml::from_str(&written).as_ref(), Ok(&acl[0]), "{written}");
+        }
+        assert!(parse("anonymous = true\nuser = 'alice'", "a").is_err());
+        assert!(parse("anonymous = true", "%u/#").is_err());
     }
 
     #[test]
