@@ -52,7 +52,20 @@ impl FileDisk {
     /// # Errors
     /// As [`FileDisk::open`].
     pub fn look(folder: &Path) -> Result<FileDisk, FolderError> {
-        let lock = if folder.is_dir() { Some(FolderLock::look(folder)?) } else { None };
+        Self::look_with(folder, FolderLock::look)
+    }
+
+    /// Does the same as [`FileDisk::look`], but does not keep other processes out. For reading only.
+    #[cfg(not(madsim))]
+    pub(crate) fn look_without_lock(folder: &Path) -> Result<FileDisk, FolderError> {
+        Self::look_with(folder, |folder| Ok(FolderLock::not_held(folder)))
+    }
+
+    fn look_with(
+        folder: &Path,
+        lock: fn(&Path) -> Result<FolderLock, FolderError>,
+    ) -> Result<FileDisk, FolderError> {
+        let lock = if folder.is_dir() { Some(lock(folder)?) } else { None };
         let (folder, open) = (folder.to_owned(), Handles::default());
         Ok(FileDisk { folder, folder_file: None, open, lock, closing: None })
     }

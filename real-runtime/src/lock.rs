@@ -68,6 +68,12 @@ impl FolderLock {
         Ok(FolderLock { folder: folder.to_owned(), file, is_signed: false })
     }
 
+    /// Locks nothing. [`FolderLock::sign`] then fails if any process has ever used the folder.
+    #[cfg(not(madsim))]
+    pub(crate) fn not_held(folder: &Path) -> FolderLock {
+        FolderLock { folder: folder.to_owned(), file: None, is_signed: false }
+    }
+
     /// Writes the number of this process to the folder, so that processes that are refused can name
     /// it. Nothing else in the folder may be changed before this call.
     ///

@@ -22,15 +22,14 @@ use tokio::time::sleep;
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Watches `node`, for ever.
+/// Returns a function that watches a node, for ever.
 ///
 /// # Errors
 /// If alerts cannot be posted where the configuration says.
 pub(crate) fn watch<S: Stream>(
-    node: SharedNode<S>,
     config: &Config,
     keys: Keys,
-) -> Result<impl Future<Output = ()> + use<S>, String> {
+) -> Result<impl AsyncFnOnce(SharedNode<S>) + use<S>, String> {
     let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
     let is_divided = config.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_none());
     let sender = match &config.cluster {
@@ -39,7 +38,7 @@ pub(crate) fn watch<S: Stream>(
     };
     let (options, data) = (config.alerts.clone(), config.data.clone());
     let webhook = options.webhook.as_deref().map(|url| Webhook::new(url, sender)).transpose()?;
-    Ok(async move {
+    Ok(async move |node: SharedNode<S>| {
         let mut refusals = Refusals::default();
         loop {
             sleep(LOOK_EVERY).await;

@@ -29,6 +29,6 @@ mod server;
 mod trace;
 
 #[cfg(not(madsim))]
-pub(crate) use start::start;
+pub(crate) use start::{Access, start};
 #[cfg(not(madsim))]
 mod start;
