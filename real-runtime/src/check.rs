@@ -1,39 +1,32 @@
-//! `quorate check`: says whether a node could start with a configuration and the files that it
-//! names, without starting it.
+//! `quorate check`: says whether a node could start with a configuration, without starting it.
+//!
+//! This module has no checks of its own. It runs the start up to its first write, and prints the
+//! result.
 
 use crate::address::Address;
-use crate::auth::Passwords;
-use crate::config::{Config, Source};
+use crate::config::{ClusterOptions, Config, Source, shadowed_rules};
 use crate::failure::Failure;
-use crate::tls::Keys;
+use crate::serve::{Findings, dry_run};
+use broker_core::cluster::Directory;
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// Checks the configuration at `path`, and prints what a node would do with it.
+/// Checks the configuration at `path`, and prints what a node would do with it. Changes nothing on
+/// disk, and works while the node runs.
 ///
 /// # Errors
-/// As a start would end with, in the same words.
+/// As a start would end with, in the same words. Also if the node would start with a certificate
+/// that other members refuse.
 pub fn run(path: &Path) -> Result<(), Failure> {
     let config = Source::read(path)?.checked()?;
-    let users = config.password_file.as_deref().map(Passwords::read).transpose();
-    let users = users.map_err(|error| Failure::run(error.to_string()))?.map(|passwords| passwords.users());
-    Keys::of(&config).map_err(Failure::run)?;
-    if let Some(cluster) = &config.cluster {
-        cluster.secret()?;
-    }
-    if config.data.exists() && !config.data.is_dir() {
-        return Err(Failure::run(format!(
-            "{} is no folder, so it cannot hold the data; correct `data`",
-            config.data.display()
-        )));
-    }
+    let findings = dry_run(&config)?;
     io::stdout()
-        .write_all(summary(&config, users).as_bytes())
+        .write_all(summary(&config, &findings).as_bytes())
         .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
 }
 
-fn summary(config: &Config, users: Option<usize>) -> String {
+fn summary(config: &Config, findings: &Findings) -> String {
     let mut out = String::new();
     let mut line = |what: &str, value: String| {
         writeln!(out, "{what:<10}{value}").expect("a String takes everything");
@@ -48,7 +41,7 @@ fn summary(config: &Config, users: Option<usize>) -> String {
     }
     line(
         "users",
-        match users {
+        match findings.users {
             Some(count) => count.to_string(),
             None if config.needs_certificates() => "those with a certificate, where there is TLS".to_owned(),
             None => "everybody, without a password".to_owned(),
@@ -62,26 +55,53 @@ fn summary(config: &Config, users: Option<usize>) -> String {
         },
     );
     line("data", config.data.display().to_string());
+    if findings.is_running {
+        line("running", "a node uses this data, so its log and its ports were not checked".to_owned());
+    }
     if let Some(cluster) = &config.cluster {
         let encrypted = if cluster.ca.is_some() { "encrypted" } else { "in the clear" };
-        let members = cluster.members.len();
+        let directory = findings.directory.as_ref();
+        let members = directory.map_or(cluster.members.len(), |directory| directory.members().len());
         line(
             "cluster",
             format!("node {} of {:?}, {members} members, {encrypted}", cluster.node, cluster.name),
         );
-        cluster.warning().into_iter().for_each(|warning| line("warning", warning));
+        line("failures", fault_tolerance(cluster, directory));
+    }
+    for warning in findings.warnings.iter().cloned().chain(shadowed_rules(&config.acl)) {
+        line("warning", warning);
     }
     out + "A node can start with this.\n"
 }
 
+/// How many nodes may fail while every shard keeps a quorum.
+fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> String {
+    if cluster.federation().is_some() {
+        return "tolerates 0 node failures: this architecture does not replicate sessions".to_owned();
+    }
+    let assigned =
+        directory.and_then(|known| known.assignments().values().map(|group| group.replicas.len()).min());
+    let (replicas, source) = match assigned {
+        Some(replicas) => (replicas, ""),
+        // The configuration of a node that joins does not say how many members the cluster has.
+        None if cluster.joins => (cluster.replicas.into(), ", by the configuration"),
+        None => (cluster.members.len().min(cluster.replicas.into()), ", by the configuration"),
+    };
+    let count = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let failures = count(replicas.saturating_sub(1) / 2, "node failure");
+    format!("tolerates {failures} ({} of each shard{source})", count(replicas, "replica"))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{Config, run, summary};
+    use super::{ClusterOptions, Config, Directory, Findings, fault_tolerance, run, summary};
+    use broker_core::cluster::Member;
+    use broker_core::ids::NodeId;
     use std::fs;
 
     #[test]
     fn it_says_what_a_node_would_do() {
-        let said = summary(&Config::default(), None);
+        let said = summary(&Config::default(), &Findings::default());
         assert!(said.starts_with("mqtt      127.0.0.1:1883, [::1]:1883\nusers     everybody"), "{said}");
     }
 
@@ -91,7 +111,25 @@ mod tests {
         let path = folder.path().join("q.toml");
         fs::write(&path, "password_file = \"/nowhere/passwords\"\n").expect("writable");
         assert!(run(&path).expect_err("it is missing").to_string().contains("/nowhere/passwords"));
-        fs::write(&path, "data = \"/dev/null\"\n").expect("writable");
+        fs::write(&path, "listen = [\"127.0.0.1:0\"]\ndata = \"/dev/null\"\n").expect("writable");
         assert!(run(&path).expect_err("a device").to_string().contains("is no folder"));
+    }
+
+    #[test]
+    fn the_directory_decides_how_many_failures_are_tolerated() {
+        let text = "name = 'lab'\nnode = 9\nlisten = '127.0.0.1:1'\njoins = true";
+        let cluster: ClusterOptions = toml::from_str(text).expect("well-formed");
+        let expected = "tolerates 1 node failure (3 replicas of each shard, by the configuration)";
+        assert_eq!(fault_tolerance(&cluster, None), expected);
+        for (members, replicas, expected) in [
+            (5, 5, "tolerates 2 node failures (5 replicas of each shard)"),
+            (5, 3, "tolerates 1 node failure (3 replicas of each shard)"),
+            (4, 5, "tolerates 1 node failure (4 replicas of each shard)"),
+            (1, 3, "tolerates 0 node failures (1 replica of each shard)"),
+        ] {
+            let members = (1..=members).map(NodeId).map(|node| (node, Member::plain(node, "a:1")));
+            let directory = Directory::found(4, replicas, members.collect());
+            assert_eq!(fault_tolerance(&cluster, Some(&directory)), expected);
+        }
     }
 }

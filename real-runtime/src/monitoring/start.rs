@@ -11,25 +11,34 @@ use crate::tls::Keys;
 use std::rc::Rc;
 use tokio::task::spawn_local;
 
+/// Decides which requests are answered.
+pub(crate) struct Access(Guard);
+
+impl Access {
+    /// Reads the token, if one is configured. `None` without `[monitoring]`.
+    ///
+    /// # Errors
+    /// Says what is wrong with the token.
+    pub(crate) fn read(config: &Config) -> Result<Option<Self>, String> {
+        let Some(MonitoringOptions { token_file, .. }) = &config.monitoring else { return Ok(None) };
+        Guard::new(token_file.as_deref()).map(|guard| Some(Access(guard)))
+    }
+}
+
 /// Answers at all these listeners, for as long as the runtime lives.
-///
-/// # Errors
-/// Says what is wrong with the token.
 pub(crate) fn start<N, L>(
     node: &SharedNode<N::Stream>,
     net: &N,
     config: &Config,
     secret: Secret,
     keys: &Keys,
+    Access(guard): Access,
     listeners: Vec<L>,
-) -> Result<(), String>
-where
+) where
     N: Net + Clone + 'static,
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    let Some(MonitoringOptions { token_file, .. }) = &config.monitoring else { return Ok(()) };
-    let guard = Guard::new(token_file.as_deref())?;
     node.borrow_mut().set_data_folder(config.data.clone());
     let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret);
     let certificate = config.tls.as_ref().map(|tls| tls.certificate.clone());
@@ -37,5 +46,4 @@ where
     for listener in listeners {
         spawn_local(serve(listener, server.clone()));
     }
-    Ok(())
 }

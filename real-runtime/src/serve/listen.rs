@@ -58,6 +58,21 @@ pub(super) async fn bind_all<N: Net + Clone>(
     bound.await
 }
 
+/// Does the same as [`bind_all`], but returns `None` where that would wait.
+pub(super) async fn bind_once<N: Net + Clone>(
+    net: &SecureNet<N>,
+    config: &Config,
+) -> Result<Option<Doors<N::Listener>>, Failure> {
+    match try_all(net, config).await {
+        Ok(doors) => Ok(Some(doors)),
+        Err(Trouble::Failed(failure)) => Err(failure),
+        Err(Trouble::NotYet(what)) => {
+            tracing::warn!(name: "address_awaited", target: "node", "{what}");
+            Ok(None)
+        }
+    }
+}
+
 async fn bind_patiently<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,

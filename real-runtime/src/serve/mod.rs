@@ -1,16 +1,20 @@
 //! `quorate serve`: opens the data folder and the listeners, and runs the node until a signal
 //! arrives.
 
+mod dry_run;
 mod listen;
+mod member_certificate;
 mod open;
 mod papers;
+mod probe_net;
+mod startup;
+mod writable;
+
+pub(crate) use dry_run::{Findings, dry_run};
 
 use crate::address::Address;
-use crate::admission::Admission;
-use crate::alerts;
 use crate::attend::{Ended, Post, attend};
 use crate::audit::Audit;
-use crate::auth::Passwords;
 use crate::cli::ServeArgs;
 use crate::config::{ClusterOptions, Config, DurabilityOption, Source};
 use crate::discovery::{Announcement, discover};
@@ -21,7 +25,7 @@ use crate::log;
 use crate::memory;
 use crate::monitoring;
 use crate::net::{Net, Stream, TokioNet};
-use crate::node::{Membership, Node, Rounds, SharedNode};
+use crate::node::{Membership, Node, PapersSource, Rounds, SharedNode};
 use crate::peers::Secret;
 use crate::peers::handshake::Identity;
 use crate::process;
@@ -29,10 +33,11 @@ use crate::reload::{AccessFiles, reload_access, reload_certificates, reload_log,
 use crate::signals::{ReloadSignal, StopSignals};
 use crate::storage::StorageError;
 use crate::systemd;
-use crate::tls::{HANDSHAKES_MAX, Keys, SecureNet};
+use crate::tls::{HANDSHAKES_MAX, Keys};
 use broker_core::ids::NodeId;
 use listen::Doors;
 use open::{Opened, open, random_u64};
+use startup::{Mode, Prepared};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -57,24 +62,10 @@ const LOOKUPS_MAX: usize = 64;
 pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     let mut config = configure(args)?;
     log::start(&config.log);
-    let passwords = match &config.password_file {
-        Some(path) => Some(Passwords::read(path).map_err(|error| Failure::run(error.to_string()))?),
-        None => None,
-    };
-    if let Some(passwords) = &passwords {
-        let named = config.acl.iter().filter_map(|rule| rule.user.as_deref());
-        for user in named.filter(|user| !user.contains('*') && !passwords.knows(user)) {
-            tracing::warn!(
-                name: "rule_for_nobody", target: "auth",
-                user,
-                "a rule of the access list is for a user who is not in the password file, and applies to nobody"
-            );
-        }
-    }
-    let secret = secret(&config)?;
+    // Before the limits are lowered to fit this process.
+    let papers = papers::papers(&config, args.config.as_deref());
     let Held { refused, handshakes } = leave_files_for_the_node(&mut config);
-    let runtime = runtime(&config)
-        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
+    let runtime = runtime(&config)?;
     let serving = async {
         let mut signals = StopSignals::catch().map_err(|error| signals_failure(&error))?;
         if args.until_stdin_ends {
@@ -84,21 +75,8 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
                 ))
             })?;
         }
-        let keys = Keys::of(&config).map_err(Failure::run)?;
-        let admission = Admission::new(config.protection.admission());
-        serve(
-            &SecureNet::new(TokioNet, keys)
-                .with_handshakes(handshakes)
-                .behind(&config.proxy.from)
-                .admitting(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max)),
-            &config,
-            args.config.as_deref(),
-            passwords,
-            secret,
-            refused,
-            signals,
-        )
-        .await
+        let prepared = startup::prepare(TokioNet, &config, handshakes, Mode::Serve(&mut signals)).await?;
+        serve(prepared, &config, args.config.as_deref(), papers, refused, signals).await
     };
     let result = runtime.block_on(serving);
     // Do not wait for password checks that still run. Nobody needs their results.
@@ -176,12 +154,13 @@ fn configure(args: &ServeArgs) -> Result<Config, Failure> {
     Ok(config)
 }
 
-fn runtime(config: &Config) -> io::Result<LocalRuntime> {
+fn runtime(config: &Config) -> Result<LocalRuntime, Failure> {
     Builder::new_current_thread()
         .enable_io()
         .enable_time()
         .max_blocking_threads(usize::from(config.auth.checks_at_once_max) + LOOKUPS_MAX)
         .build_local(LocalOptions::default())
+        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))
 }
 
 /// The secret of the cluster, if this node is a member of one.
@@ -203,38 +182,34 @@ fn secret(config: &Config) -> Result<Secret, Failure> {
     cluster.secret()
 }
 
+/// Takes the data directory over, and serves. A step that the configuration can make fail belongs
+/// into [`startup::prepare`], where `quorate check` runs it too.
 async fn serve<N>(
-    net: &SecureNet<N>,
+    prepared: Prepared<N>,
     config: &Config,
     read_from: Option<&Path>,
-    passwords: Option<Passwords>,
-    secret: Secret,
+    papers: Option<PapersSource>,
     refused: Option<u32>,
     mut signals: StopSignals,
 ) -> Result<(), Failure>
 where
     N: Net<Stream = TcpStream> + Clone + 'static,
 {
-    // Bind the addresses first, so that a port in use is reported before the data is touched.
-    let Some(Doors { clients, watchers, members }) = listen::bind_all(net, config, &mut signals).await?
-    else {
-        return Ok(());
-    };
-    let Opened { node, disk, life } = open(config, passwords)?;
+    let Prepared { net, secret, passwords, monitoring, watch_alerts, doors, data } = prepared;
+    let (Some(Doors { clients, watchers, members }), Some(data)) = (doors, data) else { return Ok(()) };
+    let net = &net;
+    let Opened { node, disk, life } = open(config, data, passwords)?;
     let mut shown = Vec::new();
     for (protocol, listener) in &watchers {
         shown.push(format!("dashboard {protocol}://{}/", listen::local_address(listener)?));
     }
     let watchers = watchers.into_iter().map(|(_, listener)| listener).collect();
-    monitoring::start(&node, net, config, secret.clone(), net.keys(), watchers).map_err(Failure::run)?;
-    spawn_local(alerts::watch(node.clone(), config, net.keys().clone()).map_err(Failure::run)?);
+    if let Some(access) = monitoring {
+        monitoring::start(&node, net, config, secret.clone(), net.keys(), access, watchers);
+    }
+    watch_alerts(node.clone());
     if let Some(path) = &config.audit_file {
-        let audit = Audit::start(path).map_err(|error| {
-            Failure::run(format!(
-                "cannot write the audit to {}: {error}; correct `audit_file`",
-                path.display()
-            ))
-        })?;
+        let audit = Audit::start(path).map_err(|error| writable::audit_failure(path, &error))?;
         node.borrow_mut().set_audit(audit);
     }
     refused.into_iter().for_each(|count| node.borrow_mut().refuse_at_most(count));
@@ -258,7 +233,7 @@ where
         let address = listen::local_address(&listener)?;
         lines.push(format!("listening peers {address}"));
         announcement = announce(cluster, address);
-        if let Some(papers) = papers::papers(config, read_from) {
+        if let Some(papers) = papers {
             node.borrow_mut().welcome_invited(papers);
         }
         spawn_local(discover(net.clone(), cluster.clone(), secret.clone(), node.clone()));

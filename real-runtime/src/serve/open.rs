@@ -1,7 +1,7 @@
 //! Opens the data folder, and starts the core with the data found in it.
 
 use crate::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
-use crate::belongs;
+use crate::belongs::{self, Mark};
 use crate::clock::{self, Clock};
 use crate::config::{AclRule, ClusterOptions, Config};
 use crate::disk::FileDisk;
@@ -10,9 +10,11 @@ use crate::net::Stream;
 use crate::node::{Authenticator, Bounds, CheckBounds, Node, Parts, SharedNode};
 use crate::storage::{DiskBounds, DiskQueue, DiskThread};
 use broker_core::broker;
-use broker_core::face::Setup;
+use broker_core::cluster::Directory;
+use broker_core::face::{Broker as _, Setup};
 use broker_core::ids::NodeId;
-use broker_core::storage::{DataId, Wal, WalOptions};
+use broker_core::storage::{DataId, Found, Wal, WalOptions};
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,17 +29,42 @@ pub(super) struct Opened<S> {
     pub(super) life: u64,
 }
 
-/// Opens the data folder that the configuration names.
-pub(super) fn open<S: Stream>(config: &Config, passwords: Option<Passwords>) -> Result<Opened<S>, Failure> {
-    let node = config.cluster.as_ref().map_or(ALONE, |cluster| NodeId(cluster.node));
-    let cannot_use = |error: &dyn std::fmt::Display| {
-        Failure::run(format!("cannot use the data in {}: {error}", config.data.display()))
-    };
-    let mut disk = FileDisk::look(&config.data).map_err(|error| Failure::run(error.to_string()))?;
+/// A data folder that belongs to a node with this configuration.
+pub(super) struct Identified {
+    disk: FileDisk,
+    mark: Mark,
+}
+
+/// The core with the data that was found. Nothing on disk has changed so far: if this core cannot
+/// read the data, another program still can.
+pub(super) struct Loaded {
+    broker: broker::Node,
+    found: Found<FileDisk>,
+    mark: Mark,
+    clock: Clock,
+}
+
+impl Loaded {
+    /// The members of the cluster and their replicas, if this node is a member.
+    pub(super) fn directory(&self) -> Option<&Directory> {
+        self.broker.directory()
+    }
+}
+
+/// Refuses the data of another node.
+pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<Identified, Failure> {
     let mark = belongs::judge(&mut disk, config.cluster.as_ref())?;
+    Ok(Identified { disk, mark })
+}
+
+/// Reads the log and replays it, without a write.
+pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Failure> {
+    let Identified { disk, mark } = identified;
+    let node = config.cluster.as_ref().map_or(ALONE, |cluster| NodeId(cluster.node));
+    let cannot_use = |error: &dyn Display| unusable(config, error);
     let options =
         WalOptions { node, data_id: DataId(random_u64()?), segment_bytes: config.storage.segment_bytes };
-    let (mut found, recovered) = Wal::read(disk, options).map_err(|error| cannot_use(&error))?;
+    let (found, recovered) = Wal::read(disk, options).map_err(|error| cannot_use(&error))?;
     let clock = Clock::start_with_system();
     let setup = Setup {
         node,
@@ -53,7 +80,17 @@ pub(super) fn open<S: Stream>(config: &Config, passwords: Option<Passwords>) -> 
         Some(federation) => broker::open_federated(federation, setup, recovered, clock.now()),
         None => broker::open(setup, recovered, clock.now()),
     };
-    let mut broker = broker.map_err(|error| cannot_use(&error))?;
+    let broker = broker.map_err(|error| cannot_use(&error))?;
+    Ok(Loaded { broker, found, mark, clock })
+}
+
+/// Takes the data folder over, and starts the thread that writes to it.
+pub(super) fn open<S: Stream>(
+    config: &Config,
+    loaded: Loaded,
+    passwords: Option<Passwords>,
+) -> Result<Opened<S>, Failure> {
+    let Loaded { mut broker, mut found, mark, clock } = loaded;
     let only_certified = config.listens_on().is_empty() && config.needs_certificates();
     broker.let_anonymous_in((passwords.is_none() || config.allow_anonymous) && !only_certified);
     broker.bind_client_ids(config.client_ids());
@@ -62,10 +99,8 @@ pub(super) fn open<S: Stream>(config: &Config, passwords: Option<Passwords>) -> 
     if passwords.is_some() {
         broker.offer_auth_methods(&[SCRAM]);
     }
-    // Nothing on disk has changed so far. If this core cannot read the data, another program still
-    // can.
     mark.put(found.disk_mut())?;
-    let wal = found.settle().map_err(|error| cannot_use(&error))?;
+    let wal = found.settle().map_err(|error| unusable(config, &error))?;
     tracing::info!(
         name: "log_opened", target: "storage",
         data = %config.data.display(), report = %wal.report(), "log opened"
@@ -90,6 +125,10 @@ pub(super) fn open<S: Stream>(config: &Config, passwords: Option<Passwords>) -> 
         },
     };
     Ok(Opened { node: Node::new(parts), disk, life })
+}
+
+fn unusable(config: &Config, error: &dyn Display) -> Failure {
+    Failure::run(format!("cannot use the data in {}: {error}", config.data.display()))
 }
 
 fn report_every(seconds: u32) -> Option<Duration> {

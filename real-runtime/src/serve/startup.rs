@@ -1,0 +1,108 @@
+//! The part of a start that changes nothing on disk. `quorate serve` goes on from its result, and
+//! `quorate check` stops there.
+//!
+//! Every step that the configuration, a file or the data can make fail belongs into [`prepare`].
+//! Then `check` finds the failure too, and a start that fails leaves no trace.
+
+use super::listen::{self, Doors};
+use super::open::{self, Loaded};
+use super::{member_certificate, secret, writable};
+use crate::admission::Admission;
+use crate::alerts;
+use crate::auth::Passwords;
+use crate::config::{AclRule, Config};
+use crate::disk::FileDisk;
+use crate::failure::Failure;
+use crate::monitoring;
+use crate::net::Net;
+use crate::node::SharedNode;
+use crate::peers::Secret;
+use crate::signals::StopSignals;
+use crate::tls::{Keys, SecureNet, SecureStream};
+use tokio::task::spawn_local;
+
+/// The purpose of a start.
+pub(super) enum Mode<'a> {
+    /// Waits for missing addresses until a signal arrives, and locks the data directory.
+    Serve(&'a mut StopSignals),
+    /// Waits for nothing and locks nothing.
+    Check {
+        /// A node uses the data directory. Its log changes, so it is not read.
+        is_running: bool,
+    },
+}
+
+/// Spawns a task that needs the node.
+pub(super) type NodeTask<S> = Box<dyn FnOnce(SharedNode<SecureStream<S>>)>;
+
+/// Everything that a node needs to serve.
+pub(super) struct Prepared<N: Net> {
+    pub(super) net: SecureNet<N>,
+    pub(super) secret: Secret,
+    pub(super) passwords: Option<Passwords>,
+    pub(super) monitoring: Option<monitoring::Access>,
+    pub(super) watch_alerts: NodeTask<N::Stream>,
+    /// `None` if this machine lacks an address.
+    pub(super) doors: Option<Doors<N::Listener>>,
+    /// `None` if the log was not read: a signal has ended the start, or a node is running.
+    pub(super) data: Option<Loaded>,
+}
+
+/// Reads the files that `config` names, binds its addresses on `net`, and replays the log. Each
+/// listener may have `handshakes` TLS handshakes at a time.
+///
+/// # Errors
+/// Says in one sentence what is wrong and what to do.
+pub(super) async fn prepare<N: Net + Clone>(
+    net: N,
+    config: &Config,
+    handshakes: usize,
+    mut mode: Mode<'_>,
+) -> Result<Prepared<N>, Failure> {
+    let passwords = passwords(config)?;
+    let secret = secret(config)?;
+    let keys = Keys::of(config).map_err(Failure::run)?;
+    // The node starts all the same: its clock may not be set yet, and SIGHUP loads a new certificate.
+    if let Err(why) = member_certificate::verify(config) {
+        tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");
+    }
+    let monitoring = monitoring::Access::read(config).map_err(Failure::run)?;
+    let watch = alerts::watch(config, keys.clone()).map_err(Failure::run)?;
+    let watch_alerts: NodeTask<N::Stream> = Box::new(move |node| drop(spawn_local(watch(node))));
+    let admission = Admission::new(config.protection.admission());
+    let net = SecureNet::new(net, keys)
+        .with_handshakes(handshakes)
+        .behind(&config.proxy.from)
+        .admitting(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max));
+    // Bind the addresses first, so that a port in use is reported before a long log is read.
+    let doors = match &mut mode {
+        Mode::Serve(signals) => listen::bind_all(&net, config, *signals).await?,
+        Mode::Check { .. } => listen::bind_once(&net, config).await?,
+    };
+    let mut prepared = Prepared { net, secret, passwords, monitoring, watch_alerts, doors, data: None };
+    let disk = match mode {
+        Mode::Serve(_) if prepared.doors.is_none() => return Ok(prepared),
+        Mode::Serve(_) => FileDisk::look(&config.data),
+        Mode::Check { .. } => FileDisk::look_without_lock(&config.data),
+    };
+    let disk = disk.map_err(|error| Failure::run(error.to_string()))?;
+    writable::check(config)?;
+    let identified = open::identify(config, disk)?;
+    if !matches!(mode, Mode::Check { is_running: true }) {
+        prepared.data = Some(open::load(config, identified)?);
+    }
+    Ok(prepared)
+}
+
+fn passwords(config: &Config) -> Result<Option<Passwords>, Failure> {
+    let Some(path) = &config.password_file else { return Ok(None) };
+    let passwords = Passwords::read(path).map_err(|error| Failure::run(error.to_string()))?;
+    for user in config.acl.iter().filter_map(AclRule::only_user).filter(|user| !passwords.knows(user)) {
+        tracing::warn!(
+            name: "rule_for_nobody", target: "auth",
+            user,
+            "a rule of the access list is for a user who is not in the password file, and applies to nobody"
+        );
+    }
+    Ok(Some(passwords))
+}
