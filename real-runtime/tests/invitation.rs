@@ -2,6 +2,7 @@
 
 mod support;
 
+use real_runtime::config::Source;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
@@ -41,12 +42,18 @@ fn a_new_machine_joins_with_a_token() {
         let changed = ports
             .iter()
             .fold(text, |text, (usual, port)| text.replace(&format!(":{usual}\""), &format!(":{port}\"")));
+        // Clients need no certificate authority here, and have to name themselves after their user.
+        let changed = changed.replace("client_ca = \"./ca.crt\"\n", "");
+        let changed = format!("client_id_prefixes = [\"%u:\"]\n{changed}\n[limits]\nsubscriptions_max = 7\n");
         fs::write(&path, changed).expect("it was made");
     }
     let mut members: Vec<Running> = (1..=3)
         .map(|node| {
-            let own = folder.join(format!("lab/node-{node}"));
-            Running::start(&mut in_folder(&own, &["serve", "--config", "quorate.toml"]))
+            // Not from the node's own folder, and beside another file called `passwords`.
+            Running::start(&mut in_folder(
+                folder,
+                &["serve", "--config", &format!("lab/node-{node}/quorate.toml")],
+            ))
         })
         .collect();
     members.iter_mut().for_each(|member| member.line("cluster ready"));
@@ -68,6 +75,19 @@ fn a_new_machine_joins_with_a_token() {
     assert!(fs::read_to_string(own.join("passwords")).expect("written").contains("alice"));
     assert!(fs::read_to_string(own.join("quorate.toml")).expect("written").contains("filter = \"%u/#\""));
     assert!(own.join("monitoring-token").exists(), "it shows a dashboard like the others");
+    let inherited =
+        Source::read(&own.join("quorate.toml")).and_then(|source| source.checked()).expect("valid");
+    assert_eq!(
+        (inherited.client_id_prefixes, inherited.limits.subscriptions_max),
+        (vec!["%u:".to_owned()], 7)
+    );
+    assert_eq!(inherited.tls.expect("it encrypts").client_ca, None);
+    let checked = run(&mut in_folder(folder, &["check", "quorate-node/quorate.toml"])).stdout;
+    assert!(
+        checked.contains("4 members")
+            && checked.contains("tolerates 1 node failure (3 replicas of each shard)"),
+        "{checked}"
+    );
     let shown = run(&mut in_folder(&own, &["members", "--config", "quorate.toml"])).stdout;
     assert!(shown.contains(&format!("\n4     {}:{} ", host(4), ports[1].1)), "{shown}");
 
@@ -75,9 +95,27 @@ fn a_new_machine_joins_with_a_token() {
     assert_eq!(again.status.code(), Some(1));
     assert!(again.stderr.contains("already has a node"), "{again:?}");
 
-    // From now on it is a member like any other.
+    // The token adds no second member, whether the first one runs or not.
+    let twice = || run(&mut in_folder(folder, &["join", "--folder", "again", token]));
+    assert!(twice().sentence(1).starts_with("node 4 is already a member at"));
+    let busy = run(&mut in_folder(folder, &["join", "--folder", "again", "--replace", "4", token]));
+    assert!(busy.sentence(1).contains("another program uses it"), "{busy:?}");
     joined.terminate();
     assert!(joined.end().status.success());
+    assert!(twice().sentence(1).starts_with("node 4 is already a member at"));
+    let checked = run(&mut in_folder(folder, &["check", "quorate-node/quorate.toml"])).stdout;
+    assert!(checked.contains("4 members") && !checked.contains("running"), "{checked}");
+
+    // From now on it is a member like any other.
     let mut joined = Running::start(&mut in_folder(&own, &["serve", "--config", "quorate.toml"]));
     joined.line("cluster ready");
+
+    // A founder that has lost its data comes back at its address under a new number.
+    members.remove(2).kill();
+    let token = run(&mut in_folder(folder, &["invite", "lab", &host(3)])).stdout;
+    let mut successor =
+        Running::start(&mut in_folder(folder, &["join", "--folder", "new", "--replace", "3", token.trim()]));
+    successor.line("node 5 joins; from now on start it in new with `quorate serve --config quorate.toml`");
+    successor.line("cluster ready");
+    assert!(!folder.join("data").exists(), "each node keeps its data in its own folder");
 }

@@ -1,7 +1,8 @@
 //! `quorate join`: makes the folder of a new member, has the cluster take it in, and serves.
 
+use super::settings::Settings;
 use super::{Token, now_s};
-use crate::address::Host;
+use crate::address::{Address, Host};
 use crate::cli::ServeArgs;
 use crate::config::{Config, Source};
 use crate::failure::Failure;
@@ -13,15 +14,16 @@ use crate::peers::operator::{Answer, Papers, Question};
 use crate::prepare::{TOKEN, monitoring, node_text};
 use crate::tls::{Keys, SecureNet};
 use crate::{serve, text_file};
-use broker_core::cluster::{Change, Directory, Member};
+use broker_core::cluster::{Change, Directory, Member, Standing};
 use broker_core::ids::NodeId;
 use std::env;
 use std::fs::{self, DirBuilder};
 use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
+use toml::Table;
 
 const CONFIGURATION: &str = "quorate.toml";
 /// The configuration until the cluster has taken the node in. If that is interrupted, the next attempt
@@ -40,8 +42,14 @@ pub struct JoinArgs {
 /// Carries out `args`, and serves until it is told to stop.
 ///
 /// # Errors
-/// If the token is not good any more, no member answers, or the folder has a node already.
+/// If the token is not good any more, no member answers, the folder has a node already, the cluster
+/// has a member at this address, or the node could not start.
 pub fn join(args: &JoinArgs) -> Result<(), Failure> {
+    join_in_place_of(None, args)
+}
+
+/// Does the same as [`join`]. The new member replaces the member `old`, if that is given.
+pub(crate) fn join_in_place_of(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
     let text = match args.token.as_str() {
         "-" => io::read_to_string(io::stdin().lock())
             .map_err(|error| Failure::run(format!("cannot read the token from standard input: {error}")))?,
@@ -66,7 +74,7 @@ pub fn join(args: &JoinArgs) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
-    let node = LocalSet::new().block_on(&runtime, be_taken_in(&token, &host));
+    let node = be_taken_in(&runtime, &token, &host, old.map(NodeId));
     // The lookup of a name may still go on. Nobody needs its result.
     runtime.shutdown_background();
     let node = node?;
@@ -105,28 +113,94 @@ fn write(file: &str, text: &str) -> Result<(), Failure> {
 
 /// Gets what the token does not have, has the cluster take the node in, and writes its
 /// configuration. Returns its number.
-async fn be_taken_in(token: &Token, host: &Host) -> Result<NodeId, Failure> {
-    let most = token.members.iter().map(|(node, _)| *node).max().unwrap_or(0);
+fn be_taken_in(
+    runtime: &Runtime,
+    token: &Token,
+    host: &Host,
+    old: Option<NodeId>,
+) -> Result<NodeId, Failure> {
+    let tasks = LocalSet::new();
     // Its number is not known yet, and is not told to the member that answers.
-    let papers = papers(token, &configuration(token, host, most.saturating_add(1), "")?.1).await?;
-    write("cluster-secret", &papers.secret)?;
-    // A cluster whose clients have certificates needs no passwords.
-    write("passwords", papers.passwords.as_deref().unwrap_or_default())?;
-    let mut sections = papers.rules;
-    if let Some(text) = &papers.monitoring_token {
-        write(TOKEN, text)?;
-        sections += &format!("\n{}", monitoring(host, token.ports.monitoring));
+    let provisional = token.members.iter().map(|(node, _)| *node).max().unwrap_or(0).saturating_add(1);
+    let config = checked(template(token, host, provisional, ""))?;
+    let (papers, settings) = tasks.block_on(runtime, papers(token, &config))?;
+    let configure = |node: u32| write_files(token, host, node, &papers, &settings);
+    let mut client = client_for(&checked(configure(provisional)?)?, Path::new(CONFIGURATION))?;
+    let directory = tasks.block_on(runtime, client.directory())?;
+    let address = host.at(token.ports.members);
+    let node = number_for(&address.to_string(), asked_before(), &directory);
+    let mut others = members_at(&address, &directory, &token.members).filter(|other| *other != node);
+    if let Some(other) = others.find(|other| Some(*other) != old) {
+        return Err(Failure::run(format!(
+            "node {other} is already a member at {address}; start it in its folder with `quorate serve --config {CONFIGURATION}`, \
+             or if its data is lost, join with --replace {other}"
+        )));
     }
-    let (_, config) = configuration(token, host, most.saturating_add(1), &sections)?;
-    let mut client = client_for(&config, Path::new(CONFIGURATION))?;
-    let address = host.at(token.ports.members).to_string();
-    let node = number_for(&address, asked_before(), &client.directory().await?);
-    let (text, _) = configuration(token, host, node.0, &sections)?;
+    let text = configure(node.0)?;
+    // A member that never starts would weaken the quorum of every shard that it is assigned to.
+    if serve::dry_run(&checked(text.clone())?)?.lacks_address {
+        return Err(Failure::run(format!(
+            "the token is for {host}, and this machine cannot listen there; use it on that machine, or make another one with \
+             `quorate invite`"
+        )));
+    }
     write(ASKED, &text)?;
-    client.decide(&Change::Join { node, member: Member::plain(node, address) }, |_| Ok(())).await?;
+    let change = match old {
+        Some(old) => Change::Replace { old, new: node, address: address.to_string() },
+        None => Change::Join { node, member: Member::plain(node, address.to_string()) },
+    };
+    old.into_iter().for_each(|old| client.avoid(old));
+    tasks.block_on(runtime, client.decide(&change, |_| Ok(())))?;
     fs::rename(ASKED, CONFIGURATION)
         .map_err(|error| Failure::run(format!("cannot write {CONFIGURATION}: {error}")))?;
+    if settings.is_partial {
+        // The node can serve even if nobody reads this.
+        let _ = writeln!(
+            io::stderr(),
+            "warning: the members run an older version, which passes on only users and [[acl]] rules; copy their other options \
+             for clients, such as `client_id_prefixes` and [limits], to {CONFIGURATION}, and restart this node"
+        );
+    }
     Ok(node)
+}
+
+/// Writes the files that the configuration of `node` names, and returns that configuration.
+fn write_files(
+    token: &Token,
+    host: &Host,
+    node: u32,
+    papers: &Papers,
+    settings: &Settings,
+) -> Result<String, Failure> {
+    write("cluster-secret", &papers.secret)?;
+    let mut sections = String::new();
+    if let Some(text) = &papers.monitoring_token {
+        write(TOKEN, text)?;
+        sections = monitoring(host, token.ports.monitoring);
+    }
+    let template = template(token, host, node, &sections);
+    let mut config: Table =
+        template.parse().expect("it differs from a checked one in numbers and [monitoring]");
+    match &papers.passwords {
+        Some(text) => write("passwords", text)?,
+        None => drop(config.remove("password_file")),
+    }
+    settings.apply(&mut config).iter().try_for_each(|(file, text)| write(file, text))?;
+    Ok(format!("# Node {node} of a cluster. `quorate config` prints every option.\n{config}"))
+}
+
+/// The members at `address`, except those that leave. For the members in `listed`, the address
+/// there counts: the directory still has the first address of a founder that has moved.
+fn members_at(
+    address: &Address,
+    directory: &Directory,
+    listed: &[(u32, Address)],
+) -> impl Iterator<Item = NodeId> {
+    let staying = directory.members().iter().filter(|(_, member)| member.standing != Standing::Leaving);
+    staying.filter_map(move |(node, member)| {
+        let listed = listed.iter().find(|(number, _)| *number == node.0).map(|(_, address)| address.clone());
+        (listed.or_else(|| member.address.parse().ok())? == *address).then_some(*node)
+    })
 }
 
 /// The number that an earlier attempt in this folder has asked for.
@@ -144,23 +218,29 @@ fn number_for(address: &str, asked: Option<NodeId>, directory: &Directory) -> No
     asked.filter(is_ours).unwrap_or_else(|| next_number(directory))
 }
 
-fn configuration(token: &Token, host: &Host, node: u32, sections: &str) -> Result<(String, Config), Failure> {
+/// The configuration of a new member before it inherits anything.
+fn template(token: &Token, host: &Host, node: u32, sections: &str) -> String {
     let mut text = node_text(host, token.ports, node, &token.cluster, sections);
     text += &format!("joins = true\nshards = {}\nreplicas = {}\nmembers = [\n", token.shards, token.replicas);
-    for (node, address) in &token.members {
+    // A member that this node replaces may have had its address.
+    let own = host.at(token.ports.members);
+    for (node, address) in token.members.iter().filter(|(_, address)| *address != own) {
         text += &format!("    {{ node = {node}, address = \"{address}\" }},\n");
     }
-    text += "]\n";
-    let config = Source::of(Path::new(CONFIGURATION), text.clone()).checked()?;
-    Ok((text, config))
+    text + "]\n"
 }
 
-/// What the first member that answers gives to who is invited.
-async fn papers(token: &Token, config: &Config) -> Result<Papers, Failure> {
+fn checked(text: String) -> Result<Config, Failure> {
+    Source::of(Path::new(CONFIGURATION), text).checked()
+}
+
+/// What a member gives to who is invited. During an upgrade, a member that passes on all its
+/// settings is preferred.
+async fn papers(token: &Token, config: &Config) -> Result<(Papers, Settings), Failure> {
     let net = SecureNet::new(TokioNet, Keys::of(config).map_err(Failure::run)?);
     let secret = Secret::from_bytes(token.key.clone());
     let identity = Identity { cluster: token.cluster.clone(), node: INVITED, life: token.until_s, secret };
-    let mut troubles = Vec::new();
+    let (mut troubles, mut partial) = (Vec::new(), None);
     for (node, address) in &token.members {
         let numbers = match net.look_up(address).await {
             Ok(numbers) => numbers,
@@ -171,7 +251,14 @@ async fn papers(token: &Token, config: &Config) -> Result<Papers, Failure> {
         };
         for number in numbers {
             match ask_anybody(&net, &identity, address, number, &Question::Papers).await {
-                Ok(Answer::Papers(papers)) => return Ok(papers),
+                Ok(Answer::Papers(papers)) => match Settings::decode(&papers.rules, &token.authority) {
+                    Ok(settings) if settings.is_partial => partial = partial.or(Some((papers, settings))),
+                    Ok(settings) => return Ok((papers, settings)),
+                    Err(why) => {
+                        troubles
+                            .push(format!("node {node} at {address}: its settings cannot be read: {why}"));
+                    }
+                },
                 Ok(_) => troubles.push(format!(
                     "node {node} at {address}: it gives nothing to who is invited; see its log"
                 )),
@@ -179,10 +266,12 @@ async fn papers(token: &Token, config: &Config) -> Result<Papers, Failure> {
             }
         }
     }
-    Err(Failure::run(format!(
-        "no member lets this machine in ({}); correct that, and try again",
-        troubles.join("; ")
-    )))
+    partial.ok_or_else(|| {
+        Failure::run(format!(
+            "no member lets this machine in ({}); correct that, and try again",
+            troubles.join("; ")
+        ))
+    })
 }
 
 /// A number that no member ever had.
@@ -194,7 +283,7 @@ fn next_number(directory: &Directory) -> NodeId {
 
 #[cfg(test)]
 mod tests {
-    use super::{Directory, Member, NodeId, number_for};
+    use super::{Directory, Member, NodeId, Standing, members_at, number_for};
 
     #[test]
     fn an_attempt_that_was_interrupted_is_continued_under_its_number() {
@@ -206,5 +295,21 @@ mod tests {
         assert_eq!(number("192.0.2.8:7001", Some(7)), 7, "that may still be decided");
         assert_eq!(number("192.0.2.8:7001", Some(4)), 5, "another node was faster");
         assert_eq!(number("192.0.2.4:7001", None), 5, "a node without its data is another one");
+    }
+
+    #[test]
+    fn an_address_is_taken_unless_its_member_leaves_or_has_moved() {
+        let member = |node: u32| {
+            let standing = if node == 4 { Standing::Leaving } else { Standing::Serving };
+            (
+                NodeId(node),
+                Member { standing, ..Member::plain(NodeId(node), format!("Node-{node}.lab:7001")) },
+            )
+        };
+        let directory = Directory::found(16, 3, (1..=4).map(member).collect());
+        let address = |node: u32| format!("node-{node}.lab:7001").parse().expect("an address");
+        let at =
+            |node: u32| members_at(&address(node), &directory, &[(1, address(9))]).map(|node| node.0).next();
+        assert_eq!([1, 2, 4, 5, 9].map(at), [None, Some(2), None, None, Some(1)]);
     }
 }

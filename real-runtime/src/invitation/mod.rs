@@ -5,7 +5,8 @@
 //!   quorate invite                      quorate join                            a member
 //!     signs a certificate  ── token ──►   folder with the certificate
 //!     key = HMAC(secret, end)             proves that it has the key ──────────►  end not passed?
-//!                                         ◄── the secret, passwords, access rules, over TLS
+//!                                         ◄── the secret, passwords, settings, over TLS
+//!                                         makes a dry run of its start
 //!                                         asks to be taken in, as an operator ─►
 //!                                         serves
 //! ```
@@ -15,8 +16,11 @@
 
 mod invite;
 mod join;
+pub(crate) mod revocations;
+pub(crate) mod settings;
 
 pub use invite::{InviteArgs, invite};
+pub(crate) use join::join_in_place_of;
 pub use join::{JoinArgs, join};
 
 use crate::address::{Address, Host};

@@ -1,44 +1,50 @@
 //! What this member gives to a machine that comes with an invitation.
 
-use crate::config::{AclRule, Config, Source};
+use crate::config::{Config, Source};
+use crate::invitation::revocations;
+use crate::invitation::settings::Settings;
 use crate::node::PapersSource;
 use crate::peers::operator::Papers;
 use crate::text_file;
-use serde::Serialize;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-#[derive(Serialize)]
-struct Rules {
-    acl: Vec<AclRule>,
-}
-
-/// Reads the files anew each time, so that a new member gets what counts then. `None` if members do
-/// not encrypt: then anybody on the way could read the secret.
+/// A new member gets the options that this one runs with. What SIGHUP reloads is read anew each
+/// time. `None` if members do not encrypt: then anybody on the way could read the secret.
 pub(super) fn papers(config: &Config, read_from: Option<&Path>) -> Option<PapersSource> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.ca.is_some())?;
+    let (tls, cluster_ca) = (config.tls.clone()?, cluster.ca.clone());
     let secret_file = cluster.secret_file.clone()?;
-    let (password_file, read_from) = (config.password_file.clone(), read_from.map(Path::to_owned));
-    let acl = config.acl.clone();
-    let token_file = config.monitoring.as_ref().and_then(|monitoring| monitoring.token_file.clone());
+    let (started_with, read_from) = (config.clone(), read_from.map(Path::to_owned));
     Some(Box::new(move || {
-        let read = |path: &PathBuf| {
+        let read = |path: &Path| {
             text_file::read(path, FILE_BYTES_MAX)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))
         };
-        let acl = match &read_from {
-            Some(path) => {
-                Source::read(path).and_then(|source| source.parse()).map_err(|error| error.to_string())?.acl
+        let mut config = started_with.clone();
+        if let Some(path) = &read_from {
+            config.acl =
+                Source::read(path).and_then(|source| source.parse()).map_err(|error| error.to_string())?.acl;
+            // SIGHUP does not accept that either.
+            if config.acl.is_empty() && !started_with.acl.is_empty() {
+                return Err(format!(
+                    "{} has no access rules any more, so the new member would allow everything; restore them, or restart this node",
+                    path.display()
+                ));
             }
-            None => acl.clone(),
+        }
+        let with_revocations = |path: &Path| {
+            let is_authority = [&tls.client_ca, &cluster_ca].iter().any(|ca| ca.as_deref() == Some(path));
+            let lists = if is_authority { revocations::outside_of(path, &tls)? } else { String::new() };
+            Ok(read(path)? + &lists)
         };
-        let rules = match acl[..] {
-            [] => String::new(),
-            _ => toml::to_string(&Rules { acl }).map_err(|error| error.to_string())?,
-        };
-        let passwords = password_file.as_ref().map(read).transpose()?;
-        let monitoring_token = token_file.as_ref().map(read).transpose()?;
-        Ok(Papers { secret: read(&secret_file)?, passwords, rules, monitoring_token })
+        let token_file = config.monitoring.as_ref().and_then(|monitoring| monitoring.token_file.as_deref());
+        Ok(Papers {
+            secret: read(&secret_file)?,
+            passwords: config.password_file.as_deref().map(read).transpose()?,
+            rules: Settings::encode(&config, with_revocations)?,
+            monitoring_token: token_file.map(read).transpose()?,
+        })
     }))
 }

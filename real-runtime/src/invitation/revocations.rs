@@ -1,0 +1,63 @@
+//! Collects the certificate revocation lists (CRLs) that a new member gets with each authority.
+
+use crate::config::TlsOptions;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::pki_types::pem::PemObject as _;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// The line with which a CRL begins in PEM.
+pub(super) const BEGIN: &str = "-----BEGIN X509 CRL-----";
+
+/// The CRLs that apply to the authority in `ca` and are not in that file, in PEM: those beside it
+/// with the extension `.crl`, and those in the files of this node's certificate and key.
+///
+/// # Errors
+/// If a file cannot be read.
+pub(crate) fn outside_of(ca: &Path, tls: &TlsOptions) -> Result<String, String> {
+    let beside = ca.with_extension("crl");
+    let mut pem = String::new();
+    for path in [&beside, &tls.certificate, &tls.key] {
+        let cannot_read = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
+        let bytes = match fs::read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound && *path == beside => continue,
+            read => read.map_err(|error| cannot_read(&error))?,
+        };
+        let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(text).collect();
+        let mut lists = lists.map_err(|error| cannot_read(&error))?;
+        if lists.is_empty() && *path == beside {
+            lists.push(bytes.into());
+        }
+        for list in lists {
+            // 48 bytes are one line of 64 characters.
+            let lines: Vec<String> = list.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
+            pem += &format!("\n{BEGIN}\n{}\n-----END X509 CRL-----\n", lines.join("\n"));
+        }
+    }
+    Ok(pem)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{TlsOptions, fs, outside_of};
+
+    #[test]
+    fn a_list_beside_the_authority_is_passed_on_in_pem() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = |name: &str| folder.path().join(name);
+        let own = path("node.pem");
+        fs::write(&own, "no list").expect("writable");
+        let tls: TlsOptions =
+            toml::from_str(&format!("certificate = {own:?}\nkey = {own:?}")).expect("well-formed");
+        assert_eq!(outside_of(&path("ca.crt"), &tls).as_deref(), Ok(""));
+        let pem = "\n-----BEGIN X509 CRL-----\nMAEC\n-----END X509 CRL-----\n";
+        for content in [&[0x30, 1, 2], pem.as_bytes()] {
+            fs::write(path("ca.crl"), content).expect("writable");
+            assert_eq!(outside_of(&path("ca.crt"), &tls).as_deref(), Ok(pem));
+        }
+    }
+}
