@@ -4,7 +4,7 @@
 use super::{command, passwd};
 use crate::address::Host;
 use crate::failure::Failure;
-use crate::invitation::{InviteArgs, JoinArgs, invite, join};
+use crate::invitation::{InviteArgs, JoinArgs, invite, join_in_place_of};
 use crate::passwd::run_for_scram;
 use crate::prepare::{self, PrepareArgs};
 use crate::{certs, check, import_acl};
@@ -131,6 +131,13 @@ pub(super) fn commands() -> [Command; 8] {
                     .value_parser(value_parser!(PathBuf))
                     .default_value("quorate-node")
                     .help("The folder for the new node"),
+            )
+            .arg(
+                Arg::new("replace")
+                    .long("replace")
+                    .value_name("NODE")
+                    .value_parser(value_parser!(u32).range(1..))
+                    .help("Take the place of this member, for instance after the loss of its disk"),
             ),
         Command::new("check")
             .about("Say whether a node could start with a configuration, without starting it")
@@ -186,10 +193,13 @@ pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
             host: options.get_one::<Host>("host").cloned().expect("clap requires ADDRESS"),
             hours: options.get_one::<u16>("hours").copied().unwrap_or(1),
         })),
-        ("join", options) => Some(join(&JoinArgs {
-            token: options.get_one::<String>("token").cloned().expect("clap requires TOKEN"),
-            folder: options.get_one::<PathBuf>("folder").cloned().expect("it has a default"),
-        })),
+        ("join", options) => Some(join_in_place_of(
+            options.get_one::<u32>("replace").copied(),
+            &JoinArgs {
+                token: options.get_one::<String>("token").cloned().expect("clap requires TOKEN"),
+                folder: options.get_one::<PathBuf>("folder").cloned().expect("it has a default"),
+            },
+        )),
         ("check", options) => {
             Some(check::run(options.get_one::<PathBuf>("config").expect("clap requires FILE")))
         }

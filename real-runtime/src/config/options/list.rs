@@ -54,7 +54,8 @@ pub(in crate::config) const OPTIONS: &[OptionDoc] = &[
     option(
         "",
         "data",
-        "The folder of the write-ahead log and its snapshots, relative to the folder Quorate is started in. It is \
+        "The folder of the write-ahead log and its snapshots, relative to the folder Quorate is started in, or to \
+         that of this file if the data or the other files are there. It is \
          created if it does not exist. One process at a time can use it.",
     ),
     option(
@@ -523,6 +524,13 @@ pub(in crate::config) const OPTIONS: &[OptionDoc] = &[
         "user",
         "\"sensor-*\"",
         "The user names the rule is about; `*` stands for any text. Every client if left out.",
+    ),
+    unset(
+        "acl",
+        "anonymous",
+        "false",
+        "true: the rule is about clients without a user name only. false: about clients with one only. Both \
+         if left out. A name that neither a password nor a certificate proves counts as none.",
     ),
     unset(
         "acl",
