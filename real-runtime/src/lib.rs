@@ -23,9 +23,11 @@ mod monitoring;
 pub mod net;
 pub mod node;
 pub mod peers;
+mod plain_text;
 pub mod storage;
 mod tasks;
 pub mod text_file;
+mod webhook_url;
 
 // These modules deal with the process: its commands, its signals, its limits. A simulation has none
 // of them.
@@ -59,8 +61,6 @@ pub mod members;
 pub mod memory;
 #[cfg(not(madsim))]
 pub mod passwd;
-#[cfg(not(madsim))]
-mod plain_text;
 #[cfg(not(madsim))]
 pub mod prepare;
 #[cfg(not(madsim))]
