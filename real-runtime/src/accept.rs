@@ -19,6 +19,7 @@ where
         match listener.accept().await {
             Ok((stream, peer)) => {
                 let user = L::user_of(&stream).map(str::to_owned);
+                listener.on_revocation(&stream, node.borrow().disconnector_of_next());
                 Node::open_as(&node, stream, peer, user.as_deref());
             }
             // The peer closed the connection before this node accepted it.

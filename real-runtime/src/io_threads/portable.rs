@@ -22,13 +22,13 @@ pub(super) fn pack(
         }
         SecureStream::Accepted(accepted) => {
             let Ok(spare) = spare() else { return Err(SecureStream::Accepted(accepted)) };
-            let Accepted { mut stream, user, seat } = *accepted;
+            let Accepted { mut stream, user, peer_certificate, seat } = *accepted;
             // The state of the encryption travels with something else for a socket, because a stream
             // cannot be without one.
             let socket = std::mem::replace(stream.get_mut().0, spare).into_std();
             let unpack = move || {
                 *stream.get_mut().0 = TcpStream::from_std(socket?)?;
-                Ok(SecureStream::Accepted(Box::new(Accepted { stream, user, seat: None })))
+                Ok(SecureStream::Accepted(Box::new(Accepted { stream, user, peer_certificate, seat: None })))
             };
             Ok((Box::new(unpack), seat))
         }

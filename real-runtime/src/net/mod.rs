@@ -101,6 +101,11 @@ pub trait Listener {
         let _ = stream;
         None
     }
+    /// Has `disconnect` called if the certificate of the client is revoked or loses its authority
+    /// while `stream` lives. A listener without certificates never calls it.
+    fn on_revocation(&self, stream: &Self::Stream, disconnect: impl FnOnce() + 'static) {
+        let _ = (stream, disconnect);
+    }
 }
 
 /// A connection that ended before the node got it.

@@ -20,6 +20,7 @@ mod operators;
 mod outbox;
 mod peers;
 mod portion;
+mod revocation;
 mod scratch;
 mod silent;
 mod spread;

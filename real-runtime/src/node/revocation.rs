@@ -1,0 +1,18 @@
+//! Disconnects a client whose certificate is no longer accepted.
+
+use super::Node;
+use crate::net::Stream;
+
+impl<S: Stream> Node<S> {
+    /// A function that disconnects the client of the next [`Node::open_as`] as not authorized, like
+    /// a user who was removed from the password file. It is valid only while that stream lives.
+    pub(crate) fn disconnector_of_next(&self) -> impl FnOnce() + use<S> {
+        let (node, conn) = (self.me.clone(), self.last_conn.next());
+        move || {
+            let Some(node) = node.upgrade() else { return };
+            let mut node = node.borrow_mut();
+            node.broker.set_permissions(conn, None);
+            node.mark();
+        }
+    }
+}
