@@ -1,15 +1,19 @@
-//! `quorate certs`: makes an authority for one lab, and the certificates that it signs.
+//! `quorate certs`: makes an authority for one lab, and issues and revokes its certificates.
 //!
 //! The folder holds `ca.crt` and `ca.key`, and a pair of the same kind for each name. Whoever has
 //! `ca.key` can sign more certificates, so that file belongs on no broker and on no device.
 
+mod revoke;
+
 use crate::cli::CertsArgs;
 use crate::failure::Failure;
 use crate::text_file;
+use crate::tls::crl::FILE_BYTES_MAX;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _, SerialNumber, date_time_ymd,
 };
+use revoke::RevokedKeys;
 use std::fmt::Display;
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind, Write as _};
@@ -30,7 +34,6 @@ const AUTHORITY: &str = "ca";
 /// The longest name, in bytes. Names are also file names, and few systems allow much longer
 /// ones.
 const NAME_BYTES_MAX: usize = 200;
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Everybody may read a certificate.
 const CERTIFICATE_MODE: u32 = 0o644;
 /// Only its owner may read a key.
@@ -42,10 +45,63 @@ const KEY_MODE: u32 = 0o600;
 /// If a name cannot be in a certificate, or a file cannot be read or written. Wrong names are found
 /// before anything is written.
 pub fn run(args: &CertsArgs) -> Result<(), Failure> {
-    make(args, &|line| {
-        writeln!(io::stdout(), "{line}")
-            .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
-    })
+    make(args, &print)
+}
+
+/// `quorate certs --revoke`: revokes the certificates and keys of `args.names`.
+///
+/// # Errors
+/// If the authority in the folder has not issued one of the certificates. Nothing is revoked then.
+pub(crate) fn revoke(args: &CertsArgs) -> Result<(), Failure> {
+    let folder = &args.folder;
+    if let Some(several) = args.names.iter().find(|names| names.contains(',')) {
+        return Err(Failure::usage(format!(
+            "cannot revoke {several:?}; give only the first name of each certificate, separated by spaces"
+        )));
+    }
+    let names = parse_names(args)?;
+    revoke_names(folder, &names.iter().map(|names| names.first).collect::<Vec<_>>())
+}
+
+/// `quorate certs --new-key`: revokes the existing certificates of `args.names`, and issues new ones
+/// with new keys. An old key that stayed valid could not be revoked once its files are replaced.
+///
+/// # Errors
+/// As [`revoke()`] and [`run`].
+pub(crate) fn replace_keys(args: &CertsArgs) -> Result<(), Failure> {
+    let mut issued = Vec::new();
+    for names in parse_names(args)? {
+        issued.extend(read(&args.folder, names.first, "crt")?.map(|_| names.first));
+    }
+    if !issued.is_empty() {
+        revoke_names(&args.folder, &issued)?;
+    }
+    issue(args, true, &print)
+}
+
+fn revoke_names(folder: &Path, names: &[&str]) -> Result<(), Failure> {
+    let Some((certificate, key)) = read(folder, AUTHORITY, "crt")?.zip(read(folder, AUTHORITY, "key")?)
+    else {
+        return Err(Failure::run(format!(
+            "{} lacks {AUTHORITY}.crt or {AUTHORITY}.key; give the folder in which the certificates were made",
+            folder.display()
+        )));
+    };
+    revoke::revoke(folder, &known_authority(folder, &certificate, &key)?, names)?;
+    print(&format!(
+        "{}.crt: revokes {}; copy this file to every node, and send SIGHUP",
+        folder.join(AUTHORITY).display(),
+        names.join(", ")
+    ))
+}
+
+fn print(line: &str) -> Result<(), Failure> {
+    writeln!(io::stdout(), "{line}")
+        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+}
+
+fn parse_names(args: &CertsArgs) -> Result<Vec<Names<'_>>, Failure> {
+    args.names.iter().map(|names| Names::parse(names)).collect()
 }
 
 /// Carries out `args`, and hands a line to `tell` for each pair of files.
@@ -53,17 +109,30 @@ pub fn run(args: &CertsArgs) -> Result<(), Failure> {
 /// # Errors
 /// As [`run`], and if `tell` fails.
 pub fn make(args: &CertsArgs, tell: &Tell) -> Result<(), Failure> {
-    let names: Vec<Names<'_>> =
-        args.names.iter().map(|names| Names::parse(names)).collect::<Result<_, _>>()?;
+    issue(args, false, tell)
+}
+
+/// Issues the certificates. An existing key stays, unless it is revoked or `new_keys` is set.
+fn issue(args: &CertsArgs, new_keys: bool, tell: &Tell) -> Result<(), Failure> {
+    let names = parse_names(args)?;
     let folder = &args.folder;
     DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(|error| {
         Failure::run(format!("cannot make the folder {}: {error}; choose another", folder.display()))
     })?;
     let authority = authority(folder, tell)?;
+    let revoked = RevokedKeys::read(folder)?;
     for mut names in names {
-        let before = read(folder, names.first, "crt")?.map_or_else(Vec::new, |text| names_in(&text));
+        let previous = read(folder, names.first, "crt")?;
+        let before = previous.as_deref().map_or_else(Vec::new, names_in);
         names.all.extend(before.into_iter().filter(|name| !names.all.contains(name)).collect::<Vec<_>>());
-        let key = key(folder, names.first)?;
+        let mut key = if new_keys { new_key(folder, names.first)? } else { key(folder, names.first)? };
+        if revoked.has(&key, previous.as_deref()) {
+            key = new_key(folder, names.first)?;
+            tell(&format!(
+                "{}.key: replaced, because the old key is revoked",
+                folder.join(names.first).display()
+            ))?;
+        }
         let params = names.params(args.days).map_err(|error| cannot_sign(names.first, &error))?;
         let signed =
             params.signed_by(&key, &authority.issuer).map_err(|error| cannot_sign(names.first, &error))?;
@@ -183,7 +252,8 @@ fn known_authority(folder: &Path, certificate: &str, key: &str) -> Result<Author
     if !parsed.is_ca() {
         return Err(unusable(&format_args!("{AUTHORITY}.crt is the certificate of no authority")));
     }
-    let above = if parsed.issuer() == parsed.subject() { String::new() } else { certificate.to_owned() };
+    let above =
+        if parsed.issuer() == parsed.subject() { String::new() } else { revoke::without_crls(certificate) };
     let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(|error| unusable(&error))?;
     Ok(Authority { issuer, above })
 }
@@ -223,12 +293,16 @@ fn valid_for(mut params: CertificateParams, days: u32) -> CertificateParams {
     params
 }
 
-/// The key of `name`, or a new one if there is none. New keys are of a kind that even the smallest
-/// devices know.
+/// The key of `name`, or a new one if there is none.
 fn key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
-    if let Some(text) = read(folder, name, "key")? {
-        return parse_key(&folder.join(format!("{name}.key")), &text);
+    match read(folder, name, "key")? {
+        Some(text) => parse_key(&folder.join(format!("{name}.key")), &text),
+        None => new_key(folder, name),
     }
+}
+
+/// Generates and writes a key, of a kind that even the smallest devices know.
+fn new_key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| cannot_sign(name, &error))?;
     write(folder, name, "key", &key.serialize_pem(), KEY_MODE)?;
     Ok(key)

@@ -111,8 +111,9 @@ fn replace_access<S: Stream>(node: &SharedNode<S>, rules: Option<Vec<AclRule>>, 
     }
 }
 
-/// Reads the certificates that `config` names again at each signal, for ever. If a file cannot be
-/// used, nothing changes, and the log says why. Existing connections are unaffected.
+/// Reads the certificates and revocation lists that `config` names again at each signal, for ever. If
+/// a file cannot be used, nothing changes, and the log says why. Open connections stay, unless the
+/// certificate of their peer is now revoked or has lost its authority.
 pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys: Keys) {
     let config = Arc::new(config);
     while signal.next().await.is_some() {
@@ -121,6 +122,12 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
         match read.unwrap_or_else(|error| Err(format!("reading the files broke off: {error}"))) {
             Ok(files) => {
                 keys.replace(files);
+                if let Err(error) = keys.disconnect_rejected().await {
+                    tracing::error!(
+                        name: "certificates_not_rechecked", target: "tls",
+                        %error, "cannot check the certificates of open connections; restart the node to end revoked ones"
+                    );
+                }
                 tracing::info!(
                     name: "certificates_reloaded", target: "tls",
                     "the certificates were read anew"

@@ -1,11 +1,13 @@
 //! TLS on real sockets, with certificates that `quorate certs` makes.
 
+#[path = "encrypted/revocation.rs"]
+mod revocation;
 mod support;
 
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion};
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -47,6 +49,15 @@ fn serve(folder: &Path) -> Command {
 /// A client's side of a connection. It trusts the authority of `folder`, and has the certificate of
 /// `user`, if there is one.
 fn encrypt(folder: &Path, address: SocketAddr, user: Option<&str>) -> Stream {
+    encrypt_with(&client_config(folder, user, rustls::DEFAULT_VERSIONS), address)
+}
+
+/// The configuration for [`encrypt`]. Connections that share it resume each other's sessions.
+fn client_config(
+    folder: &Path,
+    user: Option<&str>,
+    versions: &[&'static SupportedProtocolVersion],
+) -> Arc<ClientConfig> {
     let file = |name: &str| folder.join("certs").join(name);
     let certificate = |name: &str| CertificateDer::from_pem_file(file(name)).expect("a certificate");
     let mut roots = RootCertStore::empty();
@@ -54,8 +65,8 @@ fn encrypt(folder: &Path, address: SocketAddr, user: Option<&str>) -> Stream {
     #[expect(deprecated, reason = "the provider that the broker has too")]
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("1.2 and 1.3")
+        .with_protocol_versions(versions)
+        .expect("supported versions")
         .with_root_certificates(roots);
     let config = match user {
         None => builder.with_no_client_auth(),
@@ -65,8 +76,12 @@ fn encrypt(folder: &Path, address: SocketAddr, user: Option<&str>) -> Stream {
             builder.with_client_auth_cert(chain, key).expect("a pair")
         }
     };
+    Arc::new(config)
+}
+
+fn encrypt_with(config: &Arc<ClientConfig>, address: SocketAddr) -> Stream {
     let name = ServerName::from(address.ip());
-    let client = ClientConnection::new(Arc::new(config), name).expect("a configuration");
+    let client = ClientConnection::new(config.clone(), name).expect("a configuration");
     StreamOwned::new(client, dial(address))
 }
 

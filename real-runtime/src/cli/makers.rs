@@ -55,7 +55,24 @@ pub(super) fn commands() -> [Command; 8] {
                     .value_parser(value_parser!(u16).range(1..=certs::DAYS_MAX))
                     .help("How long they are valid; iPhones want 825 or fewer [default: 3650]"),
             )
-            .after_help("Example:\n  quorate certs certs broker,lab-server.local,192.168.1.5 sensor-7 sensor-8"),
+            .arg(
+                Arg::new("revoke")
+                    .long("revoke")
+                    .action(ArgAction::SetTrue)
+                    .requires("names")
+                    .help("Revoke the certificates and keys of these names. The revocation list is kept in ca.crt"),
+            )
+            .arg(
+                Arg::new("new-key")
+                    .long("new-key")
+                    .action(ArgAction::SetTrue)
+                    .requires("names")
+                    .help("Revoke the certificates of these names, and issue new ones with new keys"),
+            )
+            .after_help(
+                "Examples:\n  quorate certs certs broker,lab-server.local,192.168.1.5 sensor-7 sensor-8\n  \
+                 quorate certs certs --revoke sensor-7\n  quorate certs certs --new-key sensor-8",
+            ),
         Command::new("prepare")
             .about("Make a folder for each node of an encrypted cluster, to be copied to its machine")
             .arg(
@@ -177,11 +194,18 @@ pub(super) fn commands() -> [Command; 8] {
 /// Carries out one of these commands; `None` if `matches` are of another one.
 pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
     match matches.subcommand()? {
-        ("certs", options) => Some(certs::run(&CertsArgs {
-            folder: options.get_one::<PathBuf>("folder").cloned().expect("clap requires DIR"),
-            names: options.get_many::<String>("names").into_iter().flatten().cloned().collect(),
-            days: options.get_one::<u16>("days").copied().unwrap_or(certs::DAYS),
-        })),
+        ("certs", options) => {
+            let action = match (options.get_flag("new-key"), options.get_flag("revoke")) {
+                (true, _) => certs::replace_keys,
+                (false, true) => certs::revoke,
+                (false, false) => certs::run,
+            };
+            Some(action(&CertsArgs {
+                folder: options.get_one::<PathBuf>("folder").cloned().expect("clap requires DIR"),
+                names: options.get_many::<String>("names").into_iter().flatten().cloned().collect(),
+                days: options.get_one::<u16>("days").copied().unwrap_or(certs::DAYS),
+            }))
+        }
         ("prepare", options) => Some(prepare::run(&PrepareArgs {
             folder: options.get_one::<PathBuf>("folder").cloned().expect("clap requires DIR"),
             addresses: options.get_many("addresses").into_iter().flatten().cloned().collect(),

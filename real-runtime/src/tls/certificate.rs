@@ -9,10 +9,19 @@ use x509_parser::prelude::{FromDer as _, X509Version};
 /// The user whom a client's certificate names: the common name of its subject.
 ///
 /// # Errors
-/// Says why nobody can have that name.
+/// Says why the certificate names no user. Several different common names are ambiguous: authorities
+/// order them either way, and one of them may be a group, as in `CN=Users,CN=carol`.
 pub(super) fn user(certificate: &CertificateDer<'_>) -> Result<Box<str>, String> {
     let parsed = parse(certificate)?;
-    let name = parsed.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+    let mut names = parsed.subject().iter_common_name().map(|name| name.as_str().ok());
+    let name = names.next().flatten();
+    if names.any(|other| other != name) {
+        return Err(format!(
+            "its certificate has several common names (CN) in the subject {:?}, so its user name is ambiguous; issue a \
+             certificate with one common name",
+            parsed.subject().to_string()
+        ));
+    }
     let name = name.ok_or("its certificate has no common name (CN) to be its user name")?;
     check_name(name).map_err(|_| {
         format!(
@@ -49,7 +58,8 @@ pub(super) fn time_left(
     Ok(left.filter(|_| from <= now).map(Duration::from_secs))
 }
 
-fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
+/// Decodes a certificate.
+pub(super) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
     match X509Certificate::from_der(certificate) {
         Ok((_, parsed)) => Ok(parsed),
         Err(error) => Err(format!("its certificate cannot be read: {error}")),

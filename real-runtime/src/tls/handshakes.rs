@@ -18,7 +18,6 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
-use tokio_rustls::Accept;
 
 /// Handshakes of one listener at the same time, at most. Further connections wait in the system's
 /// queue.
@@ -152,15 +151,19 @@ where
         self.upgrades.local_addr()
     }
 
+    pub(super) fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
     /// The next connection whose handshake is done.
     pub(super) async fn next(&mut self) -> Done<SecureStream<L::Stream>> {
         let Handshakes { upgrades, keys, whose, admission } = self;
         let whose = *whose;
         let begin = |stream, peer| {
             let seat = admit(admission.as_ref(), peer)?;
-            let handshake = keys.acceptor(whose).accept(stream);
+            let keys = keys.clone();
             Ok(async move {
-                let accepted = Accepted { seat, ..shake_hands(handshake, whose).await? };
+                let accepted = Accepted { seat, ..shake_hands(stream, peer, &keys, whose).await? };
                 Ok((SecureStream::Accepted(Box::new(accepted)), peer))
             })
         };
@@ -168,11 +171,21 @@ where
     }
 }
 
-async fn shake_hands<S: Stream>(handshake: Accept<S>, whose: Whose) -> Result<Accepted<S>, String> {
-    let stream = handshake.await.map_err(|error| why::not_accepted(whose, &error))?;
-    let chain = stream.get_ref().1.peer_certificates().filter(|_| whose == Whose::Clients);
+async fn shake_hands<S: Stream>(
+    stream: S,
+    peer: SocketAddr,
+    keys: &Keys,
+    whose: Whose,
+) -> Result<Accepted<S>, String> {
+    let acceptor = keys.acceptor(whose);
+    let stream = acceptor.accept(stream).await.map_err(|error| why::not_accepted(whose, &error))?;
+    let connection = stream.get_ref().1;
+    let peer_certificate = keys
+        .admit(whose, peer, connection, acceptor.config())
+        .map_err(|error| why::refused(whose, &error))?;
+    let chain = connection.peer_certificates().filter(|_| whose == Whose::Clients);
     let user = chain.and_then(|chain| chain.first()).map(certificate::user).transpose()?;
-    Ok(Accepted { stream, user, seat: None })
+    Ok(Accepted { stream, user, peer_certificate, seat: None })
 }
 
 /// Accepts connections of browsers.
@@ -196,6 +209,11 @@ where
 
     pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.upgrades.local_addr()
+    }
+
+    /// The listener whose connections are upgraded.
+    pub(super) fn below(&self) -> &SecureListener<L> {
+        &self.upgrades.listener
     }
 
     /// The next connection that speaks WebSocket.

@@ -1,42 +1,57 @@
 //! The node's certificate and key, and the authorities of its clients and of other members.
 
-use super::{Whose, certificate, why};
+use super::certified::{PeerCertificate, Registry};
+use super::crl::{Crl, FILE_BYTES_MAX, Revocations};
+use super::verifier::Verifier;
+use super::{Whose, certificate, provider, why};
 use crate::config::Config;
 use crate::text_file;
-use rustls::client::ClientConfig;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::client::{ClientConfig, ClientConnection, Resumption};
+use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ServerConfig, WebPkiClientVerifier};
-use rustls::{Error, RootCertStore};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::{ServerConfig, ServerConnection};
+use rustls::{CertificateError, Error, HandshakeKind, RootCertStore};
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
 use std::io;
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use tokio::task::{JoinError, spawn_blocking};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use x509_parser::certificate::X509Certificate;
 
-/// No certificate is longer, with all those above it.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// With less time left, a certificate is told to expire.
 const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The certificates in use, shared by all listeners and links.
 #[derive(Clone)]
-pub struct Keys(Rc<RefCell<KeyFiles>>);
+pub struct Keys {
+    files: Rc<RefCell<KeyFiles>>,
+    certified: Rc<RefCell<Registry>>,
+}
 
 /// What the files of certificates and keys said when they were read.
 #[derive(Clone, Default)]
 pub struct KeyFiles {
-    clients: Option<Arc<ServerConfig>>,
+    clients: Option<Server>,
     /// For members that dial, and for those that are dialled.
-    members: Option<(Arc<ServerConfig>, Arc<ClientConfig>)>,
+    members: Option<(Server, Arc<ClientConfig>)>,
     /// Until when the node's own certificate is valid.
     valid_until: Option<SystemTime>,
+}
+
+/// The TLS configuration of a listener, and the verifier in it.
+#[derive(Clone)]
+struct Server {
+    config: Arc<ServerConfig>,
+    verifier: Option<Arc<Verifier>>,
 }
 
 impl Keys {
@@ -45,12 +60,13 @@ impl Keys {
     /// # Errors
     /// As [`KeyFiles::read`].
     pub fn of(config: &Config) -> Result<Self, String> {
-        KeyFiles::read(config).map(|files| Keys(Rc::new(RefCell::new(files))))
+        KeyFiles::read(config)
+            .map(|files| Keys { files: Rc::new(RefCell::new(files)), certified: Rc::default() })
     }
 
     /// Uses others from now on. Connections that are there last.
     pub fn replace(&self, files: KeyFiles) {
-        *self.0.borrow_mut() = files;
+        *self.files.borrow_mut() = files;
     }
 
     /// For how long the node's own certificate is still valid; `None` if there is none.
@@ -60,22 +76,73 @@ impl Keys {
 
     /// Until when that is.
     pub(crate) fn valid_until(&self) -> Option<SystemTime> {
-        self.0.borrow().valid_until
+        self.files.borrow().valid_until
+    }
+
+    /// Ends the accepted connections whose certificates the current files do not accept.
+    ///
+    /// # Errors
+    /// If the verification, which runs on another thread, has panicked.
+    pub(crate) async fn disconnect_rejected(&self) -> Result<(), JoinError> {
+        let (files, open) = (self.files.borrow().clone(), self.certified.borrow().open());
+        let verify_all = move || {
+            let rejection = |peer: Arc<PeerCertificate>| {
+                let verified = files.verifier(peer.whose).and_then(|verifier| peer.verify_again(verifier));
+                Some((peer.id(), verified.err()?))
+            };
+            open.into_iter().filter_map(rejection).collect::<Vec<_>>()
+        };
+        for (id, error) in spawn_blocking(verify_all).await? {
+            let entry = self.certified.borrow_mut().remove(id);
+            entry.into_iter().for_each(|entry| entry.reject(&error));
+        }
+        Ok(())
     }
 
     pub(super) fn acceptor(&self, whose: Whose) -> TlsAcceptor {
-        let files = self.0.borrow();
-        let config = match whose {
-            Whose::Clients => files.clients.as_ref(),
-            Whose::Members => files.members.as_ref().map(|(accept, _)| accept),
-        };
+        let files = self.files.borrow();
         // The configuration that is read anew is the one with which the listener was made.
-        TlsAcceptor::from(config.expect("who listens with TLS has certificates").clone())
+        TlsAcceptor::from(files.server(whose).expect("who listens with TLS has certificates").config.clone())
+    }
+
+    /// Registers the certificate of a peer whose handshake with the configuration `used` is complete.
+    ///
+    /// A resumed handshake restores the certificate from a ticket without verifying it, and a reload
+    /// may have overtaken a slow handshake. In both cases the certificate is verified here.
+    pub(super) fn admit(
+        &self,
+        whose: Whose,
+        address: SocketAddr,
+        connection: &ServerConnection,
+        used: &Arc<ServerConfig>,
+    ) -> Result<Option<Arc<PeerCertificate>>, Error> {
+        let Some(chain) = connection.peer_certificates().filter(|chain| !chain.is_empty()) else {
+            return Ok(None);
+        };
+        let files = self.files.borrow();
+        let verifier = files.verifier(whose)?;
+        let is_current = files.server(whose).is_some_and(|server| Arc::ptr_eq(&server.config, used));
+        if !is_current || connection.handshake_kind() == Some(HandshakeKind::Resumed) {
+            verifier.verify(chain, UnixTime::now())?;
+        }
+        Ok(Some(self.certified.borrow_mut().add(whose, address, chain, verifier)))
+    }
+
+    /// Has `disconnect` end the connection of `certificate` if a reload rejects the certificate.
+    pub(super) fn on_rejection(&self, certificate: &PeerCertificate, disconnect: Box<dyn FnOnce()>) {
+        self.certified.borrow_mut().on_rejection(certificate, disconnect);
+    }
+
+    /// Fails if the member that this node has dialled has a revoked certificate.
+    pub(super) fn check_dialled(&self, connection: &ClientConnection) -> io::Result<()> {
+        let (files, chain) = (self.files.borrow(), connection.peer_certificates().unwrap_or_default());
+        let checked = files.verifier(Whose::Members).and_then(|verifier| verifier.check_revocation(chain));
+        checked.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
     /// Connects with other members; `None` if they do not encrypt.
     pub(super) fn to_members(&self) -> Option<TlsConnector> {
-        self.0.borrow().members.as_ref().map(|(_, dial)| TlsConnector::from(dial.clone()))
+        self.files.borrow().members.as_ref().map(|(_, dial)| TlsConnector::from(dial.clone()))
     }
 }
 
@@ -87,16 +154,43 @@ impl KeyFiles {
     pub fn read(config: &Config) -> Result<Self, String> {
         let Some(tls) = &config.tls else { return Ok(KeyFiles::default()) };
         let pair = Pair::read(&tls.certificate, &tls.key)?;
-        let of_clients = tls.client_ca.as_deref().map(authority).transpose()?;
-        let clients = Some(pair.accept(of_clients, config.needs_certificates())?);
+        let of_clients = tls.client_ca.as_deref();
         let of_members = config.cluster.as_ref().and_then(|cluster| cluster.ca.as_deref());
-        let members = match of_members.map(authority).transpose()? {
-            Some(roots) => Some((pair.accept(Some(roots.clone()), true)?, pair.dial(roots)?)),
+        let revocations = Arc::new(revocations(&pair, &of_clients.into_iter().chain(of_members).collect())?);
+        if revocations.has_any(&pair.chain) {
+            tracing::warn!(
+                name: "certificate_revoked", target: "tls",
+                file = %tls.certificate.display(),
+                "this node's certificate is revoked, so other members refuse it; make a new one, and send SIGHUP"
+            );
+        }
+        let verifier = |path, is_required| {
+            Verifier::new(authority(path, &revocations)?, revocations.clone(), is_required)
+        };
+        let of_clients = of_clients.map(|path| verifier(path, config.needs_certificates())).transpose()?;
+        let clients = Some(pair.accept(of_clients)?);
+        let members = match of_members.map(|path| verifier(path, true)).transpose()? {
+            Some(verifier) => {
+                Some((pair.accept(Some(verifier.clone()))?, pair.dial(verifier.roots.clone())?))
+            }
             None => None,
         };
         let now = SystemTime::now();
         let left = certificate::time_left(&pair.chain[0], now)?;
         Ok(KeyFiles { clients, members, valid_until: Some(now + left.unwrap_or_default()) })
+    }
+
+    fn server(&self, whose: Whose) -> Option<&Server> {
+        match whose {
+            Whose::Clients => self.clients.as_ref(),
+            Whose::Members => self.members.as_ref().map(|(server, _)| server),
+        }
+    }
+
+    /// Fails if no authority is configured, because every certificate then has an unknown issuer.
+    fn verifier(&self, whose: Whose) -> Result<&Verifier, Error> {
+        let verifier = self.server(whose).and_then(|server| server.verifier.as_deref());
+        verifier.ok_or(CertificateError::UnknownIssuer.into())
     }
 }
 
@@ -115,31 +209,21 @@ impl<'a> Pair<'a> {
         Ok(Pair { chain, key: private_key(key)?, from: (certificate, key) })
     }
 
-    /// Accepts connections. With an authority, whoever connects can prove a name with a
-    /// certificate, and has to if `needed`.
-    fn accept(
-        &self,
-        authority: Option<Arc<RootCertStore>>,
-        needed: bool,
-    ) -> Result<Arc<ServerConfig>, String> {
-        let provider = provider();
-        let builder = ServerConfig::builder_with_provider(provider.clone())
+    /// Accepts connections. With a verifier, peers can prove a name with a certificate.
+    fn accept(&self, verifier: Option<Arc<Verifier>>) -> Result<Server, String> {
+        let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?;
-        let builder = match authority {
+        let builder = match &verifier {
             None => builder.with_no_client_auth(),
-            Some(roots) => {
-                let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider);
-                let verifier = if needed { verifier } else { verifier.allow_unauthenticated() };
-                builder.with_client_cert_verifier(verifier.build().map_err(|error| error.to_string())?)
-            }
+            Some(verifier) => builder.with_client_cert_verifier(verifier.clone()),
         };
         let config = builder.with_single_cert(self.chain.clone(), self.key.clone_key());
         let mut config = config.map_err(|error| self.unusable(&error))?;
         // A client that comes back gives its ticket and needs no whole handshake. Without tickets
         // only the last 256 sessions could be resumed.
         config.ticketer = ring::Ticketer::new().map_err(|error| error.to_string())?;
-        Ok(Arc::new(config))
+        Ok(Server { config: Arc::new(config), verifier })
     }
 
     /// Connects to nodes with a certificate of `authority`, for the address that is dialled.
@@ -149,7 +233,10 @@ impl<'a> Pair<'a> {
             .map_err(|error| error.to_string())?
             .with_root_certificates(authority)
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key());
-        config.map(Arc::new).map_err(|error| self.unusable(&error))
+        let mut config = config.map_err(|error| self.unusable(&error))?;
+        // A resumed session would skip the verification of the member's certificate.
+        config.resumption = Resumption::disabled();
+        Ok(Arc::new(config))
     }
 
     fn unusable(&self, error: &Error) -> String {
@@ -171,30 +258,53 @@ impl<'a> Pair<'a> {
     }
 }
 
-#[expect(
-    deprecated,
-    reason = "it has no key exchange that withstands quantum computers; the provider that has one takes minutes to build"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
-
-/// The authorities in the file at `path`.
-pub(super) fn authority(path: &Path) -> Result<Arc<RootCertStore>, String> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(path)? {
-        let unusable = |why: &dyn fmt::Display| {
-            format!(
-                "{} has a certificate that is not of an authority{why}; give that of the authority",
-                path.display()
-            )
-        };
-        if !certificate::may_sign(&certificate).map_err(|why| unusable(&format_args!(": {why}")))? {
+/// The authorities in the file at `path`, without those that are revoked or below a revoked one.
+pub(super) fn authority(path: &Path, revocations: &Revocations) -> Result<Arc<RootCertStore>, String> {
+    let unusable = |why: &dyn fmt::Display| {
+        format!(
+            "{} has a certificate that is not of an authority{why}; give that of the authority",
+            path.display()
+        )
+    };
+    let certificates = certificates(path)?;
+    let mut trusted = Vec::new();
+    for der in &certificates {
+        let unreadable = |why| unusable(&format_args!(": {why}"));
+        if !certificate::may_sign(der).map_err(unreadable)? {
             return Err(unusable(&""));
         }
-        roots.add(certificate).map_err(|error| unusable(&format_args!(": {error}")))?;
+        trusted.push((der, certificate::parse(der).map_err(unreadable)?));
+    }
+    // rustls trusts each root without looking at its issuer.
+    let mut revoked: Vec<_> = trusted.extract_if(.., |(_, ca)| revocations.has(ca)).collect();
+    while let Some((_, above)) = revoked.pop() {
+        let is_below = |ca: &X509Certificate<'_>| {
+            ca.issuer().as_raw() == above.subject().as_raw()
+                && ca.verify_signature(Some(above.public_key())).is_ok()
+        };
+        revoked.extend(trusted.extract_if(.., |(_, ca)| is_below(ca)));
+    }
+    if trusted.is_empty() {
+        return Err(format!("every authority in {} is revoked; give a valid authority", path.display()));
+    }
+    let mut roots = RootCertStore::empty();
+    for (der, _) in trusted {
+        roots.add(der.clone()).map_err(|error| unusable(&format_args!(": {error}")))?;
     }
     Ok(Arc::new(roots))
+}
+
+/// Reads the CRLs in all configured files, and beside those of the authorities.
+fn revocations(pair: &Pair<'_>, ca_files: &BTreeSet<&Path>) -> Result<Revocations, String> {
+    let (mut lists, mut cas) = (Vec::new(), pair.chain[1..].to_vec());
+    for path in ca_files.union(&BTreeSet::from([pair.from.0, pair.from.1])) {
+        lists.extend(Crl::all_in(&pem(path)?, path)?);
+    }
+    for path in ca_files {
+        lists.extend(Crl::all_beside(path)?);
+        cas.extend(certificates(path)?);
+    }
+    Revocations::of(&lists, &cas)
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

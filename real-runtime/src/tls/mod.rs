@@ -13,12 +13,16 @@
 //! of a cluster encrypt, or none does.
 
 mod certificate;
+mod certified;
+pub(crate) mod crl;
 mod door;
 mod handshakes;
+pub(crate) mod host_header;
 mod keys;
 mod proxied;
 mod stream;
 pub(crate) mod trust;
+mod verifier;
 mod web;
 mod why;
 
@@ -33,10 +37,12 @@ use crate::admission::{Admission, Seat};
 use crate::config::Network;
 use crate::net::{Listener, Net, Stream, Unserved};
 use handshakes::HandshakeBounds;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::ServerName;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a proxy may take to name its client, where nothing else is bounded.
@@ -210,6 +216,7 @@ impl<N: Net> Net for SecureNet<N> {
         let Some(connector) = self.keys.to_members() else { return Ok(SecureStream::Plain(stream, None)) };
         let encrypted = connector.connect(server_name(address)?, stream).await;
         encrypted
+            .and_then(|stream| self.keys.check_dialled(stream.get_ref().1).map(|()| stream))
             .map(|stream| SecureStream::Dialled(Box::new(stream)))
             .map_err(|error| io::Error::new(error.kind(), why::not_connected(&error)))
     }
@@ -245,6 +252,36 @@ where
     fn user_of(stream: &Self::Stream) -> Option<&str> {
         stream.user()
     }
+
+    fn on_revocation(&self, stream: &Self::Stream, disconnect: impl FnOnce() + 'static) {
+        if let Some((keys, certificate)) = self.keys().zip(stream.peer_certificate()) {
+            keys.on_rejection(certificate, Box::new(disconnect));
+        }
+    }
+}
+
+impl<L> SecureListener<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    /// The certificates, if this listener speaks TLS.
+    fn keys(&self) -> Option<&Keys> {
+        match self {
+            SecureListener::Plain(..) => None,
+            SecureListener::Tls(handshakes) => Some(handshakes.keys()),
+            SecureListener::Web(sockets) => sockets.below().keys(),
+        }
+    }
+}
+
+/// The cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "it has no key exchange that withstands quantum computers; the provider that has one takes minutes to build"
+)]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }
 
 /// What a certificate has to name.

@@ -1,5 +1,6 @@
 //! A connection that is encrypted, or is not.
 
+use super::certified::PeerCertificate;
 use super::web::WebStream;
 use crate::admission::Seat;
 use crate::io_threads::Distant;
@@ -7,6 +8,7 @@ use crate::net::Stream;
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{client, server};
@@ -31,6 +33,8 @@ pub struct Accepted<S> {
     pub(crate) stream: server::TlsStream<S>,
     /// The name in the client's certificate, if it has one.
     pub(crate) user: Option<Box<str>>,
+    /// Set if the peer has presented a certificate.
+    pub(crate) peer_certificate: Option<Arc<PeerCertificate>>,
     pub(crate) seat: Option<Seat>,
 }
 
@@ -40,6 +44,15 @@ impl<S: Stream> SecureStream<S> {
         match self {
             SecureStream::Accepted(accepted) => accepted.user.as_deref(),
             SecureStream::Web(socket) => socket.below().user(),
+            SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
+        }
+    }
+
+    /// The certificate of the peer of an accepted connection.
+    pub(super) fn peer_certificate(&self) -> Option<&PeerCertificate> {
+        match self {
+            SecureStream::Accepted(accepted) => accepted.peer_certificate.as_deref(),
+            SecureStream::Web(socket) => socket.below().peer_certificate(),
             SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
         }
     }
@@ -54,6 +67,7 @@ macro_rules! delegate {
                 $call
             }
             SecureStream::Accepted(accepted) => {
+                accepted.peer_certificate.as_deref().map_or(Ok(()), PeerCertificate::check)?;
                 let $stream = Pin::new(&mut accepted.stream);
                 $call
             }
@@ -79,6 +93,11 @@ impl<S: Stream> AsyncRead for SecureStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if let SecureStream::Accepted(accepted) = &*self
+            && let Some(certificate) = &accepted.peer_certificate
+        {
+            certificate.wake_on_rejection(context.waker());
+        }
         match ready!(delegate!(self, stream => stream.poll_read(context, buffer))) {
             // Many devices close the socket without the farewell of TLS. MQTT's packets and members'
             // frames say how long they are, so nothing that was cut off is taken for whole.

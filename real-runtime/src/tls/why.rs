@@ -20,6 +20,9 @@ pub(super) fn not_accepted(whose: Whose, error: &io::Error) -> String {
 /// Says why this node has no connection with another member.
 pub(super) fn not_connected(error: &io::Error) -> String {
     match tls_error(error) {
+        Some(Error::InvalidCertificate(CertificateError::Revoked)) => {
+            "its certificate is revoked; give that member a new key and certificate".to_owned()
+        }
         Some(Error::InvalidCertificate(why)) => format!(
             "its certificate is not accepted: {}; it has to be of the authority in `cluster.ca`, and for the address that is \
              dialled",
@@ -37,7 +40,8 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref().and_then(|inner| inner.downcast_ref())
 }
 
-fn refused(whose: Whose, error: &Error) -> String {
+/// Says why the TLS session of a client or a member that dialled is refused.
+pub(super) fn refused(whose: Whose, error: &Error) -> String {
     match error {
         Error::InvalidMessage(
             InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
@@ -49,6 +53,9 @@ fn refused(whose: Whose, error: &Error) -> String {
         },
         Error::AlertReceived(AlertDescription::CertificateExpired) => {
             "it says that this node's certificate has expired: make a new one, and send SIGHUP".to_owned()
+        }
+        Error::AlertReceived(AlertDescription::CertificateRevoked) => {
+            "it says that this node's certificate is revoked: make a new one, and send SIGHUP".to_owned()
         }
         // Programs say so in different ways, some as an error of their own.
         Error::AlertReceived(
@@ -77,6 +84,7 @@ fn refused(whose: Whose, error: &Error) -> String {
 fn of_certificate(error: &CertificateError) -> String {
     let text = match error {
         CertificateError::UnknownIssuer => "it is not signed by the authority that is configured",
+        CertificateError::Revoked => "it is revoked",
         CertificateError::Other(other) => match format!("{other:?}") {
             other if other.contains("UnsupportedCertVersion") => OLD_VERSION,
             other if other.contains("CaUsedAsEndEntity") => {

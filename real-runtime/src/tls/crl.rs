@@ -1,0 +1,265 @@
+//! Certificate revocation lists (CRLs, RFC 5280 section 5).
+//!
+//! A CRL counts if it is in one of the configured PEM files, or beside the file of a certificate
+//! authority (CA) with the extension `.crl`. A CRL that cannot be applied is an error.
+//!
+//! rustls has a CRL check of its own, which is not used: it rejects version 1, the default of
+//! `openssl ca -gencrl`, and consults only the first CRL of each issuer.
+
+use super::certificate;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use sha2::{Digest as _, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{ErrorKind, Read as _};
+use std::path::{Path, PathBuf};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::error::X509Error;
+use x509_parser::oid_registry::OID_X509_EXT_ISSUER;
+use x509_parser::prelude::FromDer as _;
+use x509_parser::revocation_list::CertificateRevocationList;
+use x509_parser::time::ASN1Time;
+use x509_parser::x509::ReasonCode;
+
+/// The size limit of a file that may hold CRLs: about 300,000 entries.
+pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The longest serial number that RFC 5280 allows.
+const SERIAL_BYTES_MAX: usize = 20;
+
+/// An encoded CRL and the file it was read from.
+#[derive(Debug)]
+pub(crate) struct Crl {
+    der: CertificateRevocationListDer<'static>,
+    path: PathBuf,
+}
+
+/// The union of all CRLs: revoked serial numbers by the encoded name of their issuer.
+#[derive(Debug, Default)]
+pub(crate) struct Revocations(BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>);
+
+impl Crl {
+    /// The CRLs in `text`, which is the content of the PEM file at `path`.
+    ///
+    /// # Errors
+    /// If a CRL is damaged.
+    pub(crate) fn all_in(text: &str, path: &Path) -> Result<Vec<Self>, String> {
+        // The PEM parser skips sections with other labels, and sections that do not start a line.
+        let labels = text.split("-----BEGIN ").skip(1).filter_map(|rest| rest.split("-----").next());
+        let expected = labels.filter(|label| label.ends_with("CRL")).count();
+        if expected == 0 {
+            return Ok(Vec::new());
+        }
+        let found: Result<Vec<_>, _> =
+            CertificateRevocationListDer::pem_slice_iter(text.as_bytes()).collect();
+        match found {
+            Ok(found) if found.len() == expected => {
+                Ok(found.into_iter().map(|der| Crl { der, path: path.to_owned() }).collect())
+            }
+            _ => Err(format!(
+                "a revocation list (CRL) in {} is damaged; copy it again, with -----BEGIN X509 CRL----- on a line of \
+                 its own",
+                path.display()
+            )),
+        }
+    }
+
+    /// The CRLs beside the CA file at `path`, in PEM or DER: `ca.crl` for `ca.crt`.
+    ///
+    /// # Errors
+    /// If that file exists and cannot be read.
+    pub(crate) fn all_beside(path: &Path) -> Result<Vec<Self>, String> {
+        let path = path.with_extension("crl");
+        let mut bytes = Vec::new();
+        let unreadable = |why: &dyn std::fmt::Display| {
+            format!(
+                "cannot read the revocation list {}: {why}; correct the file, or remove it",
+                path.display()
+            )
+        };
+        match File::open(&path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
+            Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => return Ok(Vec::new()),
+            Err(error) => return Err(unreadable(&error)),
+            Ok(count) if count as u64 > FILE_BYTES_MAX => return Err(unreadable(&ErrorKind::FileTooLarge)),
+            Ok(_) => {}
+        }
+        let text = String::from_utf8_lossy(&bytes);
+        let lists = Crl::all_in(text.trim_start_matches('\u{feff}'), &path)?;
+        Ok(if lists.is_empty() { vec![Crl { der: bytes.into(), path }] } else { lists })
+    }
+
+    /// Decodes the CRL.
+    ///
+    /// # Errors
+    /// If it is damaged.
+    pub(crate) fn parse(&self) -> Result<CertificateRevocationList<'_>, String> {
+        match CertificateRevocationList::from_der(&self.der) {
+            Ok(([], parsed)) => Ok(parsed),
+            _ => Err(format!(
+                "a revocation list (CRL) in {} is damaged; copy it again, in PEM or as a single list in DER",
+                self.path.display()
+            )),
+        }
+    }
+
+    /// Checks the signature against the CA of the same name, and warns about doubtful lists. These
+    /// still apply, because a CRL can only take access away.
+    fn verify(
+        &self,
+        parsed: &CertificateRevocationList<'_>,
+        cas: &[X509Certificate<'_>],
+    ) -> Result<(), String> {
+        let (file, issuer) = (self.path.display(), parsed.issuer().to_string());
+        let named = cas.iter().filter(|ca| ca.subject().as_raw() == parsed.issuer().as_raw());
+        let results: Vec<_> = named.map(|ca| parsed.verify_signature(ca.public_key())).collect();
+        if !results.iter().any(Result::is_ok) {
+            if results.contains(&Err(X509Error::SignatureVerificationError)) {
+                return Err(format!(
+                    "the revocation list (CRL) in {file} is not signed by the configured authority {issuer:?}; get the \
+                     list from that authority again"
+                ));
+            }
+            tracing::warn!(
+                name: "crl_not_verified", target: "tls",
+                %file, issuer,
+                "no configured authority verifies the signature of this revocation list (CRL); it applies to \
+                 certificates of the named issuer only"
+            );
+        }
+        if parsed.next_update().is_some_and(|due| due < ASN1Time::now()) {
+            tracing::warn!(
+                name: "crl_outdated", target: "tls",
+                %file, issuer, "the revocation list (CRL) is past its next update and still applies; get a newer one"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Revocations {
+    /// Merges `lists`, after checking their signatures against `cas`.
+    ///
+    /// # Errors
+    /// Names the file of a CRL that is damaged, wrongly signed or indirect.
+    pub(crate) fn of(lists: &[Crl], cas: &[CertificateDer<'_>]) -> Result<Self, String> {
+        // A certificate that cannot be parsed verifies no list.
+        let cas: Vec<_> = cas.iter().filter_map(|ca| certificate::parse(ca).ok()).collect();
+        let mut revocations = Revocations::default();
+        for list in lists {
+            let (parsed, file) = (list.parse()?, list.path.display());
+            list.verify(&parsed, &cas)?;
+            let serials = revocations.0.entry(parsed.issuer().as_raw().to_vec()).or_default();
+            for entry in parsed.iter_revoked_certificates() {
+                if entry.find_extension(&OID_X509_EXT_ISSUER).is_some() {
+                    return Err(format!(
+                        "the revocation list (CRL) in {file} is indirect, which is not supported; give one list for \
+                         each authority"
+                    ));
+                }
+                if entry.reason_code().is_none_or(|(_, reason)| reason != ReasonCode::RemoveFromCRL) {
+                    serials.insert(entry.serial().to_bytes_be());
+                }
+            }
+            tracing::info!(
+                name: "crl_read", target: "tls",
+                %file, issuer = parsed.issuer().to_string(), entries = parsed.iter_revoked_certificates().count(),
+                "read a revocation list (CRL)"
+            );
+        }
+        Ok(revocations)
+    }
+
+    /// Whether a certificate of `chain` is revoked. A certificate that cannot be parsed counts as
+    /// revoked, unless there is no CRL.
+    pub(crate) fn has_any(&self, chain: &[CertificateDer<'_>]) -> bool {
+        !self.0.is_empty()
+            && chain.iter().any(|link| certificate::parse(link).map_or(true, |parsed| self.has(&parsed)))
+    }
+
+    /// Whether the issuer of `certificate` has revoked its serial number or its key.
+    pub(crate) fn has(&self, certificate: &X509Certificate<'_>) -> bool {
+        let issuer = certificate.issuer().as_raw();
+        self.0.get(issuer).is_some_and(|serials| serials.contains(&certificate.serial.to_bytes_be()))
+            || self.has_key(issuer, certificate.public_key().raw)
+    }
+
+    /// Whether `issuer` has revoked the key with this `SubjectPublicKeyInfo`.
+    pub(crate) fn has_key(&self, issuer: &[u8], public_key: &[u8]) -> bool {
+        self.0.get(issuer).is_some_and(|serials| serials.contains(&key_serial(public_key)))
+    }
+}
+
+/// The serial number under which a CRL lists the key with this `SubjectPublicKeyInfo`.
+///
+/// A renewal keeps the key and changes the serial number, and `quorate certs` does not record earlier
+/// serial numbers. An entry for the key revokes all of these certificates. The derivation is a stored
+/// format and must not change.
+pub(crate) fn key_serial(public_key: &[u8]) -> Vec<u8> {
+    let mut serial = Sha256::digest(public_key)[..SERIAL_BYTES_MAX].to_vec();
+    // Positive and without a leading zero, so that DER encodes exactly these bytes.
+    serial[0] = serial[0] & 0x7F | 0x40;
+    serial
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CertificateDer, Crl, Path, Revocations, key_serial};
+    use rustls::pki_types::pem::PemObject as _;
+
+    /// A CA, a certificate with the serial number 200, and the output of `openssl ca -gencrl` that
+    /// revokes it: a CRL of version 1.
+    const OPENSSL: &str = "\
+-----BEGIN CERTIFICATE-----
+MIIBMjCB5aADAgECAhRvOh732s9ZtjSp0pXDdo7Z5cTMzjAFBgMrZXAwDjEMMAoG
+A1UEAwwDbGFiMCAXDTI2MTIyNjAxMTgzOVoYDzIwNTEwODE3MDExODM5WjAOMQww
+CgYDVQQDDANsYWIwKjAFBgMrZXADIQCHgTBWaNLjE9WKeoP9zoEXvqNZPleprfqE
+Gnffmev+CaNTMFEwHQYDVR0OBBYEFKQkF1FnFuuo4o61vZYT1SI1JWc6MB8GA1Ud
+IwQYMBaAFKQkF1FnFuuo4o61vZYT1SI1JWc6MA8GA1UdEwEB/wQFMAMBAf8wBQYD
+K2VwA0EAFkvAiYLPYn+s9nP7DVQGcWdBW0tDMysC1REkvV4+7M2+2eNjOjnmNJm1
+Tvot085AOf0Ee3zKFtDREa2rnBonDA==
+-----END CERTIFICATE-----
+-----BEGIN CERTIFICATE-----
+MIHDMHcCAgDIMAUGAytlcDAOMQwwCgYDVQQDDANsYWIwIBcNMjYxMjI2MDExODM5
+WhgPMjA1MTA4MTcwMTE4MzlaMAwxCjAIBgNVBAMMAWQwKjAFBgMrZXADIQDhcshK
+6G3tcKTDBADU4O2sfiA+tl7WvRp2PCUtFapWPjAFBgMrZXADQQBX9Yc4fTM0vbrG
+Sf5+6lVgNVRgFkVyxjuMnour2K8rz+ctpreAbaHISMdylswIFtw3zDq8rAOwfl8r
+C7NtuK4C
+-----END CERTIFICATE-----
+-----BEGIN X509 CRL-----
+MIGYMEwwBQYDK2VwMA4xDDAKBgNVBAMMA2xhYhcNMjYxMjI2MDExODM5WhcNMjYx
+MjI3MDExODM5WjAVMBMCAgDIFw0yNjEyMjYwMTE4MzlaMAUGAytlcANBAJSguvex
+oI/bZHg2+aqXNJSWxyuv7EYBIZsTxMScn/1T8G04ZogYPpnIeh2RPOG5oMz5C6Ms
+JXLz0dvZZgAPHAs=
+-----END X509 CRL-----
+";
+
+    #[test]
+    fn a_list_of_version_1_applies_with_or_without_its_authority() {
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(OPENSSL.as_bytes()).collect();
+        let chain = chain.expect("two certificates");
+        let (ca, revoked) = chain.split_at(1);
+        let lists = Crl::all_in(OPENSSL, Path::new("ca.crt")).expect("one list");
+        for cas in [ca, &[]] {
+            let revocations = Revocations::of(&lists, cas).expect("a valid list");
+            assert!(revocations.has_any(revoked) && !revocations.has_any(ca));
+        }
+    }
+
+    #[test]
+    fn a_list_that_the_pem_parser_would_skip_is_an_error() {
+        for text in [
+            OPENSSL.replace("\n-----BEGIN X509 CRL", "-----BEGIN X509 CRL"),
+            OPENSSL.replace("X509 CRL", "CRL"),
+            OPENSSL.replace("-----END X509 CRL-----", ""),
+        ] {
+            let why = Crl::all_in(&text, Path::new("ca.crt")).expect_err(&text);
+            assert!(why.contains("in ca.crt is damaged"), "{why}");
+        }
+    }
+
+    #[test]
+    fn the_serial_number_of_a_key_is_stable() {
+        let hex: String = key_serial(b"abc").iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(hex, "7a7816bf8f01cfea414140de5dae2223b00361a3");
+    }
+}

@@ -1,0 +1,14 @@
+//! Parses the `Host` and `Origin` headers for the guards against DNS rebinding and foreign pages.
+
+use std::net::IpAddr;
+
+/// The host of `authority` (`HOST` or `HOST:PORT`), if it is an IP address or `localhost`. Anybody
+/// can register any other name and point it at this machine.
+pub(crate) fn literal_host(authority: &str) -> Option<&str> {
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
+        _ => authority,
+    };
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    (host.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok()).then_some(host)
+}

@@ -1,0 +1,92 @@
+//! Verifies the certificates of clients and members that connect: rustls' path validation, followed
+//! by the revocation check.
+
+use super::crl::Revocations;
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
+};
+use std::sync::Arc;
+
+/// Accepts certificates that lead to one of `roots` and are not revoked.
+#[derive(Debug)]
+pub(super) struct Verifier {
+    paths: Arc<dyn ClientCertVerifier>,
+    pub(super) roots: Arc<RootCertStore>,
+    revocations: Arc<Revocations>,
+}
+
+impl Verifier {
+    /// Unless a certificate `is_required`, peers without one pass too.
+    pub(super) fn new(
+        roots: Arc<RootCertStore>,
+        revocations: Arc<Revocations>,
+        is_required: bool,
+    ) -> Result<Arc<Self>, String> {
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), super::provider());
+        let builder = if is_required { builder } else { builder.allow_unauthenticated() };
+        let paths = builder.build().map_err(|error| error.to_string())?;
+        Ok(Arc::new(Verifier { paths, roots, revocations }))
+    }
+
+    /// Verifies `chain`, which starts with the peer's own certificate, for the time `at`.
+    pub(super) fn verify(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> Result<(), Error> {
+        let (own, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+        self.verify_client_cert(own, intermediates, at).map(drop)
+    }
+
+    /// Fails if a certificate of `chain` is revoked.
+    pub(super) fn check_revocation(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
+        match self.revocations.has_any(chain) {
+            true => Err(CertificateError::Revoked.into()),
+            false => Ok(()),
+        }
+    }
+}
+
+impl ClientCertVerifier for Verifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.paths.client_auth_mandatory()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.paths.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let verified = self.paths.verify_client_cert(end_entity, intermediates, now)?;
+        self.check_revocation(std::slice::from_ref(end_entity))?;
+        self.check_revocation(intermediates)?;
+        Ok(verified)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.paths.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.paths.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.paths.supported_verify_schemes()
+    }
+}

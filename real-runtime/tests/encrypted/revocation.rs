@@ -1,0 +1,279 @@
+//! Certificates that must not log in: expired, revoked, without their authority, or with an ambiguous
+//! name.
+
+use super::support::{Client, Running, quorate, run};
+use super::{Stream, certify, client_config, encrypt, encrypt_with, lab, serve};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod,
+    KeyPair, RevokedCertParams, date_time_ymd,
+};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, DEFAULT_VERSIONS, HandshakeKind};
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
+
+/// CONNECT of MQTT 5.0 for the client `c`, with a retained will on the topic `will`.
+const CONNECT: &[u8] = b"\x10\x18\0\x04MQTT\x05\x26\0\x3c\0\0\x01c\0\0\x04will\0\x01x";
+
+/// Whether the broker accepts a CONNECT on `stream`.
+fn logs_in(stream: &mut Stream) -> bool {
+    let mut connack = [0; 4];
+    let sent = stream.write_all(b"\x10\x0c\0\x04MQTT\x04\x02\0\x3c\0\0");
+    sent.and_then(|()| stream.read_exact(&mut connack)).is_ok() && connack == [0x20, 2, 0, 0]
+}
+
+fn config_of(folder: &Path, user: &str) -> Arc<ClientConfig> {
+    client_config(folder, Some(user), DEFAULT_VERSIONS)
+}
+
+fn read(folder: &Path, name: &str) -> String {
+    fs::read_to_string(folder.join("certs").join(name)).expect(name)
+}
+
+fn write(folder: &Path, name: &str, content: impl AsRef<[u8]>) {
+    fs::write(folder.join("certs").join(name), content).expect(name);
+}
+
+fn reload(broker: &mut Running) {
+    broker.hang_up();
+    broker.log_line("the certificates were read anew");
+}
+
+fn issuer(folder: &Path, name: &str) -> Issuer<'static, KeyPair> {
+    let key = KeyPair::from_pem(&read(folder, &format!("{name}.key"))).expect("a key");
+    Issuer::from_ca_cert_pem(&read(folder, &format!("{name}.crt")), key).expect("an authority")
+}
+
+/// Has the authority `ca` issue `NAME.crt` with `serial` and the changes of `adjust`.
+fn issue(folder: &Path, ca: &str, name: &str, serial: u64, adjust: impl FnOnce(&mut CertificateParams)) {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.serial_number = Some(serial.into());
+    adjust(&mut params);
+    let key = KeyPair::generate().expect("a key");
+    write(folder, &format!("{name}.crt"), params.signed_by(&key, &issuer(folder, ca)).expect("signed").pem());
+    write(folder, &format!("{name}.key"), key.serialize_pem());
+}
+
+/// A CRL that is past its next update.
+fn crl(issuer: &Issuer<'_, KeyPair>, serial: u64) -> rcgen::CertificateRevocationList {
+    let this_update = date_time_ymd(2020, 1, 1);
+    let entry = RevokedCertParams {
+        serial_number: serial.into(),
+        revocation_time: this_update,
+        reason_code: None,
+        invalidity_date: None,
+    };
+    let params = CertificateRevocationListParams {
+        this_update,
+        next_update: date_time_ymd(2020, 2, 1),
+        crl_number: 1.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![entry],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    params.signed_by(issuer).expect("signed")
+}
+
+#[test]
+fn an_expired_certificate_cannot_resume_its_session() {
+    let folder = lab("");
+    let folder = folder.path();
+    let mut broker = Running::start(&mut serve(folder));
+    let address = broker.address_of("mqtts");
+    let now = || SystemTime::UNIX_EPOCH.elapsed().expect("after 1970");
+    // On a slow machine the first certificates may expire before they are used.
+    let resumed = [2, 6, 20].into_iter().find_map(|seconds| {
+        let end = Duration::from_secs(now().as_secs() + seconds);
+        issue(folder, "ca", "brief", 1, |params| params.not_after = date_time_ymd(1970, 1, 1) + end);
+        let configs = [&TLS12, &TLS13].map(|version| client_config(folder, Some("brief"), &[version]));
+        let resumes = |config| {
+            let is_let_in = logs_in(&mut encrypt_with(config, address));
+            let mut second = encrypt_with(config, address);
+            is_let_in && logs_in(&mut second) && second.conn.handshake_kind() == Some(HandshakeKind::Resumed)
+        };
+        configs.iter().all(resumes).then_some((configs, end))
+    });
+    let (configs, end) = resumed.expect("a valid certificate resumes its session");
+    std::thread::sleep((end + Duration::from_secs(1)).saturating_sub(now()));
+    for config in &configs {
+        let mut late = encrypt_with(config, address);
+        assert!(!logs_in(&mut late), "{:?}", late.conn.protocol_version());
+        assert_eq!(late.conn.handshake_kind(), Some(HandshakeKind::Resumed));
+    }
+    broker.log_line("certificate expired");
+}
+
+#[test]
+fn a_reload_disconnects_revoked_clients_in_every_state() {
+    let folder = lab("[websocket]\nlisten_tls = [\"127.0.0.1:0\"]");
+    let folder = folder.path();
+    // The thief has the certificate from before a renewal.
+    let stolen = config_of(folder, "lamp");
+    certify(folder, &["lamp", "kept"]);
+    let mut broker = Running::start(&mut serve(folder));
+    let (address, web) = (broker.address_of("mqtts"), broker.address_of("wss"));
+    let (mut kept, _) = Client::over(encrypt(folder, address, Some("kept")), "kept", true, None);
+    let mut connected = encrypt_with(&stolen, address);
+    assert!(logs_in(&mut connected));
+    let request =
+        ClientRequestBuilder::new(format!("wss://{web}/").parse().expect("a URL")).with_sub_protocol("mqtt");
+    let (mut browser, _) = tungstenite::client(request, encrypt_with(&stolen, web)).expect("upgraded");
+    browser.send(Message::binary(CONNECT)).expect("sent");
+    let connack = browser.read().expect("CONNACK").into_data();
+    assert_eq!((connack[0], connack[3]), (0x20, 0));
+    certify(folder, &["--revoke", "lamp"]);
+    let mut before_connect = encrypt_with(&stolen, address);
+    before_connect.flush().expect("the handshake is complete");
+    let mut in_handshake = encrypt_with(&stolen, address);
+    in_handshake.conn.write_tls(&mut in_handshake.sock).expect("ClientHello");
+    in_handshake.sock.peek(&mut [0]).expect("ServerHello");
+    reload(&mut broker);
+
+    let disconnect = browser.read().expect("DISCONNECT").into_data();
+    assert_eq!((disconnect[0], disconnect[2]), (0xE0, 0x87));
+    assert_eq!(connected.read(&mut [0]).expect("an orderly end"), 0);
+    assert!(!logs_in(&mut before_connect) && !logs_in(&mut in_handshake));
+    for config in [&stolen, &config_of(folder, "lamp")] {
+        assert!(!logs_in(&mut encrypt_with(config, address)));
+    }
+    broker.log_line("its certificate is not accepted: it is revoked");
+    // A retained will would arrive before the answer to the ping.
+    kept.subscribe("will");
+    kept.ping();
+}
+
+#[test]
+fn a_reload_disconnects_clients_of_a_removed_authority() {
+    let (folder, other) = (lab(""), lab(""));
+    let (folder, other) = (folder.path(), other.path());
+    let own = read(folder, "ca.crt");
+    write(folder, "ca.crt", own.clone() + &read(other, "ca.crt"));
+    for kind in ["crt", "key"] {
+        write(folder, &format!("guest.{kind}"), read(other, &format!("lamp.{kind}")));
+    }
+    let mut broker = Running::start(&mut serve(folder));
+    let address = broker.address_of("mqtts");
+    let (mut lamp, _) = Client::over(encrypt(folder, address, Some("lamp")), "lamp", true, None);
+    let config = config_of(folder, "guest");
+    let mut guest = encrypt_with(&config, address);
+    assert!(logs_in(&mut guest));
+    write(folder, "ca.crt", own);
+    reload(&mut broker);
+    assert_eq!(guest.read(&mut [0]).expect("an orderly end"), 0);
+    assert!(!logs_in(&mut encrypt_with(&config, address)));
+    lamp.ping();
+}
+
+#[test]
+fn a_revoked_key_gets_no_new_certificate() {
+    let folder = lab("");
+    let folder = folder.path();
+    let first = config_of(folder, "lamp");
+    certify(folder, &["--new-key", "lamp"]);
+    let second = config_of(folder, "lamp");
+    certify(folder, &["--revoke", "lamp"]);
+    certify(folder, &["lamp"]);
+    let before = read(folder, "ca.crt");
+    assert_eq!(before.matches("BEGIN X509 CRL").count(), 1);
+    let refused = run(quorate().arg("certs").arg(folder.join("certs")).args(["--revoke", "lamp", "lmap"]));
+    assert!(refused.sentence(1).contains("has no lmap.crt"), "{refused:?}");
+    assert_eq!(read(folder, "ca.crt"), before);
+    let mut broker = Running::start(&mut serve(folder));
+    let address = broker.address_of("mqtts");
+    let accepted =
+        [first, second, config_of(folder, "lamp")].map(|config| logs_in(&mut encrypt_with(&config, address)));
+    assert_eq!(accepted, [false, false, true]);
+}
+
+#[test]
+fn a_list_applies_in_every_place_and_a_bad_one_is_reported() {
+    let folder = lab("");
+    let folder = folder.path();
+    let ca = issuer(folder, "ca");
+    let pem = |serial| crl(&ca, serial).pem().expect("PEM");
+    let users = ["first", "second", "chain", "key", "beside", "kept"];
+    users.iter().zip(1..).for_each(|(user, serial)| issue(folder, "ca", user, serial, |_| {}));
+    issue(folder, "ca", "branch", 7, |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
+    issue(folder, "branch", "below", 8, |_| {});
+    let mut broker = Running::start(&mut serve(folder));
+    let address = broker.address_of("mqtts");
+    let accepts = |user| logs_in(&mut encrypt(folder, address, Some(user)));
+    let append = |name, text: String| write(folder, name, read(folder, name) + &text);
+    append("ca.crt", read(folder, "branch.crt") + &pem(1) + &pem(2));
+    append("broker.crt", pem(3));
+    append("broker.key", pem(4));
+    write(folder, "ca.crl", crl(&ca, 5).der());
+    reload(&mut broker);
+    assert_eq!(users.map(accepts), [false, false, false, false, false, true]);
+    assert!(accepts("below"));
+    write(folder, "ca.crl", pem(5) + &pem(7));
+    reload(&mut broker);
+    assert!(!accepts("below"), "its authority is revoked");
+
+    let forger = Issuer::from_ca_cert_pem(&read(folder, "ca.crt"), KeyPair::generate().expect("a key"));
+    let forged = crl(&forger.expect("an authority"), 6).pem().expect("PEM");
+    for (content, why) in [(&*forged, "is not signed by the configured authority"), ("", "ca.crl is damaged")]
+    {
+        write(folder, "ca.crl", content);
+        broker.hang_up();
+        broker.log_line(why);
+        assert!(!accepts("beside") && accepts("kept"), "the earlier lists stay");
+        let checked = run(quorate().arg("check").arg(folder.join("q.toml")));
+        assert!(!checked.status.success() && checked.stderr.contains(why), "{checked:?}");
+    }
+}
+
+#[test]
+fn several_common_names_are_no_user_name() {
+    let folder = lab("");
+    let folder = folder.path();
+    let common_name = DnType::CustomDnType(vec![2, 5, 4, 3]);
+    issue(folder, "ca", "Users", 1, |params| params.distinguished_name.push(common_name, "carol"));
+    let mut broker = Running::start(&mut serve(folder));
+    assert!(!logs_in(&mut encrypt(folder, broker.address_of("mqtts"), Some("Users"))));
+    broker.log_line("several common names");
+}
+
+#[test]
+fn a_revoked_member_loses_its_link_until_it_has_a_new_key() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = folder.path();
+    certify(folder, &["node-1,127.0.0.1", "node-2,127.0.0.1"]);
+    write(folder, "secret", "0123456789abcdef0123456789abcdef");
+    let free = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let addresses: [SocketAddr; 2] = free.map(|listener| listener.local_addr().expect("it is bound"));
+    let start = |node: usize| {
+        let (own, [one, two]) = (addresses[node - 1], addresses);
+        let text = format!(
+            "listen = [\"127.0.0.1:0\"]\ndata = \"data-{node}\"\n[tls]\nlisten = []\n\
+             certificate = \"certs/node-{node}.crt\"\nkey = \"certs/node-{node}.key\"\n\
+             [cluster]\nname = \"lab\"\nnode = {node}\nlisten = \"{own}\"\nshards = 1\nreplicas = 1\n\
+             secret_file = \"certs/secret\"\nca = \"certs/ca.crt\"\n\
+             members = [{{ node = 1, address = \"{one}\" }}, {{ node = 2, address = \"{two}\" }}]\n\
+             [log]\nformat = \"json\"\n"
+        );
+        let config = format!("node-{node}.toml");
+        fs::write(folder.join(&config), text).expect("writable");
+        Running::start(quorate().current_dir(folder).args(["serve", "--config", &config]))
+    };
+    let [mut first, mut second] = [1, 2].map(start);
+    first.log_line("\"peer_linked\"");
+    second.log_line("\"peer_linked\"");
+    // Only the first member learns of the revocation.
+    certify(folder, &["--new-key", "node-2"]);
+    first.hang_up();
+    first.log_line("\"certificate_rejected\"");
+    first.log_line("\"peer_lost\"");
+    // A restart resets the rate limits of the log.
+    first.kill();
+    let mut first = start(1);
+    first.log_line("its certificate is revoked; give that member a new key");
+    second.hang_up();
+    first.log_line("\"peer_linked\"");
+}
