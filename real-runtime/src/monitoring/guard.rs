@@ -1,9 +1,9 @@
 //! Who may ask.
 
+use crate::tls::host_header::literal_host;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
 use sha2::{Digest as _, Sha256};
 use std::fs;
-use std::net::IpAddr;
 use std::path::Path;
 use subtle::ConstantTimeEq as _;
 
@@ -50,7 +50,8 @@ impl Guard {
         let Some(token) = &self.token else {
             // Anybody can have a name that leads to this machine, and a page there that asks for
             // it. A browser says by which name it came.
-            return match text(HOST).is_none_or(is_own) {
+            let mut hosts = headers.get_all(HOST).iter();
+            return match hosts.all(|host| host.to_str().ok().and_then(literal_host).is_some()) {
                 true => Ok(()),
                 false => Err("ask by the IP address or `localhost`, or set `monitoring.token_file`"),
             };
@@ -67,22 +68,18 @@ fn hash(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
 }
 
-/// Whether `host` is an address or `localhost`, with a port or without.
-fn is_own(host: &str) -> bool {
-    let name = match host.rfind(':').filter(|at| !host[*at..].contains(']')) {
-        Some(at) => &host[..at],
-        None => host,
-    };
-    name.eq_ignore_ascii_case("localhost") || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::{AUTHORIZATION, Guard, HOST, HeaderMap};
+    use hyper::header::HeaderValue;
     use std::fs;
 
+    fn header(value: &str) -> HeaderValue {
+        HeaderValue::from_bytes(value.as_bytes()).expect("a header")
+    }
+
     fn with(name: hyper::header::HeaderName, value: &str) -> HeaderMap {
-        HeaderMap::from_iter([(name, value.parse().expect("a header"))])
+        HeaderMap::from_iter([(name, header(value))])
     }
 
     #[test]
@@ -91,7 +88,14 @@ mod tests {
         for host in ["127.0.0.1:9883", "[::1]:9883", "localhost", "LOCALHOST:1"] {
             assert!(guard.admit(&with(HOST, host)).is_ok(), "{host}");
         }
-        assert!(guard.admit(&with(HOST, "evil.example:9883")).is_err());
+        for host in
+            ["evil.example:9883", "b\u{fc}cher.example", "localhost:\u{fc}", "localhost:1@evil.example", ""]
+        {
+            assert!(guard.admit(&with(HOST, host)).is_err(), "{host}");
+            let mut both = with(HOST, "localhost");
+            both.append(HOST, header(host));
+            assert!(guard.admit(&both).is_err(), "{host} as the second header");
+        }
     }
 
     #[test]

@@ -4,12 +4,12 @@
 //! Pages of other origins are refused: a browser lets every page connect to every address that its
 //! user reaches, also to a broker without passwords on the same machine.
 
+use super::host_header::literal_host;
 use crate::net::Stream;
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::{Sink as _, Stream as _};
 use std::fmt;
 use std::io::{self, IoSlice};
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -84,9 +84,9 @@ fn judge(headers: &HeaderMap, origins: &[String], mut response: Response) -> Res
         Err(refusal)
     };
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    if let Some(origin) = text(header::ORIGIN) {
-        let own = text(header::HOST).unwrap_or_default();
-        if !is_welcome(origin, own, origins) {
+    let own = text(header::HOST).unwrap_or_default();
+    for origin in headers.get_all(header::ORIGIN) {
+        if !origin.to_str().is_ok_and(|origin| is_welcome(origin, own, origins)) {
             let why =
                 format!("pages of {origin:?} may not connect; add it to `websocket.origins` if they may");
             return refuse(StatusCode::FORBIDDEN, why);
@@ -108,14 +108,10 @@ fn judge(headers: &HeaderMap, origins: &[String], mut response: Response) -> Res
 /// whatever the port. That host must be an address or `localhost`: anybody can have a name that leads
 /// to any address.
 fn is_welcome(origin: &str, own: &str, origins: &[String]) -> bool {
-    let host = |address: &str| {
-        let end = address.rfind(':').filter(|at| !address[*at..].contains(']')).unwrap_or(address.len());
-        address[..end].to_ascii_lowercase()
-    };
     let from = origin.split_once("://").map_or(origin, |(_, rest)| rest);
-    let own = host(own);
-    let is_own = own == "localhost" || own.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    (is_own && host(from) == own) || origins.iter().any(|known| known == origin)
+    let is_own =
+        literal_host(from).zip(literal_host(own)).is_some_and(|(from, own)| from.eq_ignore_ascii_case(own));
+    is_own || origins.iter().any(|known| known == origin)
 }
 
 impl<S: Stream> AsyncRead for WebStream<S> {
@@ -212,7 +208,27 @@ impl<S> fmt::Debug for WebStream<S> {
 
 #[cfg(test)]
 mod tests {
-    use super::is_welcome;
+    use super::{HeaderMap, HeaderValue, Response, header, is_welcome, judge};
+
+    #[test]
+    fn every_origin_header_is_checked_even_if_it_is_not_ascii() {
+        let is_accepted = |host: &[u8], origins: &[&[u8]]| {
+            let value = |bytes| HeaderValue::from_bytes(bytes).expect("a header");
+            let mut headers =
+                HeaderMap::from_iter(origins.iter().map(|origin| (header::ORIGIN, value(origin))));
+            headers.insert(header::HOST, value(host));
+            headers.insert(header::SEC_WEBSOCKET_PROTOCOL, value(b"mqtt"));
+            judge(&headers, &[], Response::default()).is_ok()
+        };
+        assert!(is_accepted(b"localhost", &[]) && is_accepted(b"localhost", &[b"http://localhost"]));
+        for origin in
+            ["http://b\u{fc}cher.example".as_bytes(), b"http://localhost:\xff", b"http://evil.example", b""]
+        {
+            assert!(!is_accepted(b"localhost", &[origin]), "{origin:?}");
+            assert!(!is_accepted(b"localhost", &[b"http://localhost", origin]), "{origin:?}");
+        }
+        assert!(!is_accepted(b"localhost:\xff", &[b"http://localhost"]));
+    }
 
     #[test]
     fn pages_of_the_own_host_and_those_in_the_list_are_welcome() {
@@ -225,6 +241,7 @@ mod tests {
             ("https://elsewhere.example", "localhost:8083", false),
             ("https://lab.example.elsewhere.example", "192.0.2.1", false),
             ("http://localhost.elsewhere.example", "localhost", false),
+            ("http://localhost:80@evil.example", "localhost", false),
             ("null", "localhost", false),
             ("null", "", false),
             ("http://evil.example", "evil.example:8083", false),
