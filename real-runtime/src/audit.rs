@@ -4,6 +4,7 @@
 //! The file is written on a thread of its own, because disks are slow. If that cannot keep up, lines
 //! are left out, and a later line says how many. A file that was renamed or removed is made anew.
 
+use crate::plain_text::plain_json;
 use broker_core::auth::Credentials;
 use broker_core::event::{Event, Trouble};
 use broker_core::ids::ConnId;
@@ -155,7 +156,7 @@ impl Writer {
             let rest = std::iter::from_fn(|| lines.try_recv().ok());
             let written = std::iter::once(line)
                 .chain(rest.take(WAITING_MAX))
-                .try_for_each(|line| writeln!(self.file, "{line}"))
+                .try_for_each(|line| writeln!(self.file, "{}", plain_json(&line)))
                 .and_then(|()| self.file.flush());
             if let Err(error) = &written
                 && works
@@ -223,6 +224,20 @@ mod tests {
         }
         let at = SystemTime::UNIX_EPOCH + Duration::from_millis(1_797_000_000_123);
         assert_eq!(time(at), "2026-12-11T14:40:00.123Z");
+    }
+
+    #[test]
+    fn control_characters_are_escaped_without_changing_the_value() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("audit.log");
+        let mut audit = Audit::start(&path).expect("writable");
+        let client = "ü\u{7f}\u{85}\u{9b}2J\\\u{202e}\u{2066}\u{61c}\u{2028}\u{e0041}";
+        audit.tell("connected", json!({ "client": client }));
+        audit.finish();
+        let text = fs::read_to_string(&path).expect("it is there");
+        let line = text.lines().nth(1).expect("the line after `started`");
+        assert!(line.contains(r"ü\u007f\u0085\u009b2J\\\u202e\u2066\u061c\u2028\udb40\udc41"), "{line}");
+        assert_eq!(serde_json::from_str::<Value>(line).expect("an object")["client"], client);
     }
 
     #[test]

@@ -6,12 +6,24 @@ use std::borrow::Cow;
 /// such as `\u{1b}`: control characters, marks that change the direction of writing or join with
 /// their neighbours, and characters that cannot be seen.
 pub(crate) fn plain(text: &str) -> Cow<'_, str> {
+    escape(text, |shown, character| shown.extend(character.escape_unicode()))
+}
+
+/// The compact JSON text `json` with the same characters as in [`plain`] written as JSON escapes, such
+/// as `\u009b`. It parses to the same value.
+pub(crate) fn plain_json(json: &str) -> Cow<'_, str> {
+    escape(json, |shown, character| {
+        shown.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+    })
+}
+
+fn escape(text: &str, write_escape: impl Fn(&mut String, char)) -> Cow<'_, str> {
     match text.chars().all(is_plain) {
         true => Cow::Borrowed(text),
         false => Cow::Owned(text.chars().fold(String::new(), |mut shown, character| {
             match is_plain(character) {
                 true => shown.push(character),
-                false => shown.extend(character.escape_unicode()),
+                false => write_escape(&mut shown, character),
             }
             shown
         })),
