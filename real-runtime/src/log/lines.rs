@@ -2,6 +2,7 @@
 
 use super::recent::Recent;
 use crate::config::{LogFormat, LogLevel, LogOptions};
+use crate::plain_text::{plain, plain_json};
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -101,15 +102,18 @@ where
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        if !self.is_json.load(Ordering::Relaxed) {
-            return self.text.format_event(context, writer, event);
-        }
+        // Any field or message may hold a client's text, so the whole line is escaped.
         let mut line = String::new();
+        if !self.is_json.load(Ordering::Relaxed) {
+            self.text.format_event(context, Writer::new(&mut line), event)?;
+            return writeln!(writer, "{}", plain(line.trim_end_matches('\n')));
+        }
         self.json.format_event(context, Writer::new(&mut line), event)?;
+        let line = plain_json(line.trim_end_matches('\n'));
         // tracing-subscriber leaves the name out.
-        match (name_of(event.metadata()), line.strip_suffix("}\n")) {
+        match (name_of(event.metadata()), line.strip_suffix('}')) {
             (Some(name), Some(members)) => writeln!(writer, "{members},\"event\":\"{name}\"}}"),
-            _ => writer.write_str(&line),
+            _ => writeln!(writer, "{line}"),
         }
     }
 }
@@ -144,6 +148,16 @@ mod tests {
         with_default(tracing_subscriber::registry().with(lines.event_format(Lines::new(is_json))), log);
         let text = String::from_utf8(kept.0.lock().expect("nobody panics with it").clone()).expect("text");
         text.split_once('Z').expect("the time is in UTC").1.to_owned()
+    }
+
+    #[test]
+    fn control_characters_are_escaped_in_messages_and_fields() {
+        let text = "a\n\u{9b}\u{202e}b";
+        for format in [LogFormat::Text, LogFormat::Json] {
+            let line = written(format, || info!(quoted = text, shown = %text, "{text}"));
+            assert!(line.is_ascii() && line.lines().count() == 1, "{line:?}");
+            assert_eq!(line.matches("202e").count(), 3, "{line:?}");
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The last lines of the log, kept in memory for those who watch the node from afar.
 
 use super::lines::name_of;
+use crate::plain_text::plain;
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -89,7 +90,7 @@ fn text_of(fields: impl RecordFields) -> String {
     let mut text = String::new();
     // Writing to memory does not fail; if a value cannot be written, the rest still helps.
     let _ = DefaultFields::new().format_fields(Writer::new(&mut text), fields);
-    text
+    plain(&text).into_owned()
 }
 
 #[cfg(test)]
