@@ -1,63 +1,42 @@
-//! Posts alerts to a web address, in their order.
+//! Posts alerts to the webhook, one request at a time.
+
+mod client;
+mod proxy;
+mod queue;
 
 use super::Notice;
 use crate::tls::trust;
-use bytes::Bytes;
-use futures_util::future::{Either, select};
-use http_body_util::Full;
-use hyper::client::conn::http1;
-use hyper::header::{CONTENT_TYPE, HOST, USER_AGENT};
-use hyper::{Request, Uri};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
+use crate::webhook_url::WebhookUrl;
+use client::PostError;
+use queue::{Delivery, Queue};
 use serde_json::json;
 use std::cell::RefCell;
-use std::collections::VecDeque;
-use std::fmt::Display;
-use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::task::spawn_local;
-use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsConnector;
+use tokio::sync::Notify;
+use tokio::task::{spawn_blocking, spawn_local};
+use tokio::time::{Instant, timeout_at};
 
-/// How long an attempt may take.
-const ATTEMPT_MAX: Duration = Duration::from_secs(10);
-/// The pauses between attempts. After the last one the alert is given up.
-const PAUSES_S: [u64; 7] = [1, 5, 15, 60, 300, 900, 1_800];
-/// Alerts that may wait. Later ones are given up.
-const WAITING_MAX: usize = 100;
-
-/// Where alerts are posted.
+/// The webhook and the alerts that wait for it.
 pub(super) struct Webhook {
-    url: Uri,
-    host: String,
-    port: u16,
-    /// Set for `https://`.
-    tls: Option<TlsConnector>,
-    /// Who tells it.
+    url: WebhookUrl,
+    /// The cluster and node that report the alerts.
     sender: String,
-    waiting: RefCell<VecDeque<String>>,
+    queue: RefCell<Queue>,
+    /// Wakes the delivery task while it waits for a retry.
+    enqueued: Notify,
 }
 
 impl Webhook {
-    /// Posts to `url`, in the name of `sender`.
+    /// Posts to `url`, in the name of `sender`. Starts no task and opens no connection.
     ///
     /// # Errors
-    /// Says why that is impossible.
+    /// If `url` is invalid, or needs TLS on a machine that trusts no certificate authority.
     pub(super) fn new(url: &str, sender: String) -> Result<Rc<Self>, String> {
-        let cannot =
-            |why: &dyn Display| format!("cannot post alerts to `{url}`: {why}; correct `alerts.webhook`");
-        let parsed: Uri = url.parse().map_err(|error| cannot(&error))?;
-        let host = parsed.host().ok_or_else(|| cannot(&"it names no host"))?;
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let encrypted = parsed.scheme_str() == Some("https");
-        let tls =
-            if encrypted { Some(trust::like_this_machine().map_err(|why| cannot(&why))?) } else { None };
-        let port = parsed.port_u16().unwrap_or(if encrypted { 443 } else { 80 });
-        Ok(Rc::new(Webhook { url: parsed, host, port, tls, sender, waiting: RefCell::default() }))
+        let url = WebhookUrl::from_option(url)?;
+        if url.is_encrypted() {
+            trust::system_roots().map_err(|why| format!("cannot post alerts to `alerts.webhook`: {why}"))?;
+        }
+        Ok(Rc::new(Webhook { url, sender, queue: RefCell::default(), enqueued: Notify::new() }))
     }
 
     /// Posts an alert as soon as possible.
@@ -66,82 +45,58 @@ impl Webhook {
         // Chat programs show a field of this name.
         body["text"] = json!(format!("{}: {}", self.sender, notice.text));
         body["sender"] = json!(self.sender);
-        let mut waiting = self.waiting.borrow_mut();
-        if waiting.len() >= WAITING_MAX {
+        let mut queue = self.queue.borrow_mut();
+        // The delivery task runs exactly as long as the queue has entries.
+        if queue.is_empty() {
+            spawn_local(self.clone().deliver_all());
+        }
+        if !queue.push(format!("{} {}", notice.alert, notice.about), body.to_string(), Instant::now()) {
             tracing::error!(
                 name: "alert_not_posted", target: "alerts",
                 alert = notice.alert, "too many alerts wait for the webhook; this one is not posted"
             );
-            return;
         }
-        waiting.push_back(body.to_string());
-        // The first one that waits has a task, which goes on with the others.
-        if waiting.len() == 1 {
-            spawn_local(self.clone().post_all());
-        }
+        self.enqueued.notify_one();
     }
 
-    async fn post_all(self: Rc<Self>) {
+    async fn deliver_all(self: Rc<Self>) {
         loop {
-            let Some(body) = self.waiting.borrow().front().cloned() else { return };
-            let mut pauses = PAUSES_S.into_iter();
-            while let Err(why) = self.attempt(body.clone()).await {
-                let Some(pause) = pauses.next() else {
-                    tracing::error!(
-                        name: "alert_not_posted", target: "alerts",
-                        alert = body, "an alert is given up, because the webhook does not take it: {why}"
+            let Some(delivery) = self.queue.borrow().next() else { return };
+            if delivery.due <= Instant::now() {
+                self.attempt(&delivery).await;
+            } else {
+                // Either outcome changes the next delivery.
+                let _ = timeout_at(delivery.due, self.enqueued.notified()).await;
+            }
+        }
+    }
+
+    async fn attempt(&self, delivery: &Delivery) {
+        let (url, body) = (self.url.clone(), delivery.body.clone());
+        let proxy_for = |url: &WebhookUrl| proxy::select(url, |name| std::env::var(name).ok());
+        let posted = spawn_blocking(move || client::post(url, &body, proxy_for)).await;
+        let mut queue = self.queue.borrow_mut();
+        let why = match posted.unwrap_or_else(|error| Err(PostError::Permanent(error.to_string()))) {
+            Ok(()) => return queue.remove(delivery),
+            Err(PostError::Permanent(why)) => why,
+            Err(PostError::Temporary { why, retry_after }) => {
+                if let Some(pause) = queue.retry(delivery, retry_after, Instant::now()) {
+                    tracing::warn!(
+                        name: "webhook_fails", target: "alerts",
+                        again_in_s = pause.as_secs(), "the webhook of `alerts.webhook` does not take an alert: {why}"
                     );
-                    break;
-                };
-                tracing::warn!(
-                    name: "webhook_fails", target: "alerts",
-                    again_in_s = pause, "the webhook of `alerts.webhook` does not take an alert: {why}"
-                );
-                sleep(Duration::from_secs(pause)).await;
-            }
-            self.waiting.borrow_mut().pop_front();
-        }
-    }
-
-    async fn attempt(&self, body: String) -> Result<(), String> {
-        let attempt = async {
-            let text = |error: &dyn Display| error.to_string();
-            let stream = TcpStream::connect((&*self.host, self.port)).await.map_err(|error| text(&error))?;
-            match &self.tls {
-                None => self.send(stream, body).await,
-                Some(tls) => {
-                    let name = ServerName::try_from(self.host.clone()).map_err(|error| text(&error))?;
-                    let stream = tls.connect(name, stream).await.map_err(|error| text(&error))?;
-                    self.send(stream, body).await
+                    return;
                 }
+                why
             }
         };
-        timeout(ATTEMPT_MAX, attempt).await.unwrap_or_else(|_| Err("it takes too long".to_owned()))
-    }
-
-    async fn send(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
-        body: String,
-    ) -> Result<(), String> {
-        let path = self.url.path_and_query().map_or("/", |path| path.as_str());
-        let authority = self.url.authority().map_or(&*self.host, |authority| authority.as_str());
-        let request = Request::post(path)
-            .header(HOST, authority)
-            .header(USER_AGENT, concat!("quorate/", env!("CARGO_PKG_VERSION")))
-            .header(CONTENT_TYPE, "application/json")
-            .body(Full::new(Bytes::from(body)))
-            .map_err(|error| error.to_string())?;
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
-        let answer = pin!(sender.send_request(request));
-        let answer = match select(answer, pin!(connection)).await {
-            Either::Left((answer, _)) => answer,
-            Either::Right((_, answer)) => answer.await,
-        };
-        match answer.map_err(|error| error.to_string())?.status() {
-            status if status.is_success() => Ok(()),
-            status => Err(format!("it answers {status}")),
-        }
+        queue.remove(delivery);
+        tracing::error!(
+            name: "alert_not_posted", target: "alerts",
+            alert = delivery.body, "an alert is given up, because the webhook does not take it: {why}"
+        );
     }
 }
+
+#[cfg(test)]
+mod tests;

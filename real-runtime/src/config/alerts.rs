@@ -3,6 +3,7 @@
 use super::Config;
 use super::bounds::{complaint, within};
 use super::file::Complaint;
+use crate::webhook_url::WebhookUrl;
 use serde::{Deserialize, Serialize};
 
 /// `[alerts]`.
@@ -42,14 +43,8 @@ pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     let alerts = &config.alerts;
     within("alerts.disk_free_percent_min", u64::from(alerts.disk_free_percent_min), 0..=100)?;
     within("alerts.queue_percent_max", u64::from(alerts.queue_percent_max), 0..=100)?;
-    let is_web = |url: &&String| !url.starts_with("http://") && !url.starts_with("https://");
-    match alerts.webhook.as_ref().filter(is_web) {
-        None => Ok(()),
-        Some(url) => {
-            let sentence = format!(
-                "`{url}` in `alerts.webhook` is no web address; write it like \"https://chat.example/hook\""
-            );
-            Err(complaint("alerts.webhook", sentence))
-        }
+    match alerts.webhook.as_deref().map(WebhookUrl::from_option) {
+        Some(Err(sentence)) => Err(complaint("alerts.webhook", sentence)),
+        Some(Ok(_)) | None => Ok(()),
     }
 }

@@ -1,0 +1,110 @@
+//! Schedules the deliveries to the webhook.
+//!
+//! Each delivery has its own backoff, so a failing alert delays no other alert. Deliveries of the same
+//! alert keep their order: `over` never overtakes `active`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The pauses between attempts, in seconds. After the last one the delivery is given up.
+const PAUSES_S: [u64; 7] = [1, 5, 15, 60, 300, 900, 1_800];
+/// The longest pause that a server can ask for.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(1_800);
+/// Deliveries that may wait. Further ones are refused.
+const WAITING_MAX: usize = 100;
+
+/// One notice on its way to the webhook.
+#[derive(Clone, Debug)]
+pub(super) struct Delivery {
+    /// The alert and its subject.
+    key: String,
+    pub(super) body: String,
+    /// The time of the next attempt.
+    pub(super) due: Instant,
+    failures: usize,
+}
+
+/// The waiting deliveries, oldest first. Only the oldest of each key is ever attempted.
+#[derive(Debug, Default)]
+pub(super) struct Queue(Vec<Delivery>);
+
+impl Queue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds a delivery. Returns false if the queue is full.
+    pub(super) fn push(&mut self, key: String, body: String, now: Instant) -> bool {
+        let has_room = self.0.len() < WAITING_MAX;
+        if has_room {
+            self.0.push(Delivery { key, body, due: now, failures: 0 });
+        }
+        has_room
+    }
+
+    /// The delivery that is due first. It stays in the queue.
+    pub(super) fn next(&self) -> Option<Delivery> {
+        let mut keys = BTreeSet::new();
+        let eligible = self.0.iter().filter(|delivery| keys.insert(&delivery.key));
+        eligible.min_by_key(|delivery| delivery.due).cloned()
+    }
+
+    /// Removes a delivery that [`Queue::next`] returned.
+    pub(super) fn remove(&mut self, delivery: &Delivery) {
+        if let Some(index) = self.0.iter().position(|waiting| waiting.key == delivery.key) {
+            self.0.remove(index);
+        }
+    }
+
+    /// Schedules another attempt of a delivery that [`Queue::next`] returned, and returns the pause.
+    /// `None` if no attempt is left.
+    pub(super) fn retry(
+        &mut self,
+        delivery: &Delivery,
+        retry_after: Duration,
+        now: Instant,
+    ) -> Option<Duration> {
+        let waiting = self.0.iter_mut().find(|waiting| waiting.key == delivery.key)?;
+        let pause =
+            Duration::from_secs(*PAUSES_S.get(waiting.failures)?).max(retry_after.min(RETRY_AFTER_MAX));
+        waiting.failures += 1;
+        waiting.due = now + pause;
+        Some(pause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, Instant, PAUSES_S, Queue, RETRY_AFTER_MAX, WAITING_MAX};
+
+    #[test]
+    fn a_failing_alert_delays_only_its_own_later_notices() {
+        let (mut queue, mut now) = (Queue::default(), Instant::now());
+        for (key, body) in [("disk", "disk active"), ("disk", "disk over"), ("node", "node active")] {
+            assert!(queue.push(key.to_owned(), body.to_owned(), now));
+        }
+        let mut attempts = Vec::new();
+        while let Some(delivery) = queue.next() {
+            now = now.max(delivery.due);
+            if delivery.body != "disk active" || queue.retry(&delivery, Duration::ZERO, now).is_none() {
+                queue.remove(&delivery);
+            }
+            attempts.push(delivery.body);
+        }
+        let retries = ["disk active"; PAUSES_S.len()];
+        assert_eq!(attempts, [&["disk active", "node active"][..], &retries, &["disk over"]].concat());
+    }
+
+    #[test]
+    fn retry_after_and_the_queue_are_bounded() {
+        let (mut queue, now) = (Queue::default(), Instant::now());
+        let accepted =
+            (0..=WAITING_MAX).filter(|key| queue.push(key.to_string(), String::new(), now)).count();
+        assert_eq!(accepted, WAITING_MAX);
+        let delivery = queue.next().expect("the queue is full");
+        let minute = Duration::from_secs(60);
+        assert_eq!(queue.retry(&delivery, minute, now), Some(minute));
+        assert_eq!(queue.retry(&delivery, Duration::MAX, now), Some(RETRY_AFTER_MAX));
+    }
+}
