@@ -145,7 +145,8 @@ pub(in crate::config) const OPTIONS: &[OptionDoc] = &[
         "The authority that signs the certificates of clients. A client with such a certificate \
          needs no password: its user name is the common name (CN) of the certificate, whatever \
          its CONNECT says. Without `password_file` and `allow_anonymous`, clients that have no \
-         certificate are refused here.",
+         certificate are refused here. Revocation lists (CRLs) are read from this file, and from the \
+         file beside it with the extension `.crl`.",
     ),
     inside(
         "tls",
