@@ -57,7 +57,7 @@ fn lives_on(spec: &ClientSpec) -> bool {
 fn belongs(model: &Model<'_>, conn: &Conn<'_>) -> bool {
     let Some((asked, at, _)) = conn.connect else { return false };
     if model.scenario.architecture == Architecture::Centralized {
-        return !model.ground.starts_older(conn.node, at);
+        return model.ground.program(conn.node, at) >= Level::OWNED_SESSIONS;
     }
     let mut levels: BTreeMap<_, Level> =
         model.scenario.topology.nodes.iter().map(|spec| (spec.node, Level::FIRST)).collect();

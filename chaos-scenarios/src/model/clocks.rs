@@ -71,7 +71,7 @@ fn is_noticed(ground: &Ground<'_>, history: &History, node: NodeId, at: Instant)
 /// to do that, and its cluster must have reached the level for it.
 fn able_at(ground: &Ground<'_>, history: &History, node: NodeId, at: Instant) -> Option<Instant> {
     if !ground.is_cluster() {
-        return (!ground.starts_older(node, at)).then_some(at);
+        return (ground.program(node, at) >= Level::OWNED_SESSIONS).then_some(at);
     }
     let risen = history.events().find(|(_, whose, event)| {
         *whose == node && matches!(event, Event::LevelRisen { level } if *level >= Level::OWNED_SESSIONS)

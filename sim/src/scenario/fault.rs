@@ -6,6 +6,7 @@ mod reach;
 
 use crate::history::{ClientNo, FaultId};
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::level::Level;
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -334,5 +335,14 @@ pub enum FaultKind {
     Stranger {
         /// The client.
         client: ClientNo,
+    },
+    /// Like [`FaultKind::Upgrade`], but the old program knows the levels up to `level`.
+    UpgradeFrom {
+        /// The node.
+        node: NodeId,
+        /// Whether the old program is told to stop and shuts down cleanly. If not, it is killed.
+        orderly: bool,
+        /// The newest level of the old program.
+        level: Level,
     },
 }

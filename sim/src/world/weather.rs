@@ -109,7 +109,9 @@ impl World<'_> {
     fn strike(&mut self, kind: &FaultKind) {
         match kind {
             FaultKind::Stop { node } => self.tell_to_stop(self.node_ix(*node)),
-            FaultKind::Upgrade { node, orderly } => self.end_old_program(self.node_ix(*node), *orderly),
+            FaultKind::Upgrade { node, orderly } | FaultKind::UpgradeFrom { node, orderly, .. } => {
+                self.end_old_program(self.node_ix(*node), *orderly);
+            }
             FaultKind::Join { .. }
             | FaultKind::Leave { .. }
             | FaultKind::Drain { .. }
@@ -139,10 +141,13 @@ impl World<'_> {
     /// A fault that only a broker has ends.
     fn relieve(&mut self, kind: &FaultKind) {
         self.members_end(kind);
-        if let FaultKind::Stop { node } | FaultKind::Upgrade { node, .. } = kind {
+        if let FaultKind::Stop { node }
+        | FaultKind::Upgrade { node, .. }
+        | FaultKind::UpgradeFrom { node, .. } = kind
+        {
             let ix = self.node_ix(*node);
             // Something may have started the old program again, or it may not have stopped yet.
-            if let FaultKind::Upgrade { orderly, .. } = kind
+            if let FaultKind::Upgrade { orderly, .. } | FaultKind::UpgradeFrom { orderly, .. } = kind
                 && self.nodes[ix.0].program().is_some_and(|program| program < self.active.program(*node))
             {
                 self.end_old_program(ix, *orderly);

@@ -58,6 +58,7 @@ impl FaultKind {
             | FaultKind::IsolateLeader { .. }
             | FaultKind::Stop { .. }
             | FaultKind::Upgrade { .. }
+            | FaultKind::UpgradeFrom { .. }
             | FaultKind::Join { .. }
             | FaultKind::Leave { .. }
             | FaultKind::Drain { .. }

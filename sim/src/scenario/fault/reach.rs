@@ -3,6 +3,7 @@
 use super::FaultKind;
 use crate::history::ClientNo;
 use broker_core::ids::NodeId;
+use broker_core::level::Level;
 use sans_io_sim::Node;
 
 impl FaultKind {
@@ -97,7 +98,7 @@ impl FaultKind {
             FaultKind::Drain { .. } => "drained node",
             FaultKind::Replace { lost: false, .. } => "replaced node",
             FaultKind::Replace { lost: true, .. } => "lost node that is replaced",
-            FaultKind::Upgrade { .. } => "upgrade",
+            FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. } => "upgrade",
             FaultKind::Stranger { .. } => "stranger",
         }
     }
@@ -160,7 +161,7 @@ impl FaultKind {
                 "what a node sends to others and is sent by them is held up, and arrives at the end"
             }
             FaultKind::Stranger { .. } => "a client asks for the session of another user",
-            FaultKind::Upgrade { .. } => {
+            FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. } => {
                 "a node that ran an older program is down, and is started with today's at the end"
             }
         }
@@ -183,7 +184,17 @@ impl FaultKind {
             | FaultKind::Wipe { node }
             | FaultKind::WallJump { node, .. }
             | FaultKind::ClockRate { node, .. }
+            | FaultKind::UpgradeFrom { node, .. }
             | FaultKind::Upgrade { node, .. } => Some(*node),
+            _ => None,
+        }
+    }
+
+    /// The newest level of the old program, if the fault is an upgrade.
+    pub const fn upgrades_from(&self) -> Option<Level> {
+        match self {
+            FaultKind::Upgrade { .. } => Some(Level::FIRST),
+            FaultKind::UpgradeFrom { level, .. } => Some(*level),
             _ => None,
         }
     }
@@ -208,6 +219,7 @@ impl FaultKind {
             | FaultKind::ClockRate { node, .. }
             | FaultKind::Isolate { node }
             | FaultKind::Clog { node }
+            | FaultKind::UpgradeFrom { node, .. }
             | FaultKind::Upgrade { node, .. } => *node = other,
             _ => {}
         }
