@@ -23,18 +23,17 @@ pub(crate) struct Active {
     machines: fault::Active,
     /// The place of each node in the topology.
     places: BTreeMap<NodeId, NodeIx>,
-    /// The upgrades that have not ended, with the node of each. This includes upgrades that have
-    /// not begun.
-    upgrades: BTreeMap<FaultId, NodeId>,
+    /// The upgrades that have not ended, with the node and the old program's level of each. This
+    /// includes upgrades that have not begun.
+    upgrades: BTreeMap<FaultId, (NodeId, Level)>,
 }
 
 impl Active {
     /// The faults of `scenario`, before any has begun.
     pub(crate) fn new(scenario: &Scenario) -> Self {
-        let upgrades = scenario.faults_that_happen().filter_map(|fault| match fault.kind {
-            FaultKind::Upgrade { node, .. } => Some((fault.id, node)),
-            _ => None,
-        });
+        let upgrades = scenario
+            .faults_that_happen()
+            .filter_map(|fault| Some((fault.id, (fault.kind.node()?, fault.kind.upgrades_from()?))));
         let nodes = scenario.topology.nodes.iter().enumerate();
         Active {
             kinds: BTreeMap::new(),
@@ -172,14 +171,18 @@ impl Active {
 
     /// Whether an active fault has stopped `node` and will start it at its end.
     pub(crate) fn keeps_stopped(&self, node: NodeId) -> bool {
-        let stops = [FaultKind::Stop { node }, FaultKind::Upgrade { node, orderly: true }];
-        self.kinds.values().any(|kind| stops.contains(kind))
+        self.kinds.values().any(|kind| match kind {
+            FaultKind::Stop { node: stopped }
+            | FaultKind::Upgrade { node: stopped, orderly: true }
+            | FaultKind::UpgradeFrom { node: stopped, orderly: true, .. } => *stopped == node,
+            _ => false,
+        })
     }
 
     /// The newest level of the program that `node` is started with now.
     pub(crate) fn program(&self, node: NodeId) -> Level {
-        let is_old = self.upgrades.values().any(|old| *old == node);
-        if is_old { Level::FIRST } else { Level::NEWEST }
+        let pending = self.upgrades.values().filter(|(old, _)| *old == node);
+        pending.map(|(_, level)| *level).min().unwrap_or(Level::NEWEST)
     }
 
     /// Whether the disk of `node` is full.

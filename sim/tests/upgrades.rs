@@ -109,6 +109,23 @@ fn members_are_replaced_one_by_one() {
     assert_eq!(register.0.into_inner(), [new, old, old, new, new]);
 }
 
+#[test]
+fn a_cluster_of_level_2_stays_there_until_its_last_member_is_upgraded() {
+    let (mut scenario, level) = (Scenario::cluster("upgrade", 1, 3, 2, 3), Level::OWNED_SESSIONS);
+    scenario.phases.safety_ms = 9_000;
+    for (node, at_ms) in [(1, 5_000), (2, 6_000), (3, 7_000)] {
+        let upgrade = FaultKind::UpgradeFrom { node: NodeId(node), orderly: node == 2, level };
+        scenario.fault(at_ms, at_ms + 500, upgrade);
+    }
+    let register = Register::default();
+    let outcome = run(&scenario, &register, RunOptions::default());
+    assert_eq!(outcome.crash, None);
+    assert_eq!(register.0.into_inner(), [[level; 3], [Level::NEWEST; 3]].concat());
+    let mut early = outcome.history.records.iter().take_while(|record| record.at.as_millis() < 5_000);
+    assert!(early.any(|record| matches!(record.what, What::Cluster { level: used, .. } if used == level)));
+    assert!(risen_at(&outcome) >= Instant::from_millis(7_500));
+}
+
 /// A cluster whose last old member is upgraded after 1.5 to 2 seconds. If `join_at` is given, a
 /// node with an older program joins then, and is upgraded long after that.
 fn joined_at(join_at: Option<Instant>) -> Outcome {

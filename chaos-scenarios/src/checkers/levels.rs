@@ -41,7 +41,8 @@ fn too_early(model: &Model<'_>) -> Option<Because> {
     for account in accounts(model) {
         let before = known.insert(account.node, account);
         let Some(before) = before.filter(|before| before.level < account.level) else { continue };
-        let is_old = |member: &&NodeId| model.ground.starts_older(**member, model.at(account.place));
+        let is_old =
+            |member: &&NodeId| model.ground.program(**member, model.at(account.place)) < account.level;
         let mut stay = account.members.iter().filter(|member| before.members.contains(member));
         if let Some(old) = stay.find(is_old) {
             let (node, level) = (account.node, account.level);

@@ -50,7 +50,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::Leave { .. }
         | FaultKind::Drain { .. }
         | FaultKind::Replace { .. } => &[Process],
-        FaultKind::ClockRate { .. } | FaultKind::Upgrade { .. } => &[],
+        FaultKind::ClockRate { .. } | FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. } => &[],
     }
 }
 

@@ -2,8 +2,9 @@
 
 use super::Story;
 use super::plot::{NODE, NOTHING, Plot};
+use crate::generator::cluster::upgrades;
 use sim::history::Qos;
-use sim::scenario::{FaultKind, Scenario, Weights};
+use sim::scenario::{Scenario, Weights};
 
 pub(super) const STORY: Story = Story::new(
     "upgrade",
@@ -40,7 +41,7 @@ fn make(seed: u64) -> Scenario {
     let (gone_ms, back_ms) = (plot.ms(200, 1_200), plot.ms(2_500, 5_000));
     plot.away(absent, gone_ms, back_ms);
     let (down_ms, orderly) = (plot.ms(10, 800), plot.rng.chance(1, 2));
-    plot.fault(at_ms, at_ms + down_ms, FaultKind::Upgrade { node: NODE, orderly });
+    plot.fault(at_ms, at_ms + down_ms, upgrades::upgrade(seed, NODE, orderly));
     if plot.rng.chance(1, 2) {
         let before_ms = plot.ms(300, at_ms);
         plot.crash(before_ms);

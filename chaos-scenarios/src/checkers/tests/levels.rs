@@ -41,6 +41,17 @@ fn a_level_that_rises_before_every_member_knows_it_is_found() {
 }
 
 #[test]
+fn a_level_may_rise_as_far_as_the_oldest_program_knows() {
+    let level = Level::OWNED_SESSIONS;
+    for (rises_to, holds) in [(level, true), (Level::NEWEST, false)] {
+        let mut tale = founded();
+        knows(&mut tale, HERE, rises_to, &[1, 2, 3]);
+        tale.fault(FaultKind::UpgradeFrom { node: ELSEWHERE, orderly: true, level }, 50);
+        assert_eq!(tale.verdict(42).violation().is_none(), holds, "level {rises_to}");
+    }
+}
+
+#[test]
 fn who_leaves_before_the_level_rises_or_joins_after_it_is_not_asked() {
     for rises_to in [&[1, 2][..], &[1, 2, 3, 4]] {
         let mut tale = founded();

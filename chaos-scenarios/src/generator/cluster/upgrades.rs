@@ -3,16 +3,19 @@
 
 use super::{Scenario, shuffled};
 use broker_core::ids::NodeId;
+use broker_core::level::Level;
 use broker_core::rng::Rng;
 use sim::scenario::FaultKind;
+
+/// The newest level of each released program.
+const RELEASED: [Level; 2] = [Level::FIRST, Level::OWNED_SESSIONS];
 
 /// Lets half of the scenarios for several nodes start with older programs. Everything else in these
 /// scenarios stays the same.
 pub(crate) fn perhaps(scenario: &mut Scenario) {
     let mut rng = Rng::from_seed(scenario.seed).fork("upgrades");
-    let is_upgrade = |kind: &FaultKind| matches!(kind, FaultKind::Upgrade { .. });
-    let has_its_own = scenario.faults.iter().any(|fault| is_upgrade(&fault.kind));
-    // Older programs give anybody any session.
+    let has_its_own = scenario.faults.iter().any(|fault| fault.kind.upgrades_from().is_some());
+    // Programs of the first level give anybody any session.
     let has_strangers = scenario.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Stranger { .. }));
     if !scenario.has_leaders() || has_its_own || has_strangers || !rng.chance(1, 2) {
         return;
@@ -37,7 +40,36 @@ pub(crate) fn roll(scenario: &mut Scenario, rng: &mut Rng, old: &[NodeId], (from
     for (place, node) in old.iter().enumerate() {
         let begin_ms = from_ms + place as u64 * each_ms + rng.below(each_ms / 2 + 1);
         let lasts_ms = rng.between(1, each_ms / 2 + 1);
-        let kind = FaultKind::Upgrade { node: *node, orderly };
+        let kind = upgrade(scenario.seed, *node, orderly);
         scenario.fault(begin_ms, begin_ms + lasts_ms, kind);
+    }
+}
+
+/// The upgrade of `node` from one of the released programs. In one seed of four each node draws
+/// its own old program, so that three versions can meet. Otherwise all nodes have the same.
+pub(crate) fn upgrade(seed: u64, node: NodeId, orderly: bool) -> FaultKind {
+    let mut rng = Rng::from_seed(seed).fork("old programs");
+    if rng.chance(1, 4) {
+        rng = rng.fork(&format!("node {node}"));
+    }
+    match *rng.pick(&RELEASED) {
+        Level::FIRST => FaultKind::Upgrade { node, orderly },
+        level => FaultKind::UpgradeFrom { node, orderly, level },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Level, NodeId, RELEASED, upgrade};
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn clusters_start_from_each_released_level_and_from_both_at_once() {
+        let levels = |seed| -> BTreeSet<Level> {
+            (1..=3).filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from()).collect()
+        };
+        let drawn: BTreeSet<Vec<Level>> = (0..50).map(|seed| Vec::from_iter(levels(seed))).collect();
+        let [first, second] = RELEASED;
+        assert_eq!(drawn, BTreeSet::from([vec![first], vec![second], vec![first, second]]));
     }
 }
