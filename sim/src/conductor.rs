@@ -20,6 +20,7 @@ use crate::history::{ClientNo, Closer, FaultId, What};
 pub use crate::link::Weather;
 use crate::moment;
 pub use crate::node::Ground;
+pub use crate::packet_loss::retransmission_delay;
 use crate::run::Outcome;
 use crate::scenario::{FaultKind, Scenario};
 use crate::stage::{Happening, Stage};
@@ -168,6 +169,12 @@ impl Conductor {
     /// The present state of the network from one node to another.
     pub fn peer_weather(&self, from: NodeId, to: NodeId) -> PeerWeather {
         self.active.peer_weather(from, to)
+    }
+
+    /// The share of the packets from one node to another that is lost now, in percent. The engine
+    /// applies it to each connection: see [`retransmission_delay`].
+    pub fn packet_loss(&self, from: NodeId, to: NodeId) -> u8 {
+        self.active.packet_loss(from, to)
     }
 
     /// The present effect of the active faults on a node.

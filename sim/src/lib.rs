@@ -15,6 +15,7 @@ pub mod history;
 mod link;
 mod moment;
 mod node;
+mod packet_loss;
 mod run;
 pub mod scenario;
 mod script;

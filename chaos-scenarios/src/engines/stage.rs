@@ -142,6 +142,12 @@ impl Stage {
         self.state.borrow().conductor.peer_weather(from, to)
     }
 
+    /// The share of the packets from one node to another that is currently lost, in percent.
+    #[cfg(not(madsim))]
+    pub(super) fn packet_loss(&self, from: NodeId, to: NodeId) -> u8 {
+        self.state.borrow().conductor.packet_loss(from, to)
+    }
+
     /// What the active faults currently do to a node.
     pub(super) fn ground(&self, node: NodeId) -> Ground {
         self.state.borrow().conductor.ground(node)

@@ -7,6 +7,7 @@ mod broken_link;
 mod busy;
 mod clocks;
 mod clog;
+pub(crate) mod endurance;
 mod full_member;
 mod gateways;
 mod heard_by_one;
@@ -103,7 +104,7 @@ const ALONE: [&str; 4] = ["swarm", "id-wrap", "bit-rot", "async-crash"];
 pub fn all() -> &'static [Story] {
     static STORIES: LazyLock<Vec<Story>> = LazyLock::new(|| {
         let alone = super::ALL.iter().filter(|story| !ALONE.contains(&story.name));
-        OWN.into_iter().chain(alone.map(Story::in_cluster)).collect()
+        OWN.into_iter().chain(endurance::ALL).chain(alone.map(Story::in_cluster)).collect()
     });
     &STORIES
 }

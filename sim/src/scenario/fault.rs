@@ -345,4 +345,14 @@ pub enum FaultKind {
         /// The newest level of the old program.
         level: Level,
     },
+    /// A share of the packets from one node to another is lost. TCP retransmits them, so the
+    /// traffic stalls for times that double with each further loss.
+    PacketLoss {
+        /// The sending node.
+        from: NodeId,
+        /// The receiving node.
+        to: NodeId,
+        /// The share of lost packets, at most 100.
+        percent: u8,
+    },
 }

@@ -127,6 +127,7 @@ impl World<'_> {
             FaultKind::ClientCrash { client } => self.with_client(*client, |client, desk| client.crash(desk)),
             // These only last: `Active` tells what they do.
             FaultKind::Latency { .. }
+            | FaultKind::PacketLoss { .. }
             | FaultKind::Stall { .. }
             | FaultKind::SlowReader { .. }
             | FaultKind::Fragment { .. }

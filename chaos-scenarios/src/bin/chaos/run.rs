@@ -66,6 +66,8 @@ fn tasks(options: &ArgMatches, engine: Engine, jobs: usize) -> Result<Vec<Task>,
     let of_cluster = options.get_flag("cluster") || (engine == Engine::Process && story.is_none());
     let mut tasks = match options.get_one::<String>("architecture") {
         Some(name) => campaign::tasks_of_architecture(name, from, seeds),
+        #[cfg(not(madsim))]
+        None if of_cluster && engine == Engine::Process => process::tasks(from, seeds),
         None if of_cluster => campaign::tasks_of_cluster(from, seeds),
         None => campaign::tasks(from, seeds, story),
     };

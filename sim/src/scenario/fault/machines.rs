@@ -59,6 +59,7 @@ impl FaultKind {
             | FaultKind::Stop { .. }
             | FaultKind::Upgrade { .. }
             | FaultKind::UpgradeFrom { .. }
+            | FaultKind::PacketLoss { .. }
             | FaultKind::Join { .. }
             | FaultKind::Leave { .. }
             | FaultKind::Drain { .. }

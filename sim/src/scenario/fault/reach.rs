@@ -8,7 +8,7 @@ use sans_io_sim::Node;
 
 impl FaultKind {
     /// All names, in alphabetical order.
-    pub const NAMES: [&str; 43] = [
+    pub const NAMES: [&str; 44] = [
         "bit rot",
         "block between nodes",
         "bridge",
@@ -37,6 +37,7 @@ impl FaultKind {
         "no acknowledgements",
         "node that joins",
         "node that leaves",
+        "packet loss between nodes",
         "partition",
         "pause",
         "power loss",
@@ -84,6 +85,7 @@ impl FaultKind {
             FaultKind::NoAck { .. } => "no acknowledgements",
             FaultKind::PeerLatency { .. } => "latency between nodes",
             FaultKind::PeerBandwidth { .. } => "narrow road between nodes",
+            FaultKind::PacketLoss { .. } => "packet loss between nodes",
             FaultKind::PeerReset { .. } => "reset between nodes",
             FaultKind::PeerBlock { .. } => "block between nodes",
             FaultKind::Partition { .. } => "partition",
@@ -149,6 +151,9 @@ impl FaultKind {
             FaultKind::NoAck { .. } => "a client does not answer",
             FaultKind::PeerLatency { .. } => "frames from one node to another take longer",
             FaultKind::PeerBandwidth { .. } => "the road from one node to another is narrow",
+            FaultKind::PacketLoss { .. } => {
+                "packets from one node to another are lost, and TCP retransmits them"
+            }
             FaultKind::PeerReset { .. } => "the link between two nodes was reset; what was under way is lost",
             FaultKind::PeerBlock { .. } => "nothing gets from one node to another; the other way is free",
             FaultKind::Partition { .. } => "nothing gets from one group of nodes to another",
@@ -254,6 +259,7 @@ impl FaultKind {
             }
             FaultKind::PeerLatency { from, to, .. }
             | FaultKind::PeerBandwidth { from, to, .. }
+            | FaultKind::PacketLoss { from, to, .. }
             | FaultKind::PeerBlock { from, to } => here(from) && here(to),
             FaultKind::PeerReset { a, b } | FaultKind::Flap { a, b, .. } => here(a) && here(b),
             FaultKind::Partition { groups } => {
@@ -285,6 +291,7 @@ impl FaultKind {
             self,
             FaultKind::PeerLatency { .. }
                 | FaultKind::PeerBandwidth { .. }
+                | FaultKind::PacketLoss { .. }
                 | FaultKind::PeerReset { .. }
                 | FaultKind::PeerBlock { .. }
                 | FaultKind::Partition { .. }
