@@ -4,10 +4,12 @@ use crate::client::Mood;
 use crate::history::{ClientNo, FaultId, What};
 use crate::link::Weather;
 use crate::node::Ground;
+use crate::packet_loss::LossyStream;
 use crate::scenario::{Direction, FaultKind, Scenario};
 use crate::stage::{Happening, NodeIx, Stage};
 use broker_core::ids::NodeId;
 use broker_core::level::Level;
+use broker_core::rng::Rng;
 use broker_core::time::Duration;
 use sans_io_sim::fault::{self, Fault};
 use sans_io_sim::parts::link::PeerWeather;
@@ -26,6 +28,8 @@ pub(crate) struct Active {
     /// The upgrades that have not ended, with the node and the old program's level of each. This
     /// includes upgrades that have not begun.
     upgrades: BTreeMap<FaultId, (NodeId, Level)>,
+    /// The directions that lose packets, each with its sender and receiver.
+    lossy: BTreeMap<FaultId, ((NodeIx, NodeIx), LossyStream)>,
 }
 
 impl Active {
@@ -41,6 +45,7 @@ impl Active {
             machines: fault::Active::default(),
             places: nodes.map(|(place, spec)| (spec.node, NodeIx(place))).collect(),
             upgrades: upgrades.collect(),
+            lossy: BTreeMap::new(),
         }
     }
 
@@ -57,6 +62,10 @@ impl Active {
         if let Some(fault) = kind.of_machines(|node| self.places[&node]) {
             self.machines.begin(fault::FaultId(id.0), fault);
         }
+        if let FaultKind::PacketLoss { from, to, percent } = kind {
+            let rng = Rng::from_seed(scenario.seed).fork(&format!("packet loss {id}"));
+            self.lossy.insert(id, ((self.places[&from], self.places[&to]), LossyStream::new(rng, percent)));
+        }
         self.plan_flap(stage, id);
         if let Some(client) = kind.client() {
             self.by_client.entry(client).or_default().insert(id);
@@ -72,6 +81,7 @@ impl Active {
             own.remove(&id);
         }
         self.upgrades.remove(&id);
+        self.lossy.remove(&id);
         stage.note("fault end", &[id.0.into()], b"");
         stage.record(What::FaultEnded { fault: id });
         Some(kind)
@@ -91,29 +101,45 @@ impl Active {
         self.by_client.get(&client).into_iter().flatten().map(|id| &self.kinds[id])
     }
 
-    /// A flapping link is cut or restored, and will be again. Returns whether it is cut now. `None` if
-    /// the fault is over.
+    /// A flapping link is cut or restored, or a lossy one stalls or flows again. Schedules the next
+    /// change. Returns whether the link is cut now, or `None` if the fault is over.
     pub(crate) fn flap(&mut self, stage: &mut Stage, id: FaultId) -> Option<bool> {
-        self.machine_fault(id)?;
-        let cut = self.machines.flap(fault::FaultId(id.0));
+        self.kinds.get(&id)?;
+        let cut = self.machine_fault(id).is_some() && self.machines.flap(fault::FaultId(id.0));
         self.plan_flap(stage, id);
         Some(cut)
     }
 
-    fn plan_flap(&self, stage: &mut Stage, id: FaultId) {
+    fn plan_flap(&mut self, stage: &mut Stage, id: FaultId) {
         if let Some(FaultKind::Flap { period_ms, .. }) = self.kinds.get(&id) {
             stage.after(Duration::from_millis((period_ms / 2).max(1)), Happening::Flap(id));
         }
+        if let Some((_, stream)) = self.lossy.get_mut(&id) {
+            stage.after(stream.step(), Happening::Flap(id));
+        }
     }
 
-    /// The state of the network from one node to another.
+    /// The state of the network from one node to another, without the stalls of packet loss.
     pub(crate) fn peer_weather(&self, from: NodeId, to: NodeId) -> PeerWeather {
         self.machines.weather(self.places[&from], self.places[&to])
     }
 
-    /// The same, for the nodes at these places in the topology.
+    /// The highest share of packets from one node to another that a fault loses, in percent.
+    pub(crate) fn packet_loss(&self, from: NodeId, to: NodeId) -> u8 {
+        let losses = self.kinds.values().filter_map(|kind| match *kind {
+            FaultKind::PacketLoss { from: a, to: b, percent } if (a, b) == (from, to) => Some(percent),
+            _ => None,
+        });
+        losses.max().unwrap_or(0)
+    }
+
+    /// The state of the network between the nodes at these places in the topology, with the stalls
+    /// of packet loss.
     pub(crate) fn weather_between(&self, from: NodeIx, to: NodeIx) -> PeerWeather {
-        self.machines.weather(from, to)
+        let mut weather = self.machines.weather(from, to);
+        weather.clogged |=
+            self.lossy.values().any(|(ends, stream)| *ends == (from, to) && stream.is_stalled());
+        weather
     }
 
     /// The ids of the active faults.

@@ -45,6 +45,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         // These need real processes, or relays between nodes.
         FaultKind::CrashInRecovery { .. }
         | FaultKind::PeerBandwidth { .. }
+        | FaultKind::PacketLoss { .. }
         | FaultKind::PeerReset { .. }
         | FaultKind::Join { .. }
         | FaultKind::Leave { .. }

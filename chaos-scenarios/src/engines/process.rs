@@ -10,6 +10,7 @@
 
 mod account;
 mod fleet;
+mod link_watch;
 mod operator;
 mod road;
 mod setup;
@@ -20,6 +21,8 @@ use super::clients::connect_client;
 use super::encrypted::{Certificates, EncryptedNet, is_encrypted};
 use super::loopback::free_net;
 use super::stage::{SharedStage, Stage};
+use crate::campaign::Task;
+use crate::stories::cluster::{self, endurance};
 use broker_core::ids::NodeId;
 use broker_core::rng::Rng;
 use broker_core::time::Instant;
@@ -101,6 +104,17 @@ pub fn left_out() -> Vec<&'static str> {
     disks.into_iter().chain(clocks).collect()
 }
 
+/// The runs of a campaign. Real processes play only a few hundred seeds an hour, so every fourth
+/// seed goes to the scenarios that need real sockets and disks most.
+pub fn tasks(from: u64, seeds: u64) -> Vec<Task> {
+    let story = |seed: u64| match seed % 4 {
+        0 => &endurance::ALL[(seed / 4 % endurance::ALL.len() as u64) as usize],
+        _ => cluster::turn(seed),
+    };
+    let seeds = from..from.saturating_add(seeds);
+    seeds.map(|seed| Task { story: story(seed), seed, regression: false }).collect()
+}
+
 /// Adapts a scenario to this engine. Returns `None` if the engine cannot play it.
 pub(super) fn adapted(mut scenario: Scenario) -> Option<Scenario> {
     setup::fit(&mut scenario);
@@ -146,7 +160,7 @@ struct Cast {
 async fn found(stage: &SharedStage, scenario: &Scenario, means: &Means, folder: &Path) -> io::Result<Cast> {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
     let net = free_net(u8::try_from(nodes.len()).expect("nodes are few"));
-    let roads = Roads::between(&nodes);
+    let roads = Roads::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
     let certs = folder.join("certs");
     let certificates = is_encrypted(scenario.seed)
         .then(|| Certificates::make(&certs, setup::all_hosts(net, &nodes)))
@@ -179,8 +193,7 @@ async fn found(stage: &SharedStage, scenario: &Scenario, means: &Means, folder: 
         }
     }
     let operator = Rc::new(Operator::new(means.quorate.clone(), founders));
-    let fleet =
-        Fleet::new(stage.clone(), means.quorate.clone(), berths, Rng::from_seed(scenario.seed).fork("disks"));
+    let fleet = Fleet::new(stage.clone(), means.quorate.clone(), berths, scenario);
     // No client accepts connections.
     let encrypted = certificates.map(|certificates| certificates.net(TokioNet, 0)).transpose()?;
     Ok(Cast { fleet, roads, operator, net, encrypted })
@@ -245,7 +258,7 @@ async fn conduct(
                 cue => fleet.follow(&cue)?,
             }
         }
-        roads.set(|from, to| stage.peer_weather(from, to));
+        roads.set(|from, to| (stage.peer_weather(from, to), stage.packet_loss(from, to)));
         fleet.tend()?;
         if let Some(finding) = fleet.finding() {
             return Ok(Some(finding));

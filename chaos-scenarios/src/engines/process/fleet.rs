@@ -2,6 +2,7 @@
 //! themselves.
 
 use super::account::{self, Foreign};
+use super::link_watch::LinkWatch;
 use super::volume::Volume;
 use super::wall::WallClock;
 use crate::engines::stage::SharedStage;
@@ -11,7 +12,7 @@ use broker_core::time::{Duration, Instant};
 use real_runtime::child::{Child, News};
 use sim::conductor::Cue;
 use sim::history::{NodeDown, What};
-use sim::scenario::{FaultKind, NodeSpec};
+use sim::scenario::{FaultKind, NodeSpec, Scenario};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -34,6 +35,7 @@ pub(super) struct Fleet {
     program: PathBuf,
     berths: BTreeMap<NodeId, Rc<Berth>>,
     rng: RefCell<Rng>,
+    links: Rc<RefCell<LinkWatch>>,
     finding: Rc<RefCell<Option<String>>>,
 }
 
@@ -99,9 +101,16 @@ impl Berth {
 }
 
 impl Fleet {
-    pub(super) fn new(stage: SharedStage, program: PathBuf, berths: Vec<Rc<Berth>>, rng: Rng) -> Self {
+    pub(super) fn new(
+        stage: SharedStage,
+        program: PathBuf,
+        berths: Vec<Rc<Berth>>,
+        scenario: &Scenario,
+    ) -> Self {
         let berths = berths.into_iter().map(|berth| (berth.spec.node, berth)).collect();
-        Fleet { stage, program, berths, rng: RefCell::new(rng), finding: Rc::default() }
+        let rng = RefCell::new(Rng::from_seed(scenario.seed).fork("disks"));
+        let links = Rc::new(RefCell::new(LinkWatch::new(scenario)));
+        Fleet { stage, program, berths, rng, links, finding: Rc::default() }
     }
 
     /// Whether every node has at some time been ready to serve all clients.
@@ -133,7 +142,13 @@ impl Fleet {
                 let command = state.wall.as_ref().map_or_else(program, |wall| wall.command(&self.program));
                 let child = Rc::new(RefCell::new(Child::start_by(command.into(), &berth.config)?));
                 state.process = Some(child.clone());
-                spawn_local(hear(self.stage.clone(), berth.clone(), child, self.finding.clone()));
+                spawn_local(hear(
+                    self.stage.clone(),
+                    berth.clone(),
+                    child,
+                    self.links.clone(),
+                    self.finding.clone(),
+                ));
             }
             let is_paused = self.stage.ground(*node).paused;
             if let Some(process) = state.process.as_ref().filter(|_| is_paused != state.is_paused) {
@@ -294,13 +309,21 @@ async fn hear(
     stage: SharedStage,
     berth: Rc<Berth>,
     child: Rc<RefCell<Child>>,
+    links: Rc<RefCell<LinkWatch>>,
     finding: Rc<RefCell<Option<String>>>,
 ) {
     loop {
         match poll_fn(|context| child.borrow_mut().poll_news(context)).await {
             News::Said(line) => berth.said(&stage, &line),
             News::Logged(line) => match account::read(berth.spec.node, &line) {
-                Ok(Some(what)) => stage.record(what),
+                Ok(Some(what)) => {
+                    if let What::PeerDown { node, peer } = what
+                        && let Some(words) = links.borrow_mut().lost(stage.now(), node, peer)
+                    {
+                        finding.borrow_mut().get_or_insert(words);
+                    }
+                    stage.record(what);
+                }
                 Ok(None) if line.contains(HAS_LEFT) => berth.retire(),
                 Ok(None) => {}
                 Err(Foreign) => {

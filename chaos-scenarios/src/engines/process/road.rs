@@ -1,12 +1,14 @@
 //! The network between nodes. Each link runs through a relay, which delays or blocks the traffic as
-//! the scenario says.
+//! the scenario says. Packet loss delays each read of each connection by its own retransmissions,
+//! and also the opening and the closing of a connection.
 
 use broker_core::ids::NodeId;
+use broker_core::rng::Rng;
 use broker_core::time::Duration;
 use bytes::{Buf as _, Bytes};
 use real_runtime::alarm::Alarm;
 use real_runtime::net::{Listener, Net as _, TokioNet};
-use sim::conductor::PeerWeather;
+use sim::conductor::{PeerWeather, retransmission_delay};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -17,21 +19,25 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::spawn_local;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// The most bytes that are read at once.
 const READ_BYTES: usize = 16 << 10;
 /// How many bytes can be in flight in one direction before the sender must wait.
 const UNDER_WAY_BYTES: usize = 1 << 20;
+/// The first timeout of a SYN is this many times that of data: 1 s and 200 ms.
+const SYN_TIMEOUT_FACTOR: u32 = 5;
 
 /// All roads, by the nodes where they begin and end.
 #[derive(Default)]
 pub(super) struct Roads(BTreeMap<(NodeId, NodeId), Rc<Road>>);
 
 /// The road from one node to another.
-#[derive(Default)]
 struct Road {
     weather: Cell<PeerWeather>,
+    /// The share of packets that is lost.
+    loss_percent: Cell<u8>,
+    rng: RefCell<Rng>,
     /// How often the links that began here were reset.
     resets: Cell<u64>,
     travellers: RefCell<Vec<Waker>>,
@@ -39,15 +45,17 @@ struct Road {
 
 impl Roads {
     /// Creates roads without any faults between all of these nodes.
-    pub(super) fn between(nodes: &[NodeId]) -> Self {
+    pub(super) fn between(nodes: &[NodeId], rng: &Rng) -> Self {
         let pairs = nodes.iter().flat_map(|from| nodes.iter().map(|to| (*from, *to)));
-        Roads(pairs.filter(|(from, to)| from != to).map(|pair| (pair, Rc::default())).collect())
+        let road = |(from, to)| ((from, to), Rc::new(Road::new(rng.fork(&format!("{from} to {to}")))));
+        Roads(pairs.filter(|(from, to)| from != to).map(road).collect())
     }
 
-    /// Sets the weather of each road to what `weather` returns for it.
-    pub(super) fn set(&self, weather: impl Fn(NodeId, NodeId) -> PeerWeather) {
+    /// Sets the weather and the packet loss of each road to what `weather` returns for it.
+    pub(super) fn set(&self, weather: impl Fn(NodeId, NodeId) -> (PeerWeather, u8)) {
         for ((from, to), road) in &self.0 {
-            let weather = weather(*from, *to);
+            let (weather, loss_percent) = weather(*from, *to);
+            road.loss_percent.set(loss_percent);
             if road.weather.replace(weather) != weather {
                 road.wake();
             }
@@ -75,6 +83,16 @@ impl Roads {
 }
 
 impl Road {
+    fn new(rng: Rng) -> Self {
+        let (weather, loss_percent, resets, travellers) = Default::default();
+        Road { weather, loss_percent, rng: RefCell::new(rng), resets, travellers }
+    }
+
+    /// Draws the time that retransmissions add to the next packet.
+    fn loss_delay(&self) -> Duration {
+        retransmission_delay(&mut self.rng.borrow_mut(), self.loss_percent.get())
+    }
+
     fn wake(&self) {
         self.travellers.take().iter().for_each(Waker::wake_by_ref);
     }
@@ -100,6 +118,10 @@ impl Link {
     /// Carries a connection that a node has opened, until the connection ends.
     async fn carry(mut near: TcpStream, address: SocketAddr, there: Rc<Road>, back: Rc<Road>) {
         let resets = there.resets.get();
+        let syn_delay = (there.loss_delay() + back.loss_delay()) * SYN_TIMEOUT_FACTOR;
+        if !syn_delay.is_zero() {
+            sleep(syn_delay).await;
+        }
         let mut link = Link { there: Way::new(there), back: Way::new(back), resets };
         // If the node gives up before the road is free, the other node never hears of it.
         let gets_through = poll_fn(|context| {
@@ -159,6 +181,8 @@ struct Way {
     bytes: usize,
     /// Whether the sender has closed this direction.
     ended: bool,
+    /// The earliest time at which the receiver is told that the sender has closed.
+    shut_at: Instant,
     /// Whether the receiver was told that the sender has closed.
     shut: bool,
     /// When a road with limited bandwidth can take more bytes.
@@ -167,8 +191,8 @@ struct Way {
 
 impl Way {
     fn new(road: Rc<Road>) -> Self {
-        let under_way = VecDeque::new();
-        Way { road, under_way, bytes: 0, ended: false, shut: false, free_at: Instant::now() }
+        let (under_way, now) = (VecDeque::new(), Instant::now());
+        Way { road, under_way, bytes: 0, ended: false, shut_at: now, shut: false, free_at: now }
     }
 
     /// Reads what the sender has sent.
@@ -179,11 +203,14 @@ impl Way {
             match Pin::new(&mut *from).poll_read(context, &mut read) {
                 Poll::Pending => return,
                 Poll::Ready(Ok(())) if !read.filled().is_empty() => {
-                    let at = Instant::now() + self.road.weather.get().extra;
+                    let at = Instant::now() + self.road.weather.get().extra + self.road.loss_delay();
                     self.bytes += read.filled().len();
                     self.under_way.push_back((at, Bytes::copy_from_slice(read.filled())));
                 }
-                Poll::Ready(_) => self.ended = true,
+                Poll::Ready(_) => {
+                    self.ended = true;
+                    self.shut_at = Instant::now() + self.road.loss_delay();
+                }
             }
         }
     }
@@ -195,6 +222,9 @@ impl Way {
         while !is_closed(weather) && !self.shut {
             let now = Instant::now();
             let Some((at, bytes)) = self.under_way.front_mut() else {
+                if self.ended && self.shut_at > now {
+                    return Ok(Some(self.shut_at));
+                }
                 if self.ended && Pin::new(&mut *to).poll_shutdown(context).is_ready() {
                     self.shut = true;
                 }
