@@ -20,6 +20,7 @@ mod members;
 mod owners;
 mod parser_fuzz;
 mod promised_to_programs;
+mod readme;
 mod real_clients;
 mod real_clients_others;
 mod real_clients_paho;
