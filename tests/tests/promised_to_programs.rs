@@ -1,8 +1,9 @@
-//! What scripts and programs rely on since 9b8caab still works: commands and flags, options, lines
+//! What scripts and programs rely on since a release still works: commands and flags, options, lines
 //! of output, exit codes, names under `$SYS`, and recipes. The lists are data in
-//! `tests/fixtures/9b8caab/programs`, and nothing is taken out of them. `docs/compatibility.md`
+//! `tests/fixtures/COMMIT/programs`, and nothing is taken out of them. `docs/compatibility.md`
 //! says what is promised. What `chaos` is told is in `chaos-scenarios/tests/support/promised.rs`.
 
+use crate::fixtures::releases::RELEASES;
 use broker_core::codec::packet::{
     Connect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
 };
@@ -52,13 +53,30 @@ fn expect_line(process: &mut Process, line: &str) {
 
 #[test]
 fn every_command_takes_its_flags() {
-    let commands = fs::read_to_string(data("commands.txt")).expect("it is in the repository");
+    let lists = RELEASES.map(|release| fs::read_to_string(release.file("programs/commands.txt")));
+    let commands = lists.map(|list| list.expect("it is in the repository")).concat();
     for command in commands.lines().filter_map(|line| line.strip_prefix("quorate")) {
         // What stands before it is read, and nothing is done.
         let arguments: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
         let finished = run(&arguments);
         assert!(finished.status.success(), "{command}: {finished:?}");
     }
+}
+
+#[test]
+fn every_released_option_is_still_in_its_section() {
+    let (mut section, mut options) = (String::new(), BTreeSet::new());
+    for line in run(&["config", "--markdown"]).lines {
+        let name = line.split('`').nth(1).unwrap_or_default();
+        if line.starts_with("## ") {
+            name.clone_into(&mut section);
+        } else if line.starts_with("| `") {
+            options.insert(format!("{section} {name}").trim_start().to_owned());
+        }
+    }
+    let released = include_str!("../fixtures/0726505/programs/options.txt").lines();
+    let missing: Vec<&str> = released.filter(|option| !options.contains(*option)).collect();
+    assert!(missing.is_empty(), "`quorate config --markdown` lacks {missing:?}");
 }
 
 #[test]

@@ -1,8 +1,10 @@
-//! A cluster of the released program is upgraded while it serves: one node after the other is
+//! A cluster of a released program is upgraded while it serves: one node after the other is
 //! replaced by the program of today, under load, by an orderly stop or by `kill -9`, with more of
 //! those in between. `ci/upgrade` runs this.
 
+use crate::fixtures::releases::{Release, await_level};
 use broker_core::codec::{QoS, Version};
+use broker_core::level::Level;
 use broker_core::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -25,9 +27,6 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// So many acknowledgements show that a publisher goes on.
 const SOME: u32 = 20;
 
-/// What a node logs when its cluster has risen to the newest level of its members.
-const RISEN: &str = "the cluster uses this level now";
-
 /// The publishers: what they speak, their topic, how they publish.
 const PUBLISHERS: [(Version, &str, QoS); 4] = [
     (Version::V3, "numbers/1", QoS::AtLeastOnce),
@@ -48,12 +47,11 @@ const ORDERS: [[u8; 3]; 6] = [[1, 2, 3], [3, 1, 2], [2, 3, 1], [3, 2, 1], [1, 3,
 #[test]
 #[ignore = "ci/upgrade runs it: it needs the released program"]
 fn rolling_upgrades_lose_and_double_nothing() {
-    let folder = env::var_os("RELEASED").expect("ci/upgrade says where the released programs are");
-    let released = Path::new(&folder).join("quorate");
+    let (release, released) = Release::from_environment();
     let upgrades = env::var("QUORATE_UPGRADES").map_or(UPGRADES, |text| text.parse().expect("a number"));
     let (mut lost, mut doubled, mut wrong, mut longest) = (0, 0, Vec::new(), Duration::ZERO);
     for seed in 1..=upgrades {
-        let done = upgrade(seed, &released);
+        let done = upgrade(seed, &released, release.level);
         println!("upgrade {seed}: {done}");
         lost += done.lost;
         doubled += done.doubled;
@@ -97,9 +95,11 @@ impl std::fmt::Display for Done {
     }
 }
 
-/// Upgrades one cluster, from its beginning to its end.
-fn upgrade(seed: u64, released: &Path) -> Done {
+/// Upgrades one cluster, from its beginning to its end. `level` is the newest level of the
+/// `released` program.
+fn upgrade(seed: u64, released: &Path, level: Level) -> Done {
     let mut cluster = Cluster::found(3, Settings { binary: released.to_owned(), ..Settings::default() });
+    await_level(&mut cluster, level);
     let stage = Stage::new(&cluster, &PLACES);
     let mut subscribers = SUBSCRIBERS.map(|(version, name)| NumberedSubscriber::new(version, name));
     for subscriber in &mut subscribers {
@@ -175,19 +175,12 @@ impl Roll<'_> {
         }
         // A node says it when it sees the cluster rise: nobody was started after that.
         let begun = Instant::now();
-        self.await_level();
+        await_level(self.cluster, Level::NEWEST);
         let rose_in = begun.elapsed();
         self.await_all();
         let last = self.any();
         self.restart(last, true, "at the new level");
         rose_in
-    }
-
-    /// Waits until the cluster uses all that its members can.
-    fn await_level(&mut self) {
-        for node in self.cluster.nodes() {
-            self.cluster.await_line(node, RISEN);
-        }
     }
 
     /// Ends a node, by `kill -9` or in order, starts it with its program, and waits until it and
