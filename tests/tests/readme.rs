@@ -184,7 +184,7 @@ fn try_it_works_without_any_option() {
         let line = heard.unwrap_or_else(|| quorate.expect(start, LIMIT, wanted));
         match line.split_once(" pid ") {
             Some((_, pid)) => {
-                commands = commands.replace(&format!("-9 {shown_pid}\n"), &format!("-9 {pid}\n"))
+                commands = commands.replace(&format!("-9 {shown_pid}\n"), &format!("-9 {pid}\n"));
             }
             None => assert_eq!(line, shown),
         }
