@@ -17,7 +17,7 @@ const CRATES: [(&str, &[&str]); 6] = [
     ("sim/sans-io-sim", &[]),
     ("sim", &["broker-core", "sans-io-sim"]),
     ("chaos-scenarios", &["broker-core", "sans-io-sim", "sim", "real-runtime"]),
-    ("real-runtime", &["broker-core"]),
+    ("real-runtime", &["broker-core", "sans-io-sim"]),
     ("tests", &["broker-core", "sim", "chaos-scenarios", "real-runtime"]),
 ];
 
