@@ -16,11 +16,16 @@
 //! Whoever dials as [`OPERATOR`] is not a member, but somebody who wants to see and change the
 //! members. Knowing the secret is enough for that. After this handshake, the connection carries an
 //! operator's frames ([`super::operator`]), not a member's.
+//!
+//! The rules are in a sans-IO state machine. [`dial`] and [`answer`] run it over a stream.
 
-use super::hello::{BODY_BYTES_MAX, Challenge, HEADER_BYTES, Header, Hello, Message};
+mod exchange;
+
+pub(crate) use exchange::{Exchange, READ_BYTES_MAX, Step};
+
 pub use super::hello::{NAME_BYTES_MAX, Nonce};
 use super::refusal::Refusal;
-use super::secret::{PROOF_BYTES, Secret};
+use super::secret::Secret;
 use broker_core::ids::NodeId;
 use std::fmt;
 use std::future::Future;
@@ -29,16 +34,12 @@ use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// The first part of each role's proof.
-const DIALLER: &[u8] = b"quorate link: dialler";
-const DIALLED: &[u8] = b"quorate link: dialled";
-
 /// The last bytes of the random number of a member that can send on a connection that it has not dialled.
 /// Programs that cannot take them for random too.
-const TALKS_BACK: [u8; 8] = *b"talkback";
+pub(super) const TALKS_BACK: [u8; 8] = *b"talkback";
 
 /// The longest that a handshake may take, connecting included.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The node number that an operator dials with. No member has this number.
 pub const OPERATOR: NodeId = NodeId(0);
@@ -147,42 +148,9 @@ pub async fn dial<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    Ok(meet(stream, us, wanted, nonce, life_least).await?.peer)
-}
-
-/// Like [`dial`], and tells more.
-pub(crate) async fn meet<S>(
-    stream: &mut S,
-    us: &Identity,
-    wanted: NodeId,
-    nonce: Nonce,
-    life_least: u64,
-) -> Result<Met, HandshakeError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let (cluster, from, life) = (us.cluster.as_bytes().to_vec(), us.node, us.life);
-    let hello = Hello { cluster, from, to: wanted, life, nonce };
-    let hello_bytes = send(stream, &Message::Hello(hello)).await?;
-    let Message::Challenge(challenge) = receive(stream, Some(wanted)).await? else {
-        return Err(HandshakeError::Nonsense);
-    };
-    if !us.secret.verify(&[DIALLED, &hello_bytes, &unproven(&challenge)], &challenge.proof) {
-        return refuse(stream, Some(wanted), Refusal::WrongSecret).await;
-    }
-    if challenge.life < life_least {
-        return refuse(stream, Some(wanted), Refusal::OlderLife).await;
-    }
-    let challenge_bytes = Message::Challenge(challenge.clone()).encode();
-    let proof = us.secret.prove(&[DIALLER, &hello_bytes, &challenge_bytes]);
-    send(stream, &Message::Proof(proof)).await?;
-    match receive(stream, Some(wanted)).await? {
-        Message::Welcome => Ok(Met {
-            peer: Peer { node: wanted, life: challenge.life },
-            talks_back: talk_back(&nonce, &challenge.nonce),
-        }),
-        _ => Err(HandshakeError::Nonsense),
-    }
+    let (exchange, hello) = Exchange::dial(us, wanted, nonce);
+    send(stream, &hello).await?;
+    complete(stream, exchange, us, |_| Some(life_least)).await
 }
 
 /// Learns who has dialled this node: a member, or [`OPERATOR`], whose life is not checked. `nonce`
@@ -201,52 +169,7 @@ pub async fn answer<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    Ok(welcome(stream, us, nonce, life_least).await?.peer)
-}
-
-/// Like [`answer`], and tells more.
-pub(crate) async fn welcome<S>(
-    stream: &mut S,
-    us: &Identity,
-    nonce: Nonce,
-    life_least: impl Fn(NodeId) -> Option<u64>,
-) -> Result<Met, HandshakeError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let Message::Hello(hello) = receive(stream, None).await? else {
-        return Err(HandshakeError::Nonsense);
-    };
-    let peer = Peer { node: hello.from, life: hello.life };
-    let talks_back = talk_back(&nonce, &hello.nonce);
-    let is_known = life_least(peer.node).is_some();
-    let is_invited = peer.node == INVITED && !is_known;
-    let is_member = peer.node == OPERATOR || is_invited || is_known;
-    if let Some(why) = objection(us, &hello, is_member) {
-        return refuse(stream, Some(peer.node), why).await;
-    }
-    if is_invited && peer.life < now_s() {
-        return refuse(stream, Some(peer.node), Refusal::Expired).await;
-    }
-    let secret = if is_invited { us.secret.invitation(peer.life) } else { us.secret.clone() };
-    // Encoding the message again gives the received bytes, because there is only one way to write
-    // it.
-    let hello_bytes = Message::Hello(hello).encode();
-    let mut challenge = Challenge { life: us.life, nonce, proof: [0; PROOF_BYTES] };
-    challenge.proof = secret.prove(&[DIALLED, &hello_bytes, &unproven(&challenge)]);
-    let challenge_bytes = send(stream, &Message::Challenge(challenge)).await?;
-    let Message::Proof(proof) = receive(stream, Some(peer.node)).await? else {
-        return Err(HandshakeError::Nonsense);
-    };
-    if !secret.verify(&[DIALLER, &hello_bytes, &challenge_bytes], &proof) {
-        return refuse(stream, Some(peer.node), Refusal::WrongSecret).await;
-    }
-    // Check the life only now: a node's life is believed once the node has proven to be a member.
-    if life_least(peer.node).is_some_and(|least| peer.life < least) {
-        return refuse(stream, Some(peer.node), Refusal::OlderLife).await;
-    }
-    send(stream, &Message::Welcome).await?;
-    Ok(Met { peer, talks_back })
+    complete(stream, Exchange::answer(nonce, now_s()), us, life_least).await
 }
 
 /// Limits how long a handshake may take, connecting included.
@@ -282,76 +205,52 @@ pub(crate) fn member_nonce() -> io::Result<Nonce> {
     Ok(nonce)
 }
 
-/// Whether both members can send on a connection that they have not dialled.
-fn talk_back(one: &Nonce, other: &Nonce) -> bool {
-    one.ends_with(&TALKS_BACK) && other.ends_with(&TALKS_BACK)
-}
-
 /// Seconds since 1970.
-fn now_s() -> u64 {
+pub(crate) fn now_s() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-fn objection(us: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {
-    if hello.cluster != us.cluster.as_bytes() {
-        Some(Refusal::OtherCluster)
-    } else if hello.to != us.node && !(hello.to == ANYBODY && [OPERATOR, INVITED].contains(&hello.from)) {
-        Some(Refusal::OtherNode)
-    } else if hello.from == us.node {
-        Some(Refusal::SameNode)
-    } else if !is_member {
-        Some(Refusal::NotMember)
-    } else {
-        None
-    }
-}
-
-/// What the dialled side's proof covers of its own message: the challenge without the proof.
-fn unproven(challenge: &Challenge) -> Vec<u8> {
-    Message::Challenge(Challenge { proof: [0; PROOF_BYTES], ..challenge.clone() }).encode()
-}
-
-async fn send<S>(stream: &mut S, message: &Message) -> Result<Vec<u8>, HandshakeError>
-where
-    S: AsyncWrite + Unpin,
-{
-    let bytes = message.encode();
-    stream.write_all(&bytes).await?;
-    stream.flush().await?;
-    stream.flush().await?;
-    Ok(bytes)
-}
-
-async fn receive<S>(stream: &mut S, who: Option<NodeId>) -> Result<Message, HandshakeError>
+/// Runs `exchange` to its end. Reads no byte beyond the handshake.
+async fn complete<S>(
+    stream: &mut S,
+    mut exchange: Exchange,
+    us: &Identity,
+    life_least: impl Fn(NodeId) -> Option<u64>,
+) -> Result<Peer, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let mut head = [0; HEADER_BYTES];
-    stream.read_exact(&mut head).await?;
-    let header = Header::decode(&head).ok_or(HandshakeError::Nonsense)?;
-    let mut body = [0; BODY_BYTES_MAX];
-    let body = &mut body[..header.body_bytes];
-    stream.read_exact(body).await?;
-    if !header.is_known() {
-        return refuse(stream, who, Refusal::UnknownVersion).await;
-    }
-    match Message::decode(&header, body).ok_or(HandshakeError::Nonsense)? {
-        Message::Refused(why) => Err(HandshakeError::RefusedByThem(why)),
-        message => Ok(message),
+    let mut buffer = [0; READ_BYTES_MAX];
+    loop {
+        let bytes = &mut buffer[..exchange.bytes_wanted()];
+        stream.read_exact(bytes).await?;
+        let step = exchange.receive(&mut &*bytes, us, &life_least);
+        match step {
+            Step::Incomplete => {}
+            Step::Reply(message) => send(stream, &message).await?,
+            Step::Done { met, reply } => {
+                if let Some(message) = reply {
+                    send(stream, &message).await?;
+                }
+                return Ok(met.peer);
+            }
+            Step::Failed { error, reply } => {
+                // The shutdown makes the refusal arrive before the end of the connection. If the
+                // other side does not get the refusal, this side's log still has the reason.
+                if let Some(message) = reply
+                    && send(stream, &message).await.is_ok()
+                {
+                    let _ = stream.shutdown().await;
+                }
+                return Err(error);
+            }
+        }
     }
 }
 
-/// Tells the other side why it is refused. Then closes this side of the connection, so that the
-/// reason arrives before the end.
-async fn refuse<S, T>(stream: &mut S, who: Option<NodeId>, why: Refusal) -> Result<T, HandshakeError>
-where
-    S: AsyncWrite + Unpin,
-{
-    // If the other side does not hear the reason, this side's log still has it.
-    if send(stream, &Message::Refused(Some(why))).await.is_ok() {
-        let _ = stream.shutdown().await;
-    }
-    Err(HandshakeError::Refused { who, why })
+async fn send<S: AsyncWrite + Unpin>(stream: &mut S, message: &[u8]) -> io::Result<()> {
+    stream.write_all(message).await?;
+    stream.flush().await
 }
 
 #[cfg(test)]

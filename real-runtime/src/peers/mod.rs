@@ -12,10 +12,13 @@
 //! Operators dial members too. Their connections carry questions one way and answers the other
 //! ([`operator`]). The protocol works over any stream of bytes, so TLS can stand between it and the
 //! socket. The secret authenticates the two sides. It does not encrypt what follows.
+//!
+//! The sans-IO state machine in `links` decides when to dial, and pairs the two connections.
 
 pub mod frames;
 pub mod handshake;
 mod hello;
+pub(crate) mod links;
 pub mod operator;
 mod refusal;
 mod secret;

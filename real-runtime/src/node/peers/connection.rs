@@ -1,35 +1,21 @@
-//! One of the two connections with a member. Whoever has dialled it sends on it.
-//!
-//! If both programs [can](crate::peers::handshake::Met::talks_back), all frames go over the connection that
-//! the member with the lower number has dialled, in both directions. TCP's acknowledgements then travel with
-//! frames, and not in packets of their own. The other connection only tells that its sender is alive. So it is
-//! read while the disk is behind, too, and its end is noticed.
+//! The socket of one connection with a member, its send queue, and the task that moves its bytes.
 
-use super::{Ending, LinkId, went_on};
 use crate::alarm::Alarm;
 use crate::net::Stream;
-use crate::node::SharedNode;
+use crate::node::operators::answer_operator;
 use crate::node::outbox::Outbox;
 use crate::node::portion::Portion;
-use crate::peers::frames::{KEEP_ALIVE, Splitter, put_header, take_all};
-use broker_core::ids::NodeId;
+use crate::node::{Node, SharedNode};
+use crate::peers::frames::{KEEP_ALIVE, put_header, take_all};
+use crate::peers::handshake::{READ_BYTES_MAX, in_time};
+use crate::peers::links::{ConnectionId, Ending, Interest, Release};
 use bytes::{Bytes, BytesMut};
-use std::cell::RefCell;
-use std::future::Future;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
-use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
-use tokio::io::ReadBuf;
-use tokio::time::Instant;
-
-/// A connection that a member has dialled, and over which nothing comes for this long, is closed. An idle
-/// member sends keep-alives three times as often.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
-
-/// How often to check whether a keep-alive is due. It is due if nothing was sent since the last
-/// check.
-const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(1);
+use std::task::{Context, Poll, Waker, ready};
+use tokio::io::{AsyncWriteExt as _, ReadBuf};
 
 /// Frames up to this size are copied into one buffer. Larger ones are sent from where they are.
 const COPIED_MAX: usize = 4 << 10;
@@ -37,139 +23,92 @@ const COPIED_MAX: usize = 4 << 10;
 /// How many reads one connection gets before the others have their turn.
 const READS_A_POLL: usize = 4;
 
-/// Who has dialled the connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dialled {
-    ByUs,
-    ByThem,
-}
-
-/// What may arrive over the connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Hears {
-    /// Nothing but its end.
-    End,
-    /// Frames, but they are not read until both connections are open.
-    Later,
-    /// Frames. The core gets them.
-    Frames,
-}
-
-/// The connection, shared by its task, by the turns that write to it, and by the node, which lets reading
-/// begin and can close it.
+/// The driver's state of a connection.
 pub(super) struct Connection<S> {
-    id: LinkId,
-    dialled: Dialled,
-    talks_back: bool,
-    /// Whether the member sends its frames here.
-    brings_frames: bool,
-    io: RefCell<Io<S>>,
-}
-
-struct Io<S> {
-    /// `None` once the connection is closed.
+    /// `None` until a dial has connected, and after [`Release::Abort`].
     stream: Option<S>,
+    /// The remote address of an accepted connection.
+    from: Option<SocketAddr>,
     /// Frames that are not in the outbox yet.
     batch: BytesMut,
     outbox: Outbox,
-    /// Whether the current turn already has this connection on its list of connections to write to.
-    touched: bool,
-    /// Whether a frame was queued since the last check for a keep-alive.
-    spoke: bool,
-    hears: Hears,
-    splitter: Splitter,
-    heard: Instant,
+    released: Option<Release>,
+    /// Wakes the connection's task.
     waker: Waker,
 }
 
 impl<S: Stream> Connection<S> {
-    /// A connection that `own`, this node, has just made. `talks_back`: both programs can send on a connection
-    /// that they have not dialled.
-    pub(super) fn new(own: NodeId, id: LinkId, dialled: Dialled, talks_back: bool, stream: S) -> Self {
-        let brings_frames = match dialled {
-            Dialled::ByUs => talks_back && own < id.peer,
-            Dialled::ByThem => !talks_back || own > id.peer,
-        };
-        let hears_end = dialled == Dialled::ByUs && !brings_frames;
-        let io = Io {
-            stream: Some(stream),
+    /// A connection that is about to be dialled.
+    pub(super) fn dialled() -> Self {
+        Connection {
+            stream: None,
+            from: None,
             batch: BytesMut::new(),
             outbox: Outbox::default(),
-            touched: false,
-            spoke: false,
-            hears: if hears_end { Hears::End } else { Hears::Later },
-            splitter: Splitter::default(),
-            heard: Instant::now(),
+            released: None,
             waker: Waker::noop().clone(),
-        };
-        Connection { id, dialled, talks_back, brings_frames, io: RefCell::new(io) }
-    }
-
-    pub(super) fn id(&self) -> LinkId {
-        self.id
-    }
-
-    pub(super) fn talks_back(&self) -> bool {
-        self.talks_back
-    }
-
-    /// Begins to read, now that both connections are open.
-    pub(super) fn begin(&self) {
-        let mut io = self.io.borrow_mut();
-        if io.hears == Hears::Later {
-            io.hears = Hears::Frames;
         }
-        io.heard = Instant::now();
-        io.waker.wake_by_ref();
     }
 
-    /// Queues `frame`. Returns true if the connection was not yet on the current turn's list of
-    /// connections to write to.
+    pub(super) fn accepted(stream: S, from: SocketAddr) -> Self {
+        Connection { stream: Some(stream), from: Some(from), ..Connection::dialled() }
+    }
+
+    pub(super) fn accepted_from(&self) -> Option<SocketAddr> {
+        self.from
+    }
+
+    /// Takes the stream of a dial that has connected, unless the dial was cancelled.
+    pub(super) fn attach(&mut self, stream: S) {
+        self.stream = self.released.is_none().then_some(stream);
+    }
+
+    pub(super) fn wake(&self) {
+        self.waker.wake_by_ref();
+    }
+
+    /// Has the task dispose of the connection.
+    pub(super) fn release(&mut self, how: Release) {
+        if how == Release::Abort {
+            self.stream = None;
+        }
+        self.released = Some(how);
+        self.wake();
+    }
+
+    /// Queues `frame` until the next flush.
     ///
     /// A frame that alone exceeds `queue_bytes_max` is still accepted if nothing else waits.
     /// Otherwise it could never be sent.
-    pub(super) fn push(&self, frame: Bytes, queue_bytes_max: usize) -> Result<bool, Ending> {
-        let mut io = self.io.borrow_mut();
-        let waiting = io.batch.len() + io.outbox.len();
+    pub(super) fn push_frame(&mut self, frame: Bytes, queue_bytes_max: usize) -> Result<(), Ending> {
+        let waiting = self.batch.len() + self.outbox.len();
         if waiting > 0 && waiting + frame.len() > queue_bytes_max {
             return Err(Ending::QueueFull { bytes: frame.len() });
         }
-        put_header(frame.len(), &mut io.batch).map_err(Ending::TooLong)?;
+        put_header(frame.len(), &mut self.batch).map_err(Ending::TooLong)?;
         if frame.len() <= COPIED_MAX {
-            io.batch.extend_from_slice(&frame);
+            self.batch.extend_from_slice(&frame);
         } else {
-            io.seal();
-            io.outbox.push(frame);
+            self.seal();
+            self.outbox.push(frame);
         }
-        io.spoke = true;
-        Ok(!std::mem::replace(&mut io.touched, true))
+        Ok(())
     }
 
-    /// Writes what is queued, at the end of a turn.
-    pub(super) fn flush(&self) -> Result<(), Ending> {
-        let mut io = self.io.borrow_mut();
-        io.touched = false;
-        io.send()
+    /// Sends `bytes` behind everything that is queued.
+    pub(super) fn send(&mut self, bytes: Bytes) -> Result<(), Ending> {
+        self.seal();
+        self.outbox.push(bytes);
+        self.flush()
     }
 
-    /// Closes the connection, which ends its task. What is queued is dropped.
-    pub(super) fn close(&self) {
-        let mut io = self.io.borrow_mut();
-        io.stream = None;
-        io.waker.wake_by_ref();
-    }
-}
-
-impl<S: Stream> Io<S> {
-    fn seal(&mut self) {
-        if !self.batch.is_empty() {
-            self.outbox.push(take_all(&mut self.batch));
-        }
+    pub(super) fn send_keep_alive(&mut self) -> Result<(), Ending> {
+        if self.outbox.is_empty() { self.send(Bytes::from_static(&KEEP_ALIVE)) } else { Ok(()) }
     }
 
     /// Writes until everything is written or the socket is full. A full socket wakes the
     /// connection's own task when it has room again, and the task sends the rest.
-    fn send(&mut self) -> Result<(), Ending> {
+    pub(super) fn flush(&mut self) -> Result<(), Ending> {
         self.seal();
         let Some(stream) = &mut self.stream else { return Ok(()) };
         if self.outbox.is_empty() {
@@ -182,116 +121,112 @@ impl<S: Stream> Io<S> {
         }
     }
 
-    /// Fails if the other side has ended the connection. So a connection is dialled again also if the link
-    /// never came up.
-    fn hear_end(&mut self, context: &mut Context<'_>) -> Result<(), Ending> {
-        // The first byte of a frame has come already: what follows waits in the socket.
-        if !self.splitter.is_empty() {
-            return Ok(());
-        }
-        let Some(stream) = &mut self.stream else { return Ok(()) };
-        let mut byte = [0; 1];
-        let mut read = ReadBuf::new(&mut byte);
-        match Pin::new(stream).poll_read(context, &mut read) {
-            Poll::Pending => Ok(()),
-            Poll::Ready(Ok(())) if read.filled().is_empty() => Err(Ending::Closed),
-            Poll::Ready(Ok(())) if self.hears == Hears::End => Err(Ending::Spoke),
-            Poll::Ready(Ok(())) => {
-                let first = Bytes::copy_from_slice(read.filled());
-                self.splitter.push(first, |_| {}).map_err(Ending::TooLong)
-            }
-            Poll::Ready(Err(error)) => Err(Ending::Failed(error)),
+    fn seal(&mut self) {
+        if !self.batch.is_empty() {
+            self.outbox.push(take_all(&mut self.batch));
         }
     }
 }
 
-/// The task of the connection. It ends when the connection does.
-pub(super) struct ConnectionTask<S> {
-    link: Rc<Connection<S>>,
-    node: SharedNode<S>,
-    /// When to check next whether a keep-alive is due.
-    look_at: Instant,
-    /// Rings for that on a connection that this node has dialled; on another one, for silence.
-    alarm: Alarm,
-}
-
-impl<S: Stream> ConnectionTask<S> {
-    pub(super) fn new(link: Rc<Connection<S>>, node: SharedNode<S>) -> Self {
-        ConnectionTask { link, node, look_at: Instant::now() + KEEP_ALIVE_EVERY, alarm: Alarm::new() }
-    }
-
-    /// Sends what is queued, and a keep-alive if one is due, and reads what has arrived. Returns `None` once
-    /// the connection is closed.
-    fn go_on(&mut self, context: &mut Context<'_>) -> Option<Result<(), Ending>> {
-        let link = self.link.clone();
-        let mut io = link.io.borrow_mut();
-        io.stream.as_ref()?;
-        if !io.waker.will_wake(context.waker()) {
-            io.waker.clone_from(context.waker());
+/// The task of a connection: moves bytes until the state machine releases the connection, and then
+/// disposes of it.
+pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
+    let mut alarm = Alarm::new();
+    let how = poll_fn(|context| node.borrow_mut().poll_connection(id, &mut alarm, context)).await;
+    let connection = node.borrow_mut().peers.connections.remove(&id).expect("only its task removes it");
+    let Connection { stream: Some(mut stream), from, mut outbox, .. } = connection else { return };
+    let inbound = usize::from(from.is_some());
+    node.borrow_mut().peers.released_inbound += inbound;
+    let flushed = in_time(async {
+        poll_fn(|context| outbox.poll_send(&mut stream, context, &mut 0)).await?;
+        if how == Release::Flush {
+            // The shutdown makes the refusal arrive before the end of the connection.
+            stream.shutdown().await?;
         }
-        if link.dialled == Dialled::ByUs {
-            while self.alarm.poll(self.look_at, context).is_ready() {
-                self.look_at = Instant::now() + KEEP_ALIVE_EVERY;
-                if !std::mem::replace(&mut io.spoke, false) && io.outbox.is_empty() {
-                    io.batch.extend_from_slice(&KEEP_ALIVE);
-                }
-            }
-        }
-        Some(io.send().and_then(|()| match (io.hears, link.dialled) {
-            (Hears::Frames, _) => self.hear(&mut io, context),
-            (_, Dialled::ByUs) => io.hear_end(context),
-            (_, Dialled::ByThem) => Ok(()),
-        }))
-    }
-
-    /// Reads what has arrived.
-    fn hear(&mut self, io: &mut Io<S>, context: &mut Context<'_>) -> Result<(), Ending> {
-        for _ in 0..READS_A_POLL {
-            let Some(stream) = &mut io.stream else { return Ok(()) };
-            let mut node = self.node.borrow_mut();
-            if self.link.brings_frames && node.storage.is_full() {
-                // The member is not silent: its frames may be waiting in the socket meanwhile.
-                io.heard = Instant::now();
-                node.peers.stalled.push(context.waker().clone());
-                return Ok(());
-            }
-            match node.scratch.poll_read(stream, Portion::FULL, context) {
-                Poll::Pending => {
-                    // Keep-alives come over the connection that the member has dialled.
-                    let may_be_silent = self.link.dialled == Dialled::ByUs;
-                    return if may_be_silent { Ok(()) } else { wait(&mut self.alarm, io.heard, context) };
-                }
-                Poll::Ready(Err(error)) => return Err(Ending::Failed(error)),
-                Poll::Ready(Ok(read)) if read.bytes.is_empty() => return Err(Ending::Closed),
-                Poll::Ready(Ok(read)) => {
-                    io.heard = Instant::now();
-                    let peer = self.link.id.peer;
-                    let split = io.splitter.push(read.bytes, |frame| node.frame_arrived(peer, frame));
-                    split.map_err(Ending::TooLong)?;
-                }
-            }
-        }
-        // Let the other connections have their turn first.
-        context.waker().wake_by_ref();
         Ok(())
+    })
+    .await;
+    // A refusal is in this node's log already, whether or not the other side gets it.
+    if let (Release::Operator(who), Some(from)) = (how, from) {
+        match flushed {
+            Ok(()) => answer_operator(stream, from, who, node.clone()).await,
+            Err(error) => node.borrow_mut().turned_away(from, &error),
+        }
+    }
+    node.borrow_mut().peers.released_inbound -= inbound;
+}
+
+impl<S: Stream> Node<S> {
+    /// Writes, reads, and runs the timer of a connection. Ready once the connection is released.
+    pub(super) fn poll_connection(
+        &mut self,
+        id: ConnectionId,
+        alarm: &mut Alarm,
+        context: &mut Context<'_>,
+    ) -> Poll<Release> {
+        let connection = self.peer_connection(id);
+        if let Some(how) = connection.released {
+            return Poll::Ready(how);
+        }
+        connection.waker.clone_from(context.waker());
+        self.peers.operate(id, Connection::flush);
+        self.run_link_actions();
+        // The time is taken before the reads. So a process that was suspended reads the bytes that
+        // arrived meanwhile before it finds a member silent.
+        let now = self.peers.clock.now();
+        if (0..READS_A_POLL).all(|_| self.poll_read_peer(id, context).is_ready()) {
+            // Let the other connections have their turn first.
+            context.waker().wake_by_ref();
+        }
+        self.peers.links.on_connection_timer(now, id);
+        self.run_link_actions();
+        if let Some(deadline) = self.peers.links.connection_deadline(id)
+            && alarm.poll(self.peers.clock.timer(deadline), context).is_ready()
+        {
+            context.waker().wake_by_ref();
+        }
+        self.peer_connection(id).released.map_or(Poll::Pending, Poll::Ready)
+    }
+
+    pub(super) fn peer_connection(&mut self, id: ConnectionId) -> &mut Connection<S> {
+        self.peers.connections.get_mut(&id).expect("only its task removes it")
+    }
+
+    /// Reads once, and reports the result to the state machine.
+    fn poll_read_peer(&mut self, id: ConnectionId, context: &mut Context<'_>) -> Poll<()> {
+        let peers = &mut self.peers;
+        let Some(Connection { stream: Some(stream), .. }) = peers.connections.get_mut(&id) else {
+            return Poll::Pending;
+        };
+        let read = match peers.links.interest(id) {
+            Interest::Paused => return Poll::Pending,
+            Interest::Frames if self.storage.is_full() => {
+                peers.links.on_read_deferred(peers.clock.now(), id);
+                peers.stalled.push(context.waker().clone());
+                return Poll::Pending;
+            }
+            Interest::Handshake(bytes_max) => ready!(poll_read_at_most(stream, bytes_max, context)),
+            Interest::Frames | Interest::Liveness => {
+                ready!(self.scratch.poll_read(stream, Portion::FULL, context)).map(|read| read.bytes)
+            }
+        };
+        self.drive_links(|links, now| match read {
+            Ok(bytes) if bytes.is_empty() => links.on_closed(now, id, Ending::Closed),
+            Ok(bytes) => links.on_bytes(now, id, bytes),
+            Err(error) => links.on_closed(now, id, Ending::Failed(error)),
+        });
+        Poll::Ready(())
     }
 }
 
-/// Waits for more bytes, but gives up when the member has been silent for too long. Must be called only
-/// when there is nothing to read. This way, a process that was suspended reads what arrived meanwhile before
-/// it looks at the clock.
-fn wait(alarm: &mut Alarm, heard: Instant, context: &mut Context<'_>) -> Result<(), Ending> {
-    match alarm.poll(heard + SILENCE_MAX, context) {
-        Poll::Ready(()) => Err(Ending::Silent),
-        Poll::Pending => Ok(()),
-    }
-}
-
-impl<S: Stream> Future for ConnectionTask<S> {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let went = self.go_on(context);
-        went_on(went, self.link.id, &self.node)
-    }
+/// Reads a part of a handshake message.
+fn poll_read_at_most<S: Stream>(
+    stream: &mut S,
+    bytes_max: usize,
+    context: &mut Context<'_>,
+) -> Poll<io::Result<Bytes>> {
+    let mut buffer = [0; READ_BYTES_MAX];
+    let mut read = ReadBuf::new(&mut buffer[..bytes_max]);
+    ready!(Pin::new(stream).poll_read(context, &mut read))?;
+    Poll::Ready(Ok(Bytes::copy_from_slice(read.filled())))
 }

@@ -1,10 +1,10 @@
 //! Log lines about links. A line that a misconfigured member would repeat forever is written only
 //! once in a while.
 
-use super::Ending;
 use crate::address::Address;
 use crate::log::Seldom;
 use crate::peers::handshake::HandshakeError;
+use crate::peers::links::Ending;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use std::net::SocketAddr;

@@ -1,18 +1,6 @@
-//! This node's links with the other members of the cluster. A link has two connections. Each side has dialled
-//! one.
-//!
-//! ```text
-//!            one direction opens           the other opens: PeerUp
-//!   apart ─────────────────────► half ────────────────────────────► up
-//!     ▲                            │ it ends                         │
-//!     └────────────────────────────┴─────────────────────────────────┘
-//!                          either ends: both are closed, what is queued is dropped, PeerDown
-//! ```
-//!
-//! Frames are read only while both connections are open. So no frame reaches the core before its
-//! `PeerUp`, and no connection outlasts the time between a `PeerUp` and its `PeerDown`, on either
-//! side. Both connections belong to the same life of the member, that is, to the same start. A
-//! connection of a later life closes those of an earlier life.
+//! The driver of this node's links with the other members. The state machine [`Links`] makes every
+//! decision about them. This module owns the sockets, reports their events to the state machine,
+//! and carries out its actions.
 
 mod connect;
 mod connection;
@@ -23,38 +11,44 @@ pub use connect::Membership;
 
 use super::{Node, SharedNode};
 use crate::address::Address;
+use crate::clock::Clock;
 use crate::net::Stream;
-use crate::peers::frames::TooLong;
-use crate::peers::handshake::{HandshakeError, Peer};
+use crate::peers::Secret;
+use crate::peers::handshake::{HandshakeError, Identity};
+use crate::peers::links::{Action, ConnectionId, Ending, Links};
 use broker_core::face::Input;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use bytes::Bytes;
 use connection::Connection;
 use log::PeerLog;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
-use std::io;
 use std::net::SocketAddr;
-use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-/// All other members, and the links with them.
+/// All other members, and the connections with them.
 pub(super) struct Peers<S> {
-    /// This node.
-    own: NodeId,
-    members: BTreeMap<NodeId, Member<S>>,
+    links: Links,
+    /// The time of `links`. It follows tokio's timers, which are cheaper to set than the node's.
+    clock: Clock,
+    /// The current members, without this node.
+    members: BTreeMap<NodeId, Member>,
     /// The other members in the configuration, and their addresses.
     configured: BTreeMap<NodeId, Address>,
     /// This node was told that it is no longer a member.
     has_left: bool,
-    last_dialler: u64,
-    waits_for_errands: Waker,
+    /// Each connection stays here until its task takes it out.
+    connections: BTreeMap<ConnectionId, Connection<S>>,
+    /// Dials that have no task yet.
+    dials: VecDeque<(ConnectionId, Address)>,
+    /// Wakes the task that starts dials and runs the timer of `links`.
+    dialler: Waker,
+    /// Accepted connections that `links` has released and that are still open, mostly operators'.
+    released_inbound: usize,
     queue_bytes_max: usize,
-    last_link: u64,
     /// Connections that the current turn writes to.
-    touched: Vec<Rc<Connection<S>>>,
+    touched: Vec<ConnectionId>,
     /// Wakes the tasks that do not read until the disk has caught up.
     stalled: Vec<Waker>,
     log: PeerLog,
@@ -67,81 +61,28 @@ pub(super) struct Peers<S> {
     waits_for_leaders: Waker,
 }
 
-/// Another member, and the link with it.
-struct Member<S> {
+/// Another member.
+struct Member {
     address: Address,
-    /// The number of the dialler that dials this member, if there is one.
-    dialler: Option<u64>,
-    /// The node is no longer a member. Its links stay open for a moment, and are then closed.
-    is_former: bool,
-    /// A task was already asked to close the links of this former member.
-    is_parting: bool,
-    /// The highest life of this member that was ever seen.
-    life: u64,
-    outgoing: Option<Rc<Connection<S>>>,
-    incoming: Option<Rc<Connection<S>>>,
-    /// The member has dialled this node, so it can be dialled too. The dialler need not wait any
-    /// longer.
-    is_there: bool,
     /// When the link with it was last lost, if there ever was one.
     lost_at: Option<Instant>,
-    waits_to_dial: Waker,
-}
-
-/// Identifies one connection to or from a member. No two connections have the same number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct LinkId {
-    peer: NodeId,
-    number: u64,
-}
-
-/// Why a connection ended.
-#[derive(Debug)]
-enum Ending {
-    Closed,
-    Failed(io::Error),
-    Silent,
-    QueueFull { bytes: usize },
-    TooLong(TooLong),
-    Spoke,
-    Replaced,
-    StartedAnew,
-    Moved,
-    Left,
-}
-
-impl fmt::Display for Ending {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Ending::Closed => f.write_str("it closed the connection"),
-            Ending::Failed(error) => error.fmt(f),
-            Ending::Silent => write!(f, "nothing came for {} ms", connection::SILENCE_MAX.as_millis()),
-            Ending::QueueFull { bytes } => write!(
-                f,
-                "it does not take what is sent as fast as it is made, and {bytes} bytes more do not fit \
-                 `cluster.queue_bytes_max`"
-            ),
-            Ending::TooLong(error) => write!(f, "there was {error}"),
-            Ending::Spoke => f.write_str("it said something where it is to listen"),
-            Ending::Replaced => f.write_str("it has connected anew"),
-            Ending::StartedAnew => f.write_str("it was started anew"),
-            Ending::Moved => f.write_str("it has another address now"),
-            Ending::Left => f.write_str("it is no member any more"),
-        }
-    }
 }
 
 impl<S> Default for Peers<S> {
+    /// The state of a node that has not joined a cluster.
     fn default() -> Self {
+        let nobody = Identity { cluster: String::new(), node: NodeId(0), life: 0, secret: Secret::none() };
         Peers {
-            own: NodeId(0),
+            links: Links::new(nobody, 0),
+            clock: Clock::start(),
             members: BTreeMap::new(),
             configured: BTreeMap::new(),
             has_left: false,
-            last_dialler: 0,
-            waits_for_errands: Waker::noop().clone(),
+            connections: BTreeMap::new(),
+            dials: VecDeque::new(),
+            dialler: Waker::noop().clone(),
+            released_inbound: 0,
             queue_bytes_max: 0,
-            last_link: 0,
             touched: Vec::new(),
             stalled: Vec::new(),
             log: PeerLog::default(),
@@ -153,11 +94,6 @@ impl<S> Default for Peers<S> {
 }
 
 impl<S> Peers<S> {
-    fn next_link(&mut self, peer: NodeId) -> LinkId {
-        self.last_link += 1;
-        LinkId { peer, number: self.last_link }
-    }
-
     /// Resumes reading, because the disk has caught up.
     pub(super) fn resume(&mut self) {
         self.stalled.drain(..).for_each(Waker::wake);
@@ -177,52 +113,16 @@ impl<S> Peers<S> {
             self.waits_for_leaders.wake_by_ref();
         }
     }
-}
 
-impl<S> Member<S> {
-    fn is_up(&self) -> bool {
-        self.outgoing.is_some() && self.incoming.is_some()
-    }
-}
-
-impl<S: Stream> Member<S> {
-    /// The connection on which `own`, this node, sends to the member. `None` if the link is not up.
-    fn carrier(&self, own: NodeId) -> Option<&Rc<Connection<S>>> {
-        let (outgoing, incoming) = (self.outgoing.as_ref()?, self.incoming.as_ref()?);
-        let talks_back = outgoing.talks_back() && incoming.talks_back() && own > outgoing.id().peer;
-        Some(if talks_back { incoming } else { outgoing })
-    }
-
-    fn close_outgoing(&mut self) {
-        if let Some(link) = self.outgoing.take() {
-            link.close();
+    /// Applies `operation` to a connection, and reports its failure to the state machine.
+    fn operate(
+        &mut self,
+        id: ConnectionId,
+        operation: impl FnOnce(&mut Connection<S>) -> Result<(), Ending>,
+    ) {
+        if let Some(Err(why)) = self.connections.get_mut(&id).map(operation) {
+            self.links.on_closed(self.clock.now(), id, why);
         }
-    }
-
-    fn close_incoming(&mut self) {
-        if let Some(link) = self.incoming.take() {
-            link.close();
-        }
-    }
-
-    /// Closes both connections. Returns true if both were open.
-    fn close(&mut self) -> bool {
-        let was_up = self.is_up();
-        self.close_outgoing();
-        self.close_incoming();
-        was_up
-    }
-
-    /// Closes the connection with this number, and the other one too if both were open. Returns
-    /// false if the connection is not there any more.
-    fn end(&mut self, number: u64) -> bool {
-        let is_outgoing = self.outgoing.as_ref().is_some_and(|link| link.id().number == number);
-        let is_incoming = self.incoming.as_ref().is_some_and(|link| link.id().number == number);
-        if is_outgoing || is_incoming {
-            // If only one connection was open, closing the other does nothing.
-            self.close();
-        }
-        is_outgoing || is_incoming
     }
 }
 
@@ -248,113 +148,85 @@ impl<S: Stream> Node<S> {
         let peers = &mut self.peers;
         // When members come and go, the core may know of it a moment earlier or later than the
         // links do.
-        let Some(member) = peers.members.get(&peer) else { return };
-        let Some(link) = member.carrier(peers.own) else { return };
-        match link.push(frame, peers.queue_bytes_max) {
-            Ok(true) => peers.touched.push(link.clone()),
-            Ok(false) => {}
-            Err(ending) => {
-                let id = link.id();
-                self.link_ended(id, &ending);
-            }
+        let Some(id) = peers.links.carrier(peer) else { return };
+        if !peers.touched.contains(&id) {
+            peers.touched.push(id);
         }
+        let queue_bytes_max = peers.queue_bytes_max;
+        peers.operate(id, |connection| connection.push_frame(frame, queue_bytes_max));
+        self.run_link_actions();
     }
 
     /// Writes the frames that this turn has queued for each member.
     pub(super) fn flush_peers(&mut self) {
         let mut touched = std::mem::take(&mut self.peers.touched);
-        for link in touched.drain(..) {
-            if let Err(ending) = link.flush() {
-                self.link_ended(link.id(), &ending);
-            }
+        for id in touched.drain(..) {
+            self.peers.operate(id, Connection::flush);
         }
         self.peers.touched = touched;
+        self.run_link_actions();
     }
 
-    fn frame_arrived(&mut self, peer: NodeId, frame: Bytes) {
-        self.handle(Input::PeerFrame { peer, frame });
+    /// Reports an event to the state machine, and carries out the resulting actions.
+    fn drive_links<T>(&mut self, event: impl FnOnce(&mut Links, Instant) -> T) -> T {
+        let result = event(&mut self.peers.links, self.peers.clock.now());
+        self.run_link_actions();
+        result
     }
 
-    /// Takes over a connection that `dialler` has opened to `peer`. Returns false if the connection
-    /// came too late to be of use.
-    fn outgoing_opened(&mut self, dialler: u64, peer: Peer, link: &Rc<Connection<S>>) -> bool {
-        if !self.peers.is_dialled_by(peer.node, dialler) || !self.note_life(peer) {
-            return false;
-        }
-        if let Some(member) = self.peers.members.get_mut(&peer.node) {
-            debug_assert!(member.outgoing.is_none(), "one dials at a time");
-            member.outgoing = Some(link.clone());
-            member.is_there = false;
-        }
-        self.up_if_both(peer.node);
-        true
-    }
-
-    /// Takes over a connection that `peer` has opened to this node. Returns false if the connection
-    /// came too late to be of use.
-    fn incoming_opened(&mut self, peer: Peer, link: &Rc<Connection<S>>) -> bool {
-        if !self.note_life(peer) {
-            return false;
-        }
-        // The peer dials again only after it has given up its previous connection.
-        if let Some(old) = self.replaced(peer.node) {
-            self.link_ended(old, &Ending::Replaced);
-        }
-        if let Some(member) = self.peers.members.get_mut(&peer.node) {
-            member.incoming = Some(link.clone());
-            member.is_there = member.outgoing.is_none();
-            member.waits_to_dial.wake_by_ref();
-        }
-        self.up_if_both(peer.node);
-        true
-    }
-
-    /// The connection from a member that a new one replaces. If the link was not up, nothing was
-    /// read over the old connection yet. Then it is closed at once, without a log line.
-    fn replaced(&mut self, peer: NodeId) -> Option<LinkId> {
-        let member = self.peers.members.get_mut(&peer)?;
-        if !member.is_up() {
-            member.close_incoming();
-        }
-        member.incoming.as_ref().map(|link| link.id())
-    }
-
-    /// Makes sure that all connections with a member belong to its latest life. Returns false if
-    /// `peer` is of an earlier life, or is not a member.
-    fn note_life(&mut self, peer: Peer) -> bool {
-        let known = self.peers.members.get_mut(&peer.node);
-        let Some(member) = known.filter(|member| !member.is_former) else { return false };
-        if peer.life <= member.life {
-            return peer.life == member.life;
-        }
-        member.life = peer.life;
-        if member.close() {
-            self.down(peer.node, &Ending::StartedAnew);
-        }
-        true
-    }
-
-    fn up_if_both(&mut self, peer: NodeId) {
-        let Some(member) = self.peers.members.get(&peer).filter(|member| member.is_up()) else { return };
-        member.outgoing.iter().chain(&member.incoming).for_each(|link| link.begin());
-        if self.peers.unmet.remove(&peer) && self.peers.unmet.is_empty() {
-            self.peers.waits_for_leaders.wake_by_ref();
-        }
-        self.peers.log.up(self.clock.now(), peer);
-        self.handle(Input::PeerUp { peer });
-    }
-
-    /// Closes a connection that is of no more use, and reports the link as down if it was up.
-    fn link_ended(&mut self, link: LinkId, ending: &Ending) {
-        let Some(member) = self.peers.members.get_mut(&link.peer) else { return };
-        let was_up = member.is_up();
-        if member.end(link.number) && was_up {
-            self.down(link.peer, ending);
+    fn run_link_actions(&mut self) {
+        while let Some(action) = self.peers.links.poll_action() {
+            if !matches!(action, Action::Frame { .. } | Action::KeepAlive { .. }) {
+                // The time of the next dial may have changed.
+                self.peers.dialler.wake_by_ref();
+            }
+            self.run_link_action(action);
         }
     }
 
-    fn cannot_reach(&mut self, peer: NodeId, address: &Address, error: &HandshakeError) {
-        self.peers.log.cannot_reach(self.clock.now(), peer, address, error);
+    fn run_link_action(&mut self, action: Action) {
+        let peers = &mut self.peers;
+        match action {
+            Action::Dial { id, peer } => {
+                let member = peers.members.get(&peer).expect("only current members are dialled");
+                peers.dials.push_back((id, member.address.clone()));
+                peers.connections.insert(id, Connection::dialled());
+            }
+            Action::Send { id, message } => peers.operate(id, |connection| connection.send(message.into())),
+            Action::KeepAlive { id } => peers.operate(id, Connection::send_keep_alive),
+            Action::Resume { id } => peers.connections.get(&id).into_iter().for_each(Connection::wake),
+            Action::Release { id, how } => {
+                if let Some(connection) = peers.connections.get_mut(&id) {
+                    connection.release(how);
+                }
+            }
+            Action::Up { peer } => {
+                if peers.unmet.remove(&peer) && peers.unmet.is_empty() {
+                    peers.waits_for_leaders.wake_by_ref();
+                }
+                peers.log.up(self.clock.now(), peer);
+                self.handle(Input::PeerUp { peer });
+            }
+            Action::Frame { peer, frame } => self.handle(Input::PeerFrame { peer, frame }),
+            Action::Down { peer, why } => {
+                let now = self.clock.now();
+                peers.log.down(now, peer, &why);
+                if let Some(member) = peers.members.get_mut(&peer) {
+                    member.lost_at = Some(now);
+                }
+                self.handle(Input::PeerDown { peer });
+            }
+            Action::DialFailed { peer, error } => {
+                if let Some(member) = peers.members.get(&peer) {
+                    peers.log.cannot_reach(self.clock.now(), peer, &member.address, &error);
+                }
+            }
+            Action::AcceptFailed { id, error } => {
+                if let Some(from) = peers.connections.get(&id).and_then(Connection::accepted_from) {
+                    self.turned_away(from, &error);
+                }
+            }
+        }
     }
 
     fn turned_away(&mut self, from: SocketAddr, error: &HandshakeError) {
@@ -365,19 +237,6 @@ impl<S: Stream> Node<S> {
             _ => None,
         };
         self.peers.log.turned_away(self.clock.now(), who, from, error);
-    }
-}
-
-/// Whether the task of a connection goes on after a step. The task ends when the connection is
-/// closed. If the connection has failed, the node is told first.
-fn went_on<S: Stream>(went: Option<Result<(), Ending>>, id: LinkId, node: &SharedNode<S>) -> Poll<()> {
-    match went {
-        None => Poll::Ready(()),
-        Some(Ok(())) => Poll::Pending,
-        Some(Err(ending)) => {
-            node.borrow_mut().link_ended(id, &ending);
-            Poll::Ready(())
-        }
     }
 }
 

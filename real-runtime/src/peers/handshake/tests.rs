@@ -1,7 +1,8 @@
+use super::exchange::{DIALLED, unproven};
 use super::{
-    ANYBODY, Challenge, HEADER_BYTES, HandshakeError, Header, Hello, INVITED, Identity, Message, Nonce,
-    OPERATOR, Peer, Refusal, Secret, answer, dial,
+    ANYBODY, HandshakeError, INVITED, Identity, Nonce, OPERATOR, Peer, Refusal, Secret, answer, dial,
 };
+use crate::peers::hello::{Challenge, HEADER_BYTES, Header, Hello, Message};
 use broker_core::ids::NodeId;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -287,8 +288,7 @@ fn a_life_that_is_changed_on_the_way_breaks_the_proof() {
             let Message::Hello(hello) = next(&mut far).await else { panic!("it introduces itself") };
             let mut challenge = Challenge { life: 5, nonce: [4; 32], proof: [0; 32] };
             let hello_bytes = Message::Hello(hello).encode();
-            challenge.proof =
-                member(2).secret.prove(&[super::DIALLED, &hello_bytes, &super::unproven(&challenge)]);
+            challenge.proof = member(2).secret.prove(&[DIALLED, &hello_bytes, &unproven(&challenge)]);
             challenge.life = 6;
             far.write_all(&Message::Challenge(challenge).encode()).await.expect("room");
             next(&mut far).await

@@ -3,6 +3,7 @@
 
 mod members;
 mod memory;
+mod unpaired;
 
 use super::{Membership, Node, SharedNode};
 use crate::auth::Anonymous;
@@ -12,6 +13,7 @@ use crate::node::{Authenticator, Bounds, Parts, Turns};
 use crate::peers::Secret;
 use crate::peers::frames::{FRAME_BYTES_MAX, read_frame};
 use crate::peers::handshake::{Identity, answer, dial};
+use crate::peers::links::SILENCE_MAX;
 use crate::storage::{Reports, Storage, StorageError};
 use crate::tasks::{run, run_in_leaps};
 use broker_core::event::Event;
@@ -270,7 +272,7 @@ fn a_silent_member_is_given_up_and_an_idle_one_is_not() {
     run(async {
         let net = Memory::default();
         let (one, two) = pair(&net).await;
-        sleep(super::connection::SILENCE_MAX + Duration::from_millis(500)).await;
+        sleep(SILENCE_MAX + Duration::from_millis(500)).await;
         assert_eq!(one.told(), [Told::Up(2)], "keep-alives are enough");
         let way = net.way_to(1);
         way.set(&way.muted, true);
@@ -314,7 +316,7 @@ fn no_member_is_read_while_the_disk_is_behind_and_that_is_not_silence() {
         let (one, two) = pair(&Memory::default()).await;
         two.disk.full.set(true);
         one.say(2, &[Bytes::from_static(b"x")]);
-        sleep(super::connection::SILENCE_MAX + Duration::from_millis(500)).await;
+        sleep(SILENCE_MAX + Duration::from_millis(500)).await;
         assert_eq!(two.told(), [Told::Up(1)]);
         two.disk.full.set(false);
         two.disk.waker.borrow().as_ref().expect("it is polled").wake_by_ref();

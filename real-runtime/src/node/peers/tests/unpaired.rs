@@ -1,0 +1,102 @@
+//! Tests connections whose counterpart in the other direction is missing. The test plays member 2.
+
+use super::memory::{Line, Memory};
+use super::{LONG, Member, Told, addresses, identity, run_in_leaps};
+use crate::net::{Listener, Net as _};
+use crate::peers::frames::read_frame;
+use crate::peers::handshake::{answer, dial};
+use broker_core::ids::NodeId;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::{Instant, timeout};
+
+/// Dials member 1.
+async fn dial_one(net: &Memory) -> Line {
+    let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("it listens");
+    dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await.expect("a member");
+    line
+}
+
+/// Answers the next dial of member 1.
+async fn answer_one(listener: &mut impl Listener<Stream = Line>) -> Line {
+    let (mut line, _) = timeout(LONG, listener.accept()).await.expect("in time").expect("it dials");
+    answer(&mut line, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");
+    line
+}
+
+/// Waits until member 1 closes `line`.
+async fn until_closed(line: &mut Line) {
+    let end = timeout(LONG, read_frame(line)).await;
+    assert!(matches!(end, Ok(Ok(None))), "{end:?}");
+}
+
+#[test]
+fn an_inbound_connection_that_has_ended_is_not_paired() {
+    for last_bytes in [&b""[..], b"\x05\0\0\0stale", b"\x09\0\0\0half"] {
+        run_in_leaps(async {
+            let net = Memory::default();
+            let one = Member::start(&net, 1, 1, &addresses(2)).await;
+            let mut stale = dial_one(&net).await;
+            stale.write_all(last_bytes).await.expect("room");
+            stale.shutdown().await.expect("it is open");
+            until_closed(&mut stale).await;
+            let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
+            let _outbound = answer_one(&mut listener).await;
+            let mut inbound = dial_one(&net).await;
+            inbound.write_all(b"\x05\0\0\0fresh").await.expect("room");
+            one.until("the frame", |told| told.len() > 1).await;
+            assert_eq!(one.told(), [Told::Up(2), Told::Frame(2, "fresh".into())]);
+        });
+    }
+}
+
+#[test]
+fn early_frames_are_held_up_to_a_bound_and_delivered_after_peer_up() {
+    run_in_leaps(async {
+        let net = Memory::default();
+        let one = Member::start(&net, 1, 1, &addresses(2)).await;
+        let mut inbound = dial_one(&net).await;
+        let frame = [&1_000_u32.to_le_bytes()[..], &[7; 1_000]].concat();
+        let frames = frame.repeat(1_000);
+        let mut writing = Box::pin(inbound.write_all(&frames));
+        assert!(timeout(Duration::from_millis(100), &mut writing).await.is_err(), "it stops reading");
+        assert_eq!(one.told(), []);
+        let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
+        let _outbound = answer_one(&mut listener).await;
+        timeout(LONG, writing).await.expect("it reads again").expect("it is open");
+        one.until("all frames", |told| told.len() > 1_000).await;
+        let mut expected = vec![Told::Frame(2, vec![7; 1_000].into()); 1_001];
+        expected[0] = Told::Up(2);
+        assert_eq!(one.told(), expected);
+    });
+}
+
+#[test]
+fn unpaired_connections_time_out() {
+    run_in_leaps(async {
+        let net = Memory::default();
+        let one = Member::start(&net, 1, 1, &addresses(2)).await;
+        until_closed(&mut dial_one(&net).await).await;
+        let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
+        until_closed(&mut answer_one(&mut listener).await).await;
+        answer_one(&mut listener).await;
+        assert_eq!(one.told(), []);
+    });
+}
+
+#[test]
+fn a_member_whose_links_fail_at_once_is_dialled_with_backoff() {
+    run_in_leaps(async {
+        let net = Memory::default();
+        let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
+        let one = Member::start(&net, 1, 1, &addresses(2)).await;
+        let begun = Instant::now();
+        for links in 1..=20 {
+            let _inbound = dial_one(&net).await;
+            let _outbound = answer_one(&mut listener).await;
+            one.until_up(2, links).await;
+        }
+        // In simulated time. From the sixth delay on, each is at least half a second.
+        assert!(begun.elapsed() >= Duration::from_secs(6), "{:?}", begun.elapsed());
+    });
+}

@@ -1,0 +1,103 @@
+//! The state of the link with one member: its two connections, and when to dial next.
+
+use super::api::ConnectionId;
+use super::backoff::Backoff;
+use broker_core::rng::Rng;
+use broker_core::time::{Duration, Instant};
+
+/// A link that was up this long resets the backoff.
+const STABLE: Duration = Duration::from_secs(1);
+
+/// Another member.
+#[derive(Debug)]
+pub(super) struct Member {
+    /// The highest life ever seen. Both established connections belong to it.
+    pub(super) life: u64,
+    pub(super) outbound: Outbound,
+    /// The established connection that the member has dialled.
+    pub(super) inbound: Option<ConnectionId>,
+    /// The latest connection that has been `inbound`.
+    pub(super) inbound_latest: ConnectionId,
+    /// `Some` while the link is up.
+    pub(super) up: Option<Up>,
+    /// `Some` for a former member, which is neither dialled nor let in.
+    pub(super) forget_at: Option<Instant>,
+    pub(super) backoff: Backoff,
+    rng: Rng,
+}
+
+/// The connection that this node dials. There is one at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outbound {
+    Waiting { until: Instant },
+    Dialling(ConnectionId),
+    Established(ConnectionId),
+}
+
+/// A link that is up.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Up {
+    pub(super) since: Instant,
+    /// The connection on which this node sends frames.
+    pub(super) carrier: ConnectionId,
+}
+
+impl Member {
+    /// A member that is due to be dialled.
+    pub(super) fn new(rng: Rng) -> Self {
+        Member {
+            life: 0,
+            outbound: Outbound::Waiting { until: Instant::ZERO },
+            inbound: None,
+            inbound_latest: ConnectionId::default(),
+            up: None,
+            forget_at: None,
+            backoff: Backoff::default(),
+            rng,
+        }
+    }
+
+    pub(super) fn is_former(&self) -> bool {
+        self.forget_at.is_some()
+    }
+
+    /// When to forget a former member, or to dial a current one.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match self.outbound {
+            _ if self.is_former() => self.forget_at,
+            // The member has dialled this node, so it is probably reachable.
+            Outbound::Waiting { .. } if self.inbound.is_some() && self.backoff.may_skip => {
+                Some(Instant::ZERO)
+            }
+            Outbound::Waiting { until } => Some(until),
+            Outbound::Dialling(_) | Outbound::Established(_) => None,
+        }
+    }
+
+    pub(super) fn begin_dial(&mut self, now: Instant, id: ConnectionId) {
+        if matches!(self.outbound, Outbound::Waiting { until } if now < until) {
+            self.backoff.may_skip = false;
+        }
+        self.outbound = Outbound::Dialling(id);
+    }
+
+    /// Schedules the next dial, because the outbound connection is gone.
+    pub(super) fn back_off(&mut self, now: Instant) {
+        self.outbound = Outbound::Waiting { until: now + self.backoff.next_delay(&mut self.rng) };
+    }
+
+    /// Marks the link as down, and returns the established connections. A dial in progress goes on.
+    pub(super) fn disconnect(&mut self, now: Instant) -> impl Iterator<Item = ConnectionId> + use<> {
+        if self.up.take().is_some_and(|up| now.saturating_since(up.since) >= STABLE) {
+            self.backoff = Backoff::default();
+        }
+        let outbound = match self.outbound {
+            Outbound::Established(id) => Some(id),
+            Outbound::Waiting { .. } | Outbound::Dialling(_) => None,
+        };
+        if outbound.is_some() {
+            self.back_off(now);
+        }
+        outbound.into_iter().chain(self.inbound.take())
+    }
+}

@@ -1,0 +1,411 @@
+//! The links of one node with the other members, as a sans-IO state machine. It decides when to
+//! dial, runs the handshakes, pairs connections into links and times them out. It knows no sockets,
+//! addresses or clocks.
+//!
+//! ```text
+//!            one connection is established        the other one is: Up
+//!   down ───────────────────────────────► unpaired ────────────────────► up
+//!    ▲                                       │ it ends or times out      │
+//!    └───────────────────────────────────────┴───────────────────────────┘
+//!                                   either ends: both are closed, Down
+//! ```
+//!
+//! Safety: frames are delivered only between `Up` and `Down`, a connection belongs to at most one
+//! such period, and both connections of a link belong to the same life of the member.
+//!
+//! Liveness: every connection that is not part of a link has a timeout or proves that its dialler
+//! is alive, and every dial that ends is followed by another one after a backoff.
+
+mod api;
+mod backoff;
+mod established;
+mod member;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use api::{Action, ConnectionId, Ending, Interest, Release};
+#[cfg(test)]
+pub(crate) use established::SILENCE_MAX;
+
+use super::handshake::{
+    Exchange, HANDSHAKE_TIMEOUT, HandshakeError, INVITED, Identity, Met, Nonce, OPERATOR, Step,
+};
+use backoff::Backoff;
+use broker_core::ids::NodeId;
+use broker_core::rng::Rng;
+use broker_core::time::{Duration, Instant};
+use bytes::Bytes;
+use established::Established;
+use member::{Member, Outbound, Up};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+
+/// How long the link with a former member stays open, so that it can learn that it has left. This
+/// is shorter than the silence after which a link is given up.
+const PARTING: Duration = Duration::from_secs(2);
+
+/// The links of one node.
+///
+/// After every call that takes `&mut self`, the driver carries out [`Links::poll_action`] until it
+/// returns `None`. It calls [`Links::on_timer`] at [`Links::deadline`], and
+/// [`Links::on_connection_timer`] at each [`Links::connection_deadline`]. Events of a connection
+/// that was released are ignored.
+#[derive(Debug)]
+pub(crate) struct Links {
+    us: Identity,
+    rng: Rng,
+    members: BTreeMap<NodeId, Member>,
+    connections: BTreeMap<ConnectionId, Connection>,
+    last_id: ConnectionId,
+    actions: VecDeque<Action>,
+}
+
+#[derive(Debug)]
+enum Connection {
+    /// The resolver has a timeout of its own.
+    Resolving(Dial),
+    Connecting {
+        dial: Dial,
+        deadline: Instant,
+    },
+    /// `dial` is `None` for an accepted connection.
+    Handshaking {
+        dial: Option<Dial>,
+        exchange: Exchange,
+        deadline: Instant,
+    },
+    Established(Established),
+}
+
+/// An attempt to reach a member.
+#[derive(Clone, Copy, Debug)]
+struct Dial {
+    peer: NodeId,
+    begun: Instant,
+}
+
+impl Links {
+    /// A node without other members. `seed` determines the jitter of the backoff.
+    pub(crate) fn new(us: Identity, seed: u64) -> Self {
+        Links {
+            us,
+            rng: Rng::from_seed(seed),
+            members: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            last_id: ConnectionId::default(),
+            actions: VecDeque::new(),
+        }
+    }
+
+    /// This node.
+    pub(crate) fn own(&self) -> NodeId {
+        self.us.node
+    }
+
+    /// The connection on which to send frames to `peer`. `None` while the link is down.
+    pub(crate) fn carrier(&self, peer: NodeId) -> Option<ConnectionId> {
+        Some(self.members.get(&peer)?.up?.carrier)
+    }
+
+    /// The number of accepted connections that are still in their handshake.
+    pub(crate) fn inbound_handshakes(&self) -> usize {
+        let is_counted =
+            |connection: &&Connection| matches!(connection, Connection::Handshaking { dial: None, .. });
+        self.connections.values().filter(is_counted).count()
+    }
+
+    /// The next action for the driver.
+    pub(crate) fn poll_action(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// Dials `peer` and lets it in from now on, also if it was removed a moment ago.
+    pub(crate) fn add_member(&mut self, peer: NodeId) {
+        let member =
+            self.members.entry(peer).or_insert_with(|| Member::new(self.rng.fork(&peer.to_string())));
+        member.forget_at = None;
+    }
+
+    /// Stops dialling `peer` and letting it in. Its link stays open for a moment.
+    pub(crate) fn remove_member(&mut self, now: Instant, peer: NodeId) {
+        self.cancel_dial(now, peer);
+        if let Some(member) = self.members.get_mut(&peer) {
+            member.forget_at.get_or_insert(now + PARTING);
+        }
+    }
+
+    /// Closes all connections with `peer` and dials it at once, because its address has changed.
+    pub(crate) fn on_address_changed(&mut self, now: Instant, peer: NodeId) {
+        self.cancel_dial(now, peer);
+        self.disconnect(now, peer, Ending::Moved);
+        if let Some(member) = self.members.get_mut(&peer) {
+            member.backoff = Backoff::default();
+            member.outbound = Outbound::Waiting { until: now };
+        }
+    }
+
+    /// When [`Links::on_timer`] is due.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.members.values().filter_map(Member::deadline).min()
+    }
+
+    /// Dials the members that are due, and forgets former members.
+    pub(crate) fn on_timer(&mut self, now: Instant) {
+        let due = self.members.iter().filter(|(_, member)| member.deadline().is_some_and(|at| at <= now));
+        let due: Vec<(NodeId, bool)> = due.map(|(peer, member)| (*peer, member.is_former())).collect();
+        for (peer, is_former) in due {
+            if is_former {
+                self.disconnect(now, peer, Ending::Left);
+                self.members.remove(&peer);
+            } else {
+                let id = self.insert(Connection::Resolving(Dial { peer, begun: now }));
+                self.member(peer).begin_dial(now, id);
+                self.actions.push_back(Action::Dial { id, peer });
+            }
+        }
+    }
+
+    /// The address of a dial is resolved. Starts the timeout for connecting and the handshake.
+    pub(crate) fn on_resolved(&mut self, now: Instant, id: ConnectionId) {
+        if let Some(connection) = self.connections.get_mut(&id)
+            && let Connection::Resolving(dial) = *connection
+        {
+            *connection = Connection::Connecting { dial, deadline: now + HANDSHAKE_TIMEOUT };
+        }
+    }
+
+    /// A dial has connected. `nonce` must be fresh and random.
+    pub(crate) fn on_connected(&mut self, id: ConnectionId, nonce: Nonce) {
+        if let Some(connection) = self.connections.get_mut(&id)
+            && let Connection::Connecting { dial, deadline } = *connection
+        {
+            let (exchange, message) = Exchange::dial(&self.us, dial.peer, nonce);
+            *connection = Connection::Handshaking { dial: Some(dial), exchange, deadline };
+            self.actions.push_back(Action::Send { id, message });
+        }
+    }
+
+    /// The listener has accepted a connection. `nonce` must be fresh and random. `wall_s` is the
+    /// time in seconds since 1970.
+    pub(crate) fn on_accepted(&mut self, now: Instant, wall_s: u64, nonce: Nonce) -> ConnectionId {
+        let exchange = Exchange::answer(nonce, wall_s);
+        self.insert(Connection::Handshaking { dial: None, exchange, deadline: now + HANDSHAKE_TIMEOUT })
+    }
+
+    /// How to read from a connection.
+    pub(crate) fn interest(&self, id: ConnectionId) -> Interest {
+        match self.connections.get(&id) {
+            Some(Connection::Handshaking { exchange, .. }) => Interest::Handshake(exchange.bytes_wanted()),
+            Some(Connection::Established(established)) => established.interest(),
+            Some(Connection::Resolving(_) | Connection::Connecting { .. }) | None => Interest::Paused,
+        }
+    }
+
+    /// Bytes have arrived, no more than [`Links::interest`] allows.
+    pub(crate) fn on_bytes(&mut self, now: Instant, id: ConnectionId, mut bytes: Bytes) {
+        match self.connections.get_mut(&id) {
+            Some(Connection::Handshaking { dial, exchange, .. }) => {
+                let life_least = |peer| current(&self.members, peer).map(|member| member.life);
+                let (dial, step) = (*dial, exchange.receive(&mut bytes, &self.us, life_least));
+                assert!(bytes.is_empty(), "the driver has read more than the handshake wanted");
+                self.on_step(now, id, dial, step);
+            }
+            Some(Connection::Established(established)) => {
+                let peer = established.peer;
+                let deliver = |frame| self.actions.push_back(Action::Frame { peer, frame });
+                if let Err(why) = established.receive(now, bytes, deliver) {
+                    self.disconnect(now, peer, why);
+                }
+            }
+            Some(Connection::Resolving(_) | Connection::Connecting { .. }) | None => {}
+        }
+    }
+
+    /// The driver has deferred a read because of backpressure. That time is not silence.
+    pub(crate) fn on_read_deferred(&mut self, now: Instant, id: ConnectionId) {
+        if let Some(Connection::Established(established)) = self.connections.get_mut(&id) {
+            established.restart_silence_timer(now);
+        }
+    }
+
+    /// A connection has ended, or could not be made.
+    pub(crate) fn on_closed(&mut self, now: Instant, id: ConnectionId, why: Ending) {
+        match self.connections.get(&id) {
+            Some(Connection::Established(established)) => self.disconnect(now, established.peer, why),
+            Some(Connection::Resolving(dial) | Connection::Connecting { dial, .. }) => {
+                self.fail(now, id, Some(*dial), why.into(), Release::Abort);
+            }
+            Some(Connection::Handshaking { dial, .. }) => {
+                self.fail(now, id, *dial, why.into(), Release::Abort);
+            }
+            None => {}
+        }
+    }
+
+    /// When [`Links::on_connection_timer`] is due.
+    pub(crate) fn connection_deadline(&self, id: ConnectionId) -> Option<Instant> {
+        match self.connections.get(&id)? {
+            Connection::Resolving(_) => None,
+            Connection::Connecting { deadline, .. } | Connection::Handshaking { deadline, .. } => {
+                Some(*deadline)
+            }
+            Connection::Established(established) => Some(established.deadline()),
+        }
+    }
+
+    /// Handles the deadline of a connection, if it has passed. The driver reads first, so that a
+    /// process that was suspended does not take unread bytes for silence.
+    pub(crate) fn on_connection_timer(&mut self, now: Instant, id: ConnectionId) {
+        if self.connection_deadline(id).is_none_or(|deadline| now < deadline) {
+            return;
+        }
+        let Some(Connection::Established(established)) = self.connections.get_mut(&id) else {
+            return self.on_closed(now, id, Ending::Failed(io::ErrorKind::TimedOut.into()));
+        };
+        let peer = established.peer;
+        match established.on_timer(now) {
+            Ok(()) => self.actions.push_back(Action::KeepAlive { id }),
+            Err(why) => {
+                if matches!(why, Ending::Unpaired) {
+                    self.actions.push_back(Action::DialFailed { peer, error: Ending::Unpaired.into() });
+                }
+                self.disconnect(now, peer, why);
+            }
+        }
+    }
+
+    fn on_step(&mut self, now: Instant, id: ConnectionId, dial: Option<Dial>, step: Step) {
+        let send = |message| Action::Send { id, message };
+        match step {
+            Step::Incomplete => {}
+            Step::Reply(message) => self.actions.push_back(send(message)),
+            Step::Done { met, reply } => {
+                self.actions.extend(reply.map(send));
+                self.on_authenticated(now, id, dial, met);
+            }
+            Step::Failed { error, reply } => {
+                let how = if reply.is_some() { Release::Flush } else { Release::Abort };
+                self.actions.extend(reply.map(send));
+                self.fail(now, id, dial, error, how);
+            }
+        }
+    }
+
+    fn on_authenticated(&mut self, now: Instant, id: ConnectionId, dial: Option<Dial>, met: Met) {
+        let (peer, life) = (met.peer.node, met.peer.life);
+        let member = current(&self.members, peer);
+        if dial.is_none() && (peer == OPERATOR || (peer == INVITED && member.is_none())) {
+            return self.release(id, Release::Operator(peer));
+        }
+        // A member dials one connection at a time, so it has given up any that was accepted before
+        // the latest one, even if that handshake completes only now.
+        let is_superseded = |member: &Member| dial.is_none() && id < member.inbound_latest;
+        let Some(member) = member.filter(|member| life >= member.life && !is_superseded(member)) else {
+            return self.abandon(now, id, dial, Release::Abort);
+        };
+        if life > member.life {
+            self.disconnect(now, peer, Ending::StartedAnew);
+            let member = self.member(peer);
+            member.life = life;
+            member.backoff.may_skip = true;
+        } else if dial.is_none() && member.inbound.is_some() {
+            self.disconnect(now, peer, Ending::Replaced);
+        }
+        let own = self.us.node;
+        let member = self.member(peer);
+        let established = if let Some(dial) = dial {
+            member.outbound = Outbound::Established(id);
+            Established::outbound(now, own, met, dial.begun)
+        } else {
+            (member.inbound, member.inbound_latest) = (Some(id), id);
+            Established::inbound(now, own, met)
+        };
+        self.connections.insert(id, Connection::Established(established));
+        self.pair(now, peer);
+    }
+
+    /// Brings the link up if both connections are established.
+    fn pair(&mut self, now: Instant, peer: NodeId) {
+        let member = self.member(peer);
+        let (Outbound::Established(outbound), Some(inbound)) = (member.outbound, member.inbound) else {
+            return;
+        };
+        self.actions.push_back(Action::Up { peer });
+        let mut talks_back = self.us.node > peer;
+        for id in [outbound, inbound] {
+            let Some(Connection::Established(established)) = self.connections.get_mut(&id) else {
+                unreachable!("a member's connection is released only with its link");
+            };
+            talks_back &= established.talks_back;
+            if established.interest() == Interest::Paused {
+                self.actions.push_back(Action::Resume { id });
+            }
+            self.actions.extend(established.pair(now).into_iter().map(|frame| Action::Frame { peer, frame }));
+        }
+        self.member(peer).up = Some(Up { since: now, carrier: if talks_back { inbound } else { outbound } });
+    }
+
+    /// Closes the established connections with `peer`, and reports the link as down if it was up.
+    fn disconnect(&mut self, now: Instant, peer: NodeId, why: Ending) {
+        let Some(member) = self.members.get_mut(&peer) else { return };
+        let was_up = member.up.is_some();
+        for id in member.disconnect(now) {
+            self.release(id, Release::Abort);
+        }
+        if was_up {
+            self.actions.push_back(Action::Down { peer, why });
+        }
+    }
+
+    fn cancel_dial(&mut self, now: Instant, peer: NodeId) {
+        if let Some(member) = self.members.get_mut(&peer)
+            && let Outbound::Dialling(id) = member.outbound
+        {
+            member.back_off(now);
+            self.release(id, Release::Abort);
+        }
+    }
+
+    /// Reports and abandons a connection that is not established.
+    fn fail(
+        &mut self,
+        now: Instant,
+        id: ConnectionId,
+        dial: Option<Dial>,
+        error: HandshakeError,
+        how: Release,
+    ) {
+        self.actions.push_back(match dial {
+            Some(Dial { peer, .. }) => Action::DialFailed { peer, error },
+            None => Action::AcceptFailed { id, error },
+        });
+        self.abandon(now, id, dial, how);
+    }
+
+    fn abandon(&mut self, now: Instant, id: ConnectionId, dial: Option<Dial>, how: Release) {
+        if let Some(dial) = dial {
+            self.member(dial.peer).back_off(now);
+        }
+        self.release(id, how);
+    }
+
+    fn insert(&mut self, connection: Connection) -> ConnectionId {
+        self.last_id.0 += 1;
+        self.connections.insert(self.last_id, connection);
+        self.last_id
+    }
+
+    fn release(&mut self, id: ConnectionId, how: Release) {
+        self.connections.remove(&id);
+        self.actions.push_back(Action::Release { id, how });
+    }
+
+    fn member(&mut self, peer: NodeId) -> &mut Member {
+        self.members.get_mut(&peer).expect("a member is forgotten only after its connections")
+    }
+}
+
+/// The member with this number, unless it is a former one.
+fn current(members: &BTreeMap<NodeId, Member>, peer: NodeId) -> Option<&Member> {
+    members.get(&peer).filter(|member| !member.is_former())
+}

@@ -1,0 +1,157 @@
+//! The invariants of links, from `docs/protocol/links.md`. Nodes are named by their index.
+
+use super::network::SocketId;
+use bytes::{Buf as _, BufMut as _, Bytes};
+use sans_io_sim::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+
+/// The most dials of one member within a second: the first one, five after the shortest delays, and
+/// one that skips its delay. Each restart of the member allows one more.
+const DIALS_A_SECOND_MAX: u64 = 7;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Invariant {
+    /// `Up` and `Down` alternate, and frames come only in between.
+    Alternation,
+    /// A connection belongs to one period of being up, and both of a link to one life.
+    Pairing,
+    /// The frames read in one period are, without gaps, the first ones sent in one period.
+    Prefix,
+    /// A connection that its dialler still uses is not replaced by another one.
+    NoStaleReplacement,
+    DialRate,
+    /// In bounded time after the faults, every link is up, stays up and carries frames.
+    Convergence,
+    /// In the end a node has two connections for each member, and no others.
+    NoLeak,
+}
+
+#[derive(Debug)]
+pub(super) struct Violation {
+    pub(super) invariant: Invariant,
+    details: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}", self.invariant, self.details)
+    }
+}
+
+pub(super) type Verdict = Result<(), Violation>;
+
+impl Invariant {
+    pub(super) fn require(self, holds: bool, details: impl FnOnce() -> String) -> Verdict {
+        if holds { Ok(()) } else { Err(Violation { invariant: self, details: details() }) }
+    }
+}
+
+/// A node, and the member that it links with.
+pub(super) type Link = (usize, usize);
+
+/// A period in which a link is up, at one node.
+#[derive(Debug)]
+struct Period {
+    number: u64,
+    inbound: SocketId,
+    sent: u64,
+    received: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Checker {
+    periods: BTreeMap<Link, Period>,
+    last_period: u64,
+    paired: BTreeSet<SocketId>,
+    /// The period that reads the frames of each period.
+    readers: BTreeMap<u64, u64>,
+    /// The dials of the last second.
+    dials: BTreeMap<Link, VecDeque<Instant>>,
+    /// When a link last went up or down.
+    pub(super) changed_at: Instant,
+}
+
+impl Checker {
+    pub(super) fn on_dial(&mut self, now: Instant, link: Link, restarts_of_peer: u64) -> Verdict {
+        let dials = self.dials.entry(link).or_default();
+        dials.retain(|at| now.saturating_since(*at) < Duration::from_secs(1));
+        dials.push_back(now);
+        let holds = dials.len() as u64 <= DIALS_A_SECOND_MAX + restarts_of_peer;
+        Invariant::DialRate
+            .require(holds, || format!("{link:?} was dialled {} times in a second", dials.len()))
+    }
+
+    /// The backoff of `link` begins anew, because of a change of the members.
+    pub(super) fn forget_dials(&mut self, link: Link) {
+        self.dials.remove(&link);
+    }
+
+    pub(super) fn on_crash(&mut self, node: usize) {
+        self.periods.retain(|link, _| link.0 != node);
+        self.dials.retain(|link, _| link.0 != node);
+    }
+
+    /// `sockets` are the outbound and the inbound one. `lives` are those at their other ends.
+    pub(super) fn on_up(
+        &mut self,
+        now: Instant,
+        link: Link,
+        sockets: [SocketId; 2],
+        lives: [u64; 2],
+    ) -> Verdict {
+        self.changed_at = now;
+        self.last_period += 1;
+        let period = Period { number: self.last_period, inbound: sockets[1], sent: 0, received: 0 };
+        let was_down = self.periods.insert(link, period).is_none();
+        Invariant::Alternation.require(was_down, || format!("{link:?} is up twice"))?;
+        let are_new = sockets.into_iter().all(|socket| self.paired.insert(socket));
+        Invariant::Pairing.require(are_new, || format!("{link:?} reuses one of {sockets:?}"))?;
+        Invariant::Pairing.require(lives[0] == lives[1], || format!("{link:?} pairs the lives {lives:?}"))
+    }
+
+    /// Returns the inbound socket of the link.
+    pub(super) fn on_down(&mut self, now: Instant, link: Link) -> Result<SocketId, Violation> {
+        self.changed_at = now;
+        self.period(link)?;
+        Ok(self.periods.remove(&link).expect("the link is up").inbound)
+    }
+
+    /// The next frame to send on `link`, of at least `bytes` bytes. `None` while the link is down.
+    pub(super) fn next_frame(&mut self, link: Link, bytes: usize) -> Option<Vec<u8>> {
+        let period = self.periods.get_mut(&link)?;
+        let mut frame = Vec::new();
+        frame.put_u64(period.number);
+        frame.put_u64(period.sent);
+        frame.extend_from_slice(&vec![0; bytes]);
+        period.sent += 1;
+        Some(frame)
+    }
+
+    pub(super) fn on_frame(&mut self, link: Link, mut frame: Bytes) -> Verdict {
+        let (sender, sequence) = (frame.get_u64(), frame.get_u64());
+        let period = self.period(link)?;
+        let (number, expected) = (period.number, period.received);
+        period.received += 1;
+        let reader = *self.readers.entry(sender).or_insert(number);
+        Invariant::Prefix.require(sequence == expected && reader == number, || {
+            format!(
+                "{link:?} reads frame {sequence} of period {sender} as frame {expected} of period {number}"
+            )
+        })
+    }
+
+    /// Checks that `link` is up at both ends, and that every frame sent on it has arrived.
+    pub(super) fn at_end(&self, link: Link) -> Verdict {
+        let (sender, reader) = (self.periods.get(&link), self.periods.get(&(link.1, link.0)));
+        let holds = sender.zip(reader).is_some_and(|(sender, reader)| sender.sent == reader.received);
+        Invariant::Convergence.require(holds, || format!("{link:?} ends as {sender:?} and {reader:?}"))
+    }
+
+    fn period(&mut self, link: Link) -> Result<&mut Period, Violation> {
+        let details = || format!("{link:?} reports a frame or its end while it is down");
+        self.periods
+            .get_mut(&link)
+            .ok_or_else(|| Violation { invariant: Invariant::Alternation, details: details() })
+    }
+}
