@@ -26,6 +26,7 @@ mod real_clients_others;
 mod real_clients_paho;
 mod real_scenarios;
 mod released_program;
+mod restarts;
 mod tidy;
 mod timeline;
 mod torture;
