@@ -35,7 +35,10 @@ const NEVER: [&str; 12] = [
 /// may be lost for good, or if other nodes must lead in the end.
 fn needs_others(story: &Story, seed: u64) -> bool {
     let Scenario { faults, phases, .. } = story.scenario(seed);
-    phases.until_led || faults.iter().any(|fault| matches!(fault.kind, FaultKind::Replace { lost: true, .. }))
+    phases.until_led
+        || faults.iter().any(|fault| {
+            matches!(fault.kind, FaultKind::Replace { lost: true, .. } | FaultKind::PermanentFailure { .. })
+        })
 }
 
 fn tell(story: &Story, seed: u64) -> Trial {

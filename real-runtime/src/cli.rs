@@ -114,7 +114,8 @@ pub fn parse() -> Request {
     let matches = command().get_matches();
     let carried_out = makers::carry_out(&matches)
         .or_else(|| watchers::carry_out(&matches))
-        .or_else(|| bench::carry_out(&matches));
+        .or_else(|| bench::carry_out(&matches))
+        .or_else(|| dev_with_replicas(&matches));
     match carried_out {
         None => request(&matches),
         Some(Ok(())) => std::process::exit(0),
@@ -179,7 +180,14 @@ fn passwd(matches: &ArgMatches) -> PasswdArgs {
     }
 }
 
-fn dev_args() -> [Arg; 5] {
+/// Runs `quorate dev --replicas N`, which [`DevArgs`] cannot express.
+fn dev_with_replicas(matches: &ArgMatches) -> Option<Result<(), crate::failure::Failure>> {
+    let options = matches.subcommand_matches("dev")?;
+    let replicas = *options.get_one::<u8>("replicas")?;
+    Some(crate::dev::run_with_replicas(&dev(options), Some(replicas)))
+}
+
+fn dev_args() -> [Arg; 6] {
     [
         Arg::new("architecture")
             .long("architecture")
@@ -202,6 +210,7 @@ fn dev_args() -> [Arg; 5] {
             .value_parser(value_parser!(PathBuf))
             .help("The folder for all nodes; it is kept between runs [default: ./quorate-dev]"),
         flag("no-restart", "Do not restart nodes that have ended"),
+        crate::replica_count::option(),
     ]
 }
 
@@ -287,6 +296,10 @@ fn members_command() -> Command {
                 .arg(node("NEW", "The number of the node, which no member ever had"))
                 .arg(address()),
         )
+        .subcommand(
+            change("replicas", "Change how many members hold each shard; 5 tolerate two node failures")
+                .arg(crate::replica_count::argument().required(true).help("The new replica count")),
+        )
 }
 
 fn flag(name: &'static str, help: &'static str) -> Arg {
@@ -328,6 +341,7 @@ fn change(name: &str, matches: &ArgMatches) -> Change {
         "drain" => Change::Drain(node("NODE")),
         "serve" => Change::Serve(node("NODE")),
         "leave" => Change::Leave(node("NODE")),
+        "replicas" => Change::Replicas(*matches.get_one::<u8>("replicas").expect("clap requires it")),
         _ => Change::Replace { old: node("OLD"), new: node("NEW"), address: address() },
     }
 }

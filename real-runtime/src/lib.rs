@@ -68,6 +68,8 @@ pub mod process;
 #[cfg(not(madsim))]
 pub mod reload;
 #[cfg(not(madsim))]
+mod replica_count;
+#[cfg(not(madsim))]
 pub mod serve;
 #[cfg(all(not(madsim), any(target_os = "linux", target_os = "android")))]
 mod shelf;

@@ -27,6 +27,7 @@ mod real_clients_paho;
 mod real_scenarios;
 mod released_program;
 mod restarts;
+mod replicas;
 mod tidy;
 mod timeline;
 mod torture;

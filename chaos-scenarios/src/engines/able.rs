@@ -50,6 +50,8 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::Join { .. }
         | FaultKind::Leave { .. }
         | FaultKind::Drain { .. }
+        | FaultKind::SetReplicas { .. }
+        | FaultKind::PermanentFailure { .. }
         | FaultKind::Replace { .. } => &[Process],
         FaultKind::ClockRate { .. } | FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. } => &[],
     }

@@ -56,6 +56,7 @@ fn swarm(seed: u64) -> Scenario {
     if rng.chance(1, 4) {
         members::change(&mut scenario, &mut rng);
     }
+    members::perhaps_change_replica_count(&mut scenario, &mut rng.fork("replica count"));
     if rng.chance(7, 8) {
         shift(&mut scenario);
     }

@@ -193,6 +193,7 @@ impl<'a> Ground<'a> {
     pub fn is_gone_for_good(&self, node: NodeId) -> bool {
         self.windows.iter().any(|window| match window.kind {
             FaultKind::Leave { node: gone } | FaultKind::Replace { old: gone, .. } => *gone == node,
+            FaultKind::PermanentFailure { node: gone } => *gone == node,
             _ => false,
         })
     }
@@ -309,6 +310,7 @@ fn moves_end(history: &History, kind: &FaultKind) -> Option<Instant> {
         FaultKind::Join { .. }
             | FaultKind::Leave { .. }
             | FaultKind::Drain { .. }
+            | FaultKind::SetReplicas { .. }
             | FaultKind::Replace { .. }
     );
     let moves = |(_, _, event): &(Instant, NodeId, &Event)| {

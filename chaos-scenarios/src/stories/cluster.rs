@@ -40,7 +40,7 @@ use super::Story;
 use std::sync::LazyLock;
 
 /// Stories that are made for several nodes, the swarm first.
-const OWN: [Story; 54] = [
+const OWN: [Story; 56] = [
     crate::generator::cluster::CLUSTER_SWARM,
     queued::STORY,
     gateways::PUBLISHER,
@@ -95,6 +95,8 @@ const OWN: [Story; 54] = [
     leases::WITHIN,
     left_behind::PUBLISH,
     left_behind::RELEASE,
+    members::REPLICA_COUNT,
+    members::TWO_OF_FIVE,
 ];
 
 /// Single-node stories that say nothing, or take too long, in a cluster.

@@ -108,6 +108,7 @@ pub(super) fn commands() -> [Command; 8] {
                          its own name",
                     ),
             )
+            .arg(crate::replica_count::option())
             .after_help("Example:\n  quorate prepare lab 192.168.1.5 192.168.1.6 192.168.1.7"),
         Command::new("invite")
             .about("Print a token with which a new machine joins a cluster that `quorate prepare` made")
@@ -206,12 +207,15 @@ pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
                 days: options.get_one::<u16>("days").copied().unwrap_or(certs::DAYS),
             }))
         }
-        ("prepare", options) => Some(prepare::run(&PrepareArgs {
-            folder: options.get_one::<PathBuf>("folder").cloned().expect("clap requires DIR"),
-            addresses: options.get_many("addresses").into_iter().flatten().cloned().collect(),
-            passwords: options.get_one::<PathBuf>("passwords").cloned().expect("it has a default"),
-            rules: options.get_one::<PathBuf>("rules").cloned(),
-        })),
+        ("prepare", options) => Some(prepare::run_with_replicas(
+            &PrepareArgs {
+                folder: options.get_one::<PathBuf>("folder").cloned().expect("clap requires DIR"),
+                addresses: options.get_many("addresses").into_iter().flatten().cloned().collect(),
+                passwords: options.get_one::<PathBuf>("passwords").cloned().expect("it has a default"),
+                rules: options.get_one::<PathBuf>("rules").cloned(),
+            },
+            options.get_one::<u8>("replicas").copied(),
+        )),
         ("invite", options) => Some(invite(&InviteArgs {
             folder: options.get_one::<PathBuf>("folder").cloned().expect("clap requires DIR"),
             host: options.get_one::<Host>("host").cloned().expect("clap requires ADDRESS"),

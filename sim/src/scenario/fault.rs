@@ -355,4 +355,14 @@ pub enum FaultKind {
         /// The share of lost packets, at most 100.
         percent: u8,
     },
+    /// The operator changes the number of replicas of every group.
+    SetReplicas {
+        /// The new replica count.
+        replicas: u8,
+    },
+    /// The node loses power at the start and never comes back. It stays a member.
+    PermanentFailure {
+        /// The node.
+        node: NodeId,
+    },
 }

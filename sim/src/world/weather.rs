@@ -115,6 +115,8 @@ impl World<'_> {
             FaultKind::Join { .. }
             | FaultKind::Leave { .. }
             | FaultKind::Drain { .. }
+            | FaultKind::SetReplicas { .. }
+            | FaultKind::PermanentFailure { .. }
             | FaultKind::Replace { .. } => self.members_begin(kind),
             FaultKind::Reset { client } => {
                 let road = &mut self.roads[client.index()];

@@ -38,6 +38,8 @@ pub(super) struct Unsynced {
     messages: Vec<Message>,
     /// The machine with which it continues.
     pub(super) machine: Option<(Index, Vec<Bytes>)>,
+    /// Whether it records that a configuration change is committed.
+    pub(super) reconfigures: bool,
 }
 
 /// What the crate has handed out and that is not applied yet.
@@ -408,7 +410,8 @@ impl RaftGroup {
     fn take_ready(&mut self, log: &mut NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
         let mut ready = self.raw.ready();
         let machine = if ready.snapshot().is_empty() { None } else { self.install(log) };
-        self.record(&mut ready, machine.is_some(), log);
+        let reconfigures = super::members::commits_configuration(&ready);
+        self.record(&mut ready, machine.is_some() || reconfigures, log);
         self.send_at_once(ready.take_messages(), out);
         self.commits.extend(ready.take_committed_entries().into_iter().map(Handed::Entry));
         self.unsynced.push_back(Unsynced {
@@ -416,16 +419,17 @@ impl RaftGroup {
             needs: self.recorded,
             messages: ready.take_persisted_messages(),
             machine,
+            reconfigures,
         });
         self.raw.advance_append_async(ready);
     }
 
-    fn record(&mut self, ready: &mut Ready, installs: bool, log: &mut NodeLog) {
+    fn record(&mut self, ready: &mut Ready, must_record: bool, log: &mut NodeLog) {
         let hard = hard_state_of(&self.raw.raft.hard_state());
         let entries = ready.take_entries();
         let voted = (hard.term, hard.vote) != (self.hard.term, self.hard.vote);
         // What is committed is told again by a leader: it is written with other things only.
-        if entries.is_empty() && !voted && !installs {
+        if entries.is_empty() && !voted && !must_record {
             return;
         }
         let hard = (hard != self.hard).then(|| {

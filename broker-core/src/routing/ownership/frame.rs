@@ -292,6 +292,8 @@ impl Frame {
     fn level(&self) -> Level {
         match self {
             Frame::Request { op, .. } => op.level(),
+            Frame::Change { change, .. } => change.level(),
+            Frame::Changed { result: Err(Refusal::ReplicaCount(_)), .. } => Level::THIRD,
             Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
             | Frame::Cluster(_)
             | Frame::OutOfLevel(_)

@@ -510,8 +510,8 @@ pub(in crate::config) const OPTIONS: &[OptionDoc] = &[
         "replicas",
         "3",
         "How many members hold each part; all of them if they are fewer. An acknowledgement \
-         waits for the disks of more than half of them. The same on all members. It cannot be \
-         changed later.",
+         waits for the disks of more than half of them. The same on all founders. It applies \
+         only when the cluster is founded; `quorate members replicas` changes the count later.",
     ),
     inside(
         "cluster",

@@ -63,6 +63,8 @@ impl FaultKind {
             | FaultKind::Join { .. }
             | FaultKind::Leave { .. }
             | FaultKind::Drain { .. }
+            | FaultKind::SetReplicas { .. }
+            | FaultKind::PermanentFailure { .. }
             | FaultKind::Replace { .. }
             | FaultKind::Latency { .. }
             | FaultKind::Reset { .. }

@@ -8,7 +8,7 @@ use sans_io_sim::Node;
 
 impl FaultKind {
     /// All names, in alphabetical order.
-    pub const NAMES: [&str; 44] = [
+    pub const NAMES: [&str; 46] = [
         "bit rot",
         "block between nodes",
         "bridge",
@@ -40,8 +40,10 @@ impl FaultKind {
         "packet loss between nodes",
         "partition",
         "pause",
+        "permanent failure",
         "power loss",
         "replaced node",
+        "replica count change",
         "reset",
         "reset between nodes",
         "ring of majorities",
@@ -102,6 +104,8 @@ impl FaultKind {
             FaultKind::Replace { lost: true, .. } => "lost node that is replaced",
             FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. } => "upgrade",
             FaultKind::Stranger { .. } => "stranger",
+            FaultKind::SetReplicas { .. } => "replica count change",
+            FaultKind::PermanentFailure { .. } => "permanent failure",
         }
     }
 
@@ -147,6 +151,8 @@ impl FaultKind {
             FaultKind::Leave { .. } => "a member is to hold nothing, and then to be none",
             FaultKind::Drain { .. } => "a member is to hold nothing for a while",
             FaultKind::Replace { .. } => "a node is to take the place of a member",
+            FaultKind::SetReplicas { .. } => "the operator changes the number of replicas of every group",
+            FaultKind::PermanentFailure { .. } => "a member has lost power, and never comes back",
             FaultKind::LateAck { .. } => "a client answers late",
             FaultKind::NoAck { .. } => "a client does not answer",
             FaultKind::PeerLatency { .. } => "frames from one node to another take longer",
@@ -278,6 +284,7 @@ impl FaultKind {
             | FaultKind::Clog { node }
             | FaultKind::Join { node }
             | FaultKind::Leave { node }
+            | FaultKind::PermanentFailure { node }
             | FaultKind::Drain { node } => here(node),
             FaultKind::Replace { old, new, .. } => here(old) && here(new),
             other => other.node().is_none_or(|node| here(&node)),

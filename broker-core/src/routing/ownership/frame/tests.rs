@@ -5,6 +5,7 @@ use super::{
 use crate::base::format::tests::{hold_bytes, hold_part};
 use crate::base::ids::{Epoch, Incarnation};
 use crate::base::time::WallTime;
+use crate::cluster::{Change, Refusal, ReplicaCountError};
 use crate::codec::packet::{PublishProperties, QoS};
 use crate::shard::tests::attach_as;
 use crate::topic::TopicName;
@@ -73,6 +74,11 @@ fn frames_keep_their_form() {
         ("StillLeads", Frame::StillLeads { shards: [ShardId(0), SHARD].into_iter().collect(), meta: true }),
         ("Identity", Frame::Identity(Some(crate::cluster::identity::ClusterId::Founded(300)))),
         ("Identity", Frame::Identity(Some(crate::cluster::identity::ClusterId::Upgraded(300)))),
+        ("Change", Frame::Change { request: 902, change: Change::Replicas(5) }),
+        (
+            "Changed",
+            Frame::Changed { request: 902, result: Err(Refusal::ReplicaCount(ReplicaCountError::Zero)) },
+        ),
     ];
     hold_bytes("Frame", |bytes| Frame::decode(Level::NEWEST, bytes).ok(), Frame::encode, &new);
     hold_part::<Pushed>("Pushed", &[]);
