@@ -3,6 +3,10 @@
 //! It is the state of the meta group, a deterministic function of that group's entries. Every
 //! member has a copy, which may be old.
 
+mod replica_count;
+
+pub use replica_count::ReplicaCountError;
+
 use super::layout;
 use super::ring::{Ring, Stand, Weight};
 use crate::base::format::{self, UNMARKED, Unreadable, Versions};
@@ -96,6 +100,8 @@ pub enum Change {
         /// Where other members reach the new one.
         address: String,
     },
+    /// Every group gets this many replicas, the meta group included.
+    Replicas(u8),
 }
 
 /// An entry of the meta group. The order of variants is part of the format: new ones go to the end,
@@ -121,11 +127,8 @@ impl MetaOp {
     pub(crate) fn level(&self) -> Level {
         match self {
             MetaOp::Raise { level, .. } => *level,
-            MetaOp::Change(_)
-            | MetaOp::Move { .. }
-            | MetaOp::Settled { .. }
-            | MetaOp::Gone(_)
-            | MetaOp::Lead => Level::FIRST,
+            MetaOp::Change(change) => change.level(),
+            MetaOp::Move { .. } | MetaOp::Settled { .. } | MetaOp::Gone(_) | MetaOp::Lead => Level::FIRST,
         }
     }
 }
@@ -147,6 +150,8 @@ pub enum Refusal {
         /// How many replicas a group has.
         replicas: usize,
     },
+    /// The replica count cannot change as requested.
+    ReplicaCount(ReplicaCountError),
 }
 
 impl fmt::Display for Refusal {
@@ -167,6 +172,7 @@ impl fmt::Display for Refusal {
                 f,
                 "{left} members would be left to hold {replicas} replicas of each shard; add a member first, or replace this one"
             ),
+            Refusal::ReplicaCount(error) => error.fmt(f),
         }
     }
 }
@@ -187,10 +193,14 @@ pub struct Directory {
     assignments: BTreeMap<ShardId, Assignment>,
     #[serde(skip)]
     level: Level,
+    /// `None` until the replica count changes for the first time.
+    #[serde(skip)]
+    founding_replicas: Option<u8>,
 }
 
 /// The versions of a [`Directory`].
-const VERSIONS: Versions = Versions(&[(UNMARKED, Level::FIRST), (1, Level::OWNED_SESSIONS)]);
+const VERSIONS: Versions =
+    Versions(&[(UNMARKED, Level::FIRST), (1, Level::OWNED_SESSIONS), (2, Level::THIRD)]);
 
 impl Directory {
     /// The directory of a new cluster with these members.
@@ -223,12 +233,16 @@ impl Directory {
             former: BTreeSet::new(),
             assignments: BTreeMap::new(),
             level: Level::FIRST,
+            founding_replicas: None,
         }
     }
 
     /// The directory as bytes.
     pub fn encode(&self) -> Bytes {
-        match VERSIONS.of(self.level) {
+        if let Some(founding) = self.founding_replicas {
+            return format::encode_marked(VERSIONS.of(Level::THIRD), &(self, self.level, founding));
+        }
+        match VERSIONS.of(self.level.min(Level::OWNED_SESSIONS)) {
             UNMARKED => format::encode_marked(UNMARKED, self),
             version => format::encode_marked(version, &(self, self.level)),
         }
@@ -245,7 +259,12 @@ impl Directory {
         }
         let directory = match version {
             UNMARKED => format::exactly(value),
-            _ => format::exactly(value).map(|(directory, level)| Directory { level, ..directory }),
+            1 => format::exactly(value).map(|(directory, level)| Directory { level, ..directory }),
+            _ => format::exactly(value).map(|(directory, level, founding)| Directory {
+                level,
+                founding_replicas: Some(founding),
+                ..directory
+            }),
         };
         directory.ok_or(Unreadable::Malformed)
     }
@@ -380,6 +399,7 @@ impl Directory {
     }
 
     fn change(&mut self, change: &Change) -> Result<bool, Refusal> {
+        self.check_level(change)?;
         match change {
             Change::Join { node, member } => {
                 if self.members.get(node).is_some_and(|held| held.address == member.address) {
@@ -393,6 +413,7 @@ impl Directory {
             Change::Leave(node) if self.former.contains(node) => Ok(false),
             Change::Leave(node) => self.stand(*node, Standing::Leaving),
             Change::Replace { old, new, address } => self.replace(*old, *new, address),
+            Change::Replicas(replicas) => self.set_replicas(*replicas),
         }
     }
 

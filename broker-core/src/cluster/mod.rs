@@ -13,7 +13,7 @@ pub mod placement;
 mod plan;
 pub mod ring;
 
-pub use directory::{Assignment, Change, Directory, META, Member, Refusal, Standing};
+pub use directory::{Assignment, Change, Directory, META, Member, Refusal, ReplicaCountError, Standing};
 pub use introduction::{Introduction, Levels, Stranger};
 pub use placement::{FilterShards, Placement};
 pub use ring::{Ring, Stand, Weight};

@@ -4,11 +4,18 @@ use super::group::RaftGroup;
 use super::ids::{change_to_raft, members_of, node_of, raft_id};
 use crate::base::ids::{NodeId, Term};
 use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
-use raft::INVALID_ID;
+use raft::eraftpb::EntryType;
+use raft::{INVALID_ID, Ready};
 use std::collections::BTreeMap;
 
 /// Entries that a follower may be behind what is committed, and counts as one that keeps up.
 const CAUGHT_UP_ENTRIES: u64 = 64;
+
+/// Whether `ready` commits a configuration change. The commit index must then be recorded: a replica
+/// that restarts without it returns to the old configuration, whose majority may no longer exist.
+pub(super) fn commits_configuration(ready: &Ready) -> bool {
+    ready.committed_entries().iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
+}
 
 impl RaftGroup {
     /// The members, after all that was handed out.
@@ -87,8 +94,10 @@ impl RaftGroup {
     }
 
     /// Whether this replica leads, and has its group on `wanted`, which is the assignment `epoch`.
+    /// Removed replicas are deleted after that, so the configuration must be durable here.
     pub fn is_at(&self, wanted: &[NodeId], epoch: u64) -> bool {
-        self.members().epoch <= epoch && self.is_leader() && self.members().is_exactly(wanted)
+        let is_durable = || !self.unsynced.iter().any(|step| step.reconfigures);
+        self.members().epoch <= epoch && self.is_leader() && self.members().is_exactly(wanted) && is_durable()
     }
 
     /// Takes the next step, if this replica leads, towards having the replicas on `wanted`, which
@@ -98,6 +107,7 @@ impl RaftGroup {
     /// goes, in one joint change: at no moment do fewer than a majority of the old replicas, or of
     /// the new ones, have to agree. Who is to go does not lead meanwhile. If nobody stays who
     /// could, as when a group has a single replica, the new one votes beside the old ones first.
+    /// A voter is removed without a successor only if a majority of the remaining voters keeps up.
     pub fn steer(&mut self, wanted: &[NodeId], epoch: u64) -> bool {
         if self.is_at(wanted, epoch) {
             return true;
@@ -112,7 +122,11 @@ impl RaftGroup {
             self.reconfigure(&change(Vec::new()));
             return false;
         }
-        let to_go = |of: &[NodeId]| of.iter().copied().find(|member| !wanted.contains(member));
+        // Unresponsive members go first, so that each step keeps its quorum.
+        let to_go = |of: &[NodeId]| {
+            let unwanted = of.iter().copied().filter(|member| !wanted.contains(member));
+            unwanted.min_by_key(|member| self.is_responsive(*member))
+        };
         if let Some(stray) = to_go(&members.learners) {
             self.reconfigure(&change(vec![MemberStep::Remove(stray)]));
             return false;
@@ -120,7 +134,8 @@ impl RaftGroup {
         let goes = to_go(&members.voters);
         let comes = wanted.iter().copied().find(|member| !members.voters.contains(member));
         match (comes, goes) {
-            (None, None) => return true,
+            // The last change is not durable yet.
+            (None, None) => {}
             (Some(comes), _) if !members.learners.contains(&comes) => {
                 self.reconfigure(&change(vec![MemberStep::Learner(comes)]));
             }
@@ -129,12 +144,24 @@ impl RaftGroup {
                 self.reconfigure(&change(vec![MemberStep::Voter(comes)]));
             }
             (_, Some(goes)) if goes == self.node() => self.hand_over(&members.voters, wanted),
+            (None, Some(goes)) if !self.has_quorum_without(goes) => {}
             (comes, goes) => {
                 let steps = comes.map(MemberStep::Voter).into_iter().chain(goes.map(MemberStep::Remove));
                 self.reconfigure(&change(steps.collect()));
             }
         }
         false
+    }
+
+    /// Whether `member` is this leader, or keeps up with it.
+    fn is_responsive(&self, member: NodeId) -> bool {
+        member == self.node() || self.is_caught_up(member)
+    }
+
+    /// Whether a majority of the voters other than `removed` is responsive.
+    fn has_quorum_without(&self, removed: NodeId) -> bool {
+        let remaining: Vec<NodeId> = self.members().voting().filter(|voter| *voter != removed).collect();
+        Configuration::of(&remaining).is_majority(|voter| self.is_responsive(voter))
     }
 
     /// Lets another of `voters` lead, one that stays.

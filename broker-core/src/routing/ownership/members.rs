@@ -76,9 +76,9 @@ impl Ownership {
         if directory.version() <= self.directory.version() {
             return;
         }
-        let (cluster, own) = (directory.shape(), self.directory.shape());
-        if cluster != own {
-            gateway.event(Event::OtherShape { cluster, own });
+        if !self.directory.is_compatible_with(&directory) {
+            let founded = |directory: &Directory| (directory.shape().0, directory.founding_replicas());
+            gateway.event(Event::OtherShape { cluster: founded(&directory), own: founded(&self.directory) });
             return;
         }
         self.log.directory(&directory);
@@ -90,6 +90,10 @@ impl Ownership {
 
     /// An operator asks for a change of members.
     pub fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
+        if let Err(refusal) = self.directory.check_level(&change) {
+            gateway.output(Output::MembersChanged { request, result: Err(refusal) });
+            return;
+        }
         self.changes.insert(request, (gateway.now(), change));
         let mut out = Vec::new();
         self.ask_for_changes(&mut out);
@@ -169,7 +173,8 @@ impl Ownership {
     }
 }
 
-/// The directory with which a node begins.
+/// The directory with which a node begins. The configured replica count applies only when the node
+/// founds the cluster: afterwards the count may have changed, even while this node was down.
 pub(super) fn first_directory(
     node: NodeId,
     cluster: &ClusterSetup,
@@ -177,7 +182,7 @@ pub(super) fn first_directory(
 ) -> Result<Directory, MemberOpenError> {
     let configured = (cluster.shards, cluster.replicas);
     match recorded {
-        Some(directory) if directory.shape() == configured => Ok(directory),
+        Some(directory) if directory.shape().0 == cluster.shards => Ok(directory),
         Some(directory) => Err(MemberOpenError::OtherShape { recorded: directory.shape(), configured }),
         None if cluster.founders.is_empty() => Ok(Directory::unknown(cluster.shards, cluster.replicas)),
         None if cluster.founders.contains_key(&node) => {

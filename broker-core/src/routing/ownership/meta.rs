@@ -50,7 +50,8 @@ struct MetaEntry {
 }
 
 /// The versions of a [`MetaEntry`].
-const VERSIONS: Versions = Versions(&[(UNMARKED, Level::FIRST), (1, Level::OWNED_SESSIONS)]);
+const VERSIONS: Versions =
+    Versions(&[(UNMARKED, Level::FIRST), (1, Level::OWNED_SESSIONS), (2, Level::THIRD)]);
 
 impl MetaEntry {
     fn encode(&self) -> Bytes {
@@ -112,7 +113,8 @@ impl MetaReplica {
 
     /// An operator's change has come.
     pub(super) fn on_change(&mut self, from: NodeId, request: u64, change: Change) {
-        if self.serving_since().is_some() {
+        // The asking node has refused a change above the cluster's level. No member may store one.
+        if self.serving_since().is_some() && self.directory.check_level(&change).is_ok() {
             self.propose(MetaOp::Change(change), Some((from, request)));
         }
     }
@@ -152,7 +154,7 @@ impl MetaReplica {
         if self.group.wants_machine() {
             self.group.offer_machine(&self.machine());
         }
-        self.plan();
+        self.plan(linked);
         self.raise(able);
         (self.directory.version() != before).then(|| self.directory.clone())
     }
@@ -217,13 +219,13 @@ impl MetaReplica {
     }
 
     /// Proposes the next step of the plan.
-    fn plan(&mut self) {
+    fn plan(&mut self, linked: &[NodeId]) {
         let version = self.directory.version();
         let due = |lead: &&MetaLead| lead.serves && lead.planned != Some(version);
         if self.lead.as_ref().filter(due).is_none() {
             return;
         }
-        let planned = match self.directory.next_op() {
+        let planned = match self.directory.next_op_with(&|node| linked.contains(&node)) {
             Some(op) => self.propose(op, None),
             None => true,
         };
@@ -260,7 +262,7 @@ fn announce(term: Term, linked: &[NodeId], out: &mut Vec<Addressed>) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Level, MetaEntry, MetaOp, NodeId};
+    use super::{Change, Level, MetaEntry, MetaOp, NodeId};
     use crate::base::format::tests::hold_bytes;
 
     #[test]
@@ -268,7 +270,9 @@ mod tests {
         let raise = MetaOp::Raise { version: 300, level: Level::OWNED_SESSIONS };
         let raise = MetaEntry { op: raise, asked: Some((NodeId(2), 7)) };
         let read = |bytes: &bytes::Bytes| MetaEntry::decode(Level::NEWEST, bytes).ok();
-        hold_bytes("MetaEntry", read, MetaEntry::encode, &[("Raise", raise)]);
+        let replicas = MetaEntry { op: MetaOp::Change(Change::Replicas(5)), asked: Some((NodeId(2), 7)) };
+        assert!(MetaEntry::decode(Level::OWNED_SESSIONS, &replicas.encode()).is_err(), "it needs level 3");
+        hold_bytes("MetaEntry", read, MetaEntry::encode, &[("Raise", raise), ("Change", replicas)]);
         let raise = MetaEntry { op: MetaOp::Raise { version: 1, level: Level::OWNED_SESSIONS }, asked: None };
         assert!(
             MetaEntry::decode(Level::FIRST, &raise.encode()).is_err(),

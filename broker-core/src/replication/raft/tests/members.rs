@@ -45,7 +45,7 @@ fn a_replica_takes_the_place_of_another_one_in_three_steps() {
     let last = one.group.last();
     one.hear(2, &Wire::Appended { term: Term(2), index: last, commit: Index(1), refused: None })
         .expect("an answer");
-    one.turn(true);
+    one.turn(false);
     assert!(one.group.is_unsaid(), "there is somebody new to talk to");
     one.turn(true);
     assert!(!one.group.is_unsaid());
@@ -69,6 +69,32 @@ fn a_replica_takes_the_place_of_another_one_in_three_steps() {
     assert!(one.group.steer(&wanted, EPOCH));
     assert!(!one.group.steer(&nodes([1, 2, 3]), EPOCH - 1), "that was wanted before");
     assert_eq!(one.group.last(), last);
+}
+
+#[test]
+fn a_voter_is_not_removed_if_the_others_would_lack_a_quorum() {
+    let mut one = One::new(1);
+    lead(&mut one);
+    all_take(&mut one, &[2]);
+    assert!(!steps(&mut one, &nodes([1, 3])), "node 3 does not answer");
+    assert!(steps(&mut one, &nodes([1])));
+    all_take(&mut one, &[2]);
+    assert_eq!(one.group.members().voters, nodes([1, 2]), "the silent voter goes first");
+}
+
+#[test]
+fn a_group_settles_only_when_its_configuration_is_durable() {
+    let mut one = One::new(1);
+    let term = lead(&mut one);
+    all_take(&mut one, &[2, 3]);
+    let wanted = nodes([1, 2]);
+    assert!(steps(&mut one, &wanted));
+    let index = one.group.last();
+    one.hear(2, &Wire::Appended { term, index, commit: Index(1), refused: None }).expect("an answer");
+    one.turn(false);
+    assert!(one.group.members().is_exactly(&wanted) && !one.group.steer(&wanted, EPOCH));
+    one.turn(true);
+    assert!(one.group.steer(&wanted, EPOCH));
 }
 
 #[test]
