@@ -40,6 +40,7 @@ struct Belongs {
     /// The nodes that the cluster began with. Empty if this node has joined the cluster.
     members: Vec<u32>,
     shards: u16,
+    /// The count at the first start. It is never compared, because a running cluster can change it.
     replicas: u8,
     /// `None` if shards are replicated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -83,7 +84,6 @@ impl Belongs {
                 ("cluster.joins", one.members.is_empty().to_string()),
                 ("the nodes of cluster.members", format!("{:?}", one.members)),
                 ("cluster.shards", one.shards.to_string()),
-                ("cluster.replicas", one.replicas.to_string()),
             ]
         };
         let told = if is_whole { 2 } else { usize::MAX };
@@ -231,11 +231,12 @@ mod tests {
         moved.members.reverse();
         moved.members[0].address = "127.0.0.1:9".parse().expect("an address");
         assert_eq!(open(folder.path(), Some(&moved)), Ok(()), "addresses may change");
+        let raised = ClusterOptions { replicas: 5, ..member(1) };
+        assert_eq!(open(folder.path(), Some(&raised)), Ok(()), "the replica count may change");
         let changed = [
             ("cluster.name = \"lab\"", ClusterOptions { name: "other".to_owned(), ..member(1) }),
             ("cluster.node = 1", member(2)),
             ("cluster.shards = 16", ClusterOptions { shards: 32, ..member(1) }),
-            ("cluster.replicas = 3", ClusterOptions { replicas: 1, ..member(1) }),
         ];
         for (expected, options) in changed {
             let refused = open(folder.path(), Some(&options)).expect_err("another node's");

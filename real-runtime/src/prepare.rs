@@ -11,10 +11,10 @@ use crate::address::Host;
 use crate::auth::Passwords;
 use crate::certs;
 use crate::cli::CertsArgs;
-use crate::config::{MONITORING_PORT, Source};
+use crate::config::{ClusterOptions, MONITORING_PORT, Source};
 use crate::failure::Failure;
 use crate::peers::new_secret;
-use crate::text_file;
+use crate::{replica_count, text_file};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -69,12 +69,17 @@ pub struct PrepareArgs {
     pub rules: Option<PathBuf>,
 }
 
-/// Carries out `args`.
+/// Carries out `args`. The replica count is 5 for five or more nodes, and otherwise 3.
 ///
 /// # Errors
 /// If a file cannot be read or written, or the folder already has a cluster. Wrong input is found
 /// before anything is written.
 pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
+    run_with_replicas(args, None)
+}
+
+/// Like [`run`], with the replica count of `--replicas`, if that is given.
+pub(crate) fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Failure> {
     let folder = &args.folder;
     if args.addresses.len() < NODES_LEAST {
         return Err(Failure::usage(format!(
@@ -84,6 +89,7 @@ pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
     if args.addresses.iter().collect::<BTreeSet<_>>().len() < args.addresses.len() {
         return Err(Failure::usage("two nodes have the same address; give one for each machine".to_owned()));
     }
+    let replicas = replica_count::choose(args.addresses.len(), replicas)?;
     if folder.join("node-1/quorate.toml").exists() {
         return Err(Failure::run(format!(
             "{} already has a cluster; choose another folder, or add a node to that cluster with `quorate members join`",
@@ -103,8 +109,9 @@ pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
         }
         None => RULES.to_owned(),
     };
-    let configurations: Vec<String> =
-        (1..=args.addresses.len()).map(|number| configuration(&args.addresses, number, &rules)).collect();
+    let configurations: Vec<String> = (1..=args.addresses.len())
+        .map(|number| configuration(&args.addresses, number, replicas, &rules))
+        .collect();
     for (text, number) in configurations.iter().zip(1..) {
         Source::of(&folder.join(format!("node-{number}/quorate.toml")), text.clone()).checked()?;
     }
@@ -141,10 +148,14 @@ pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
             text_file::replace(&path, &text, 0o600)
                 .map_err(|error| Failure::run(format!("cannot write {}: {error}", path.display())))?;
         }
-        writeln!(io::stdout(), "{}: all that {address} needs", own.display())
-            .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))?;
+        say(&format!("{}: all that {address} needs", own.display()))?;
     }
-    Ok(())
+    say(&replica_count::fault_tolerance(usize::from(replicas)))
+}
+
+fn say(line: &str) -> Result<(), Failure> {
+    writeln!(io::stdout(), "{line}")
+        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
 }
 
 fn read(path: &Path, remedy: &str) -> Result<String, Failure> {
@@ -176,11 +187,15 @@ pub(crate) fn monitoring(host: &Host, port: u16) -> String {
     format!("[monitoring]\n{listen}\ntoken_file = \"./{TOKEN}\"\n")
 }
 
-fn configuration(addresses: &[Host], number: usize, rules: &str) -> String {
+fn configuration(addresses: &[Host], number: usize, replicas: u8, rules: &str) -> String {
     let own = u32::try_from(number).expect("nodes are few");
     let host = &addresses[number - 1];
     let rules = format!("{rules}\n{}", monitoring(host, PORTS.monitoring));
-    let mut text = node_text(host, PORTS, own, "lab", &rules) + "members = [\n";
+    let mut text = node_text(host, PORTS, own, "lab", &rules);
+    if replicas != ClusterOptions::DEFAULT_REPLICAS {
+        writeln!(text, "replicas = {replicas}").expect("a String takes everything");
+    }
+    text += "members = [\n";
     for (host, node) in addresses.iter().zip(1..) {
         let address = host.at(PORTS.members);
         writeln!(text, "    {{ node = {node}, address = \"{address}\" }},")
@@ -191,7 +206,7 @@ fn configuration(addresses: &[Host], number: usize, rules: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{PrepareArgs, configuration, run};
+    use super::{PrepareArgs, configuration, run, run_with_replicas};
     use crate::config::Source;
     use crate::import_acl::import;
     use std::fs;
@@ -202,11 +217,31 @@ mod tests {
         let addresses =
             ["192.0.2.1", "broker-2.lab", "2001:db8::3"].map(|text| text.parse().expect("an address"));
         for number in 1..=3 {
-            let text = configuration(&addresses, number as usize, super::RULES);
+            let text = configuration(&addresses, number as usize, 3, super::RULES);
             let config = Source::of(Path::new("q.toml"), text).checked().expect("a configuration");
             assert_eq!(config.cluster.expect("a member").node, number);
             assert_eq!(config.acl.len(), 2);
         }
+    }
+
+    #[test]
+    fn five_nodes_get_five_replicas_unless_another_count_is_given() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let passwords = folder.path().join("passwords");
+        fs::write(&passwords, "").expect("writable");
+        let prepared = |nodes: u8, replicas: Option<u8>| {
+            let args = PrepareArgs {
+                folder: folder.path().join(format!("{nodes}-{replicas:?}")),
+                addresses: (1..=nodes).map(|node| format!("127.0.0.{node}").parse().expect("one")).collect(),
+                passwords: passwords.clone(),
+                rules: None,
+            };
+            run_with_replicas(&args, replicas).map_err(|_| args.folder.exists())?;
+            let source = Source::read(&args.folder.join("node-3/quorate.toml")).expect("it was written");
+            Ok(source.parse().expect("valid").cluster.expect("a member").replicas)
+        };
+        assert_eq!([prepared(4, None), prepared(5, None), prepared(5, Some(3))], [Ok(3), Ok(5), Ok(3)]);
+        assert_eq!(prepared(4, Some(5)), Err(false), "refused before anything is written");
     }
 
     #[test]

@@ -73,7 +73,7 @@ pub struct ClusterOptions {
     /// How many shards there are.
     #[serde(default = "default_shards")]
     pub shards: u16,
-    /// How many replicas a shard has.
+    /// How many replicas a shard has when the cluster is founded.
     #[serde(default = "default_replicas")]
     pub replicas: u8,
     /// Bytes that may wait to be sent to one member.
@@ -96,7 +96,7 @@ fn default_shards() -> u16 {
 }
 
 fn default_replicas() -> u8 {
-    3
+    ClusterOptions::DEFAULT_REPLICAS
 }
 
 fn default_queue_bytes_max() -> u64 {
@@ -104,6 +104,9 @@ fn default_queue_bytes_max() -> u64 {
 }
 
 impl ClusterOptions {
+    /// The default of `cluster.replicas`.
+    pub(crate) const DEFAULT_REPLICAS: u8 = 3;
+
     /// The settings that the core needs.
     pub fn setup(&self) -> ClusterSetup {
         let founder = |(node, address): (NodeId, Address)| (node, Member::plain(node, address.to_string()));

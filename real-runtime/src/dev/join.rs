@@ -1,23 +1,24 @@
-//! Makes the cluster take in the nodes that were added to it.
+//! Makes the cluster take in the nodes that were added to it, and sets its replica count.
 
 use super::layout::DevNode;
 use super::say;
 use crate::failure::Failure;
 use crate::members::client_of;
-use broker_core::cluster::{Change, Member};
+use crate::replica_count;
+use broker_core::cluster::{Change, Directory, Member};
 use broker_core::ids::NodeId;
 use std::io::{self, Write as _};
 
-/// Asks the cluster to take in those of `nodes` that are to join but have not joined yet. Waits
-/// until they hold their share.
-pub(super) async fn take_in(nodes: Vec<DevNode>) {
-    if let Err(failure) = try_take_in(nodes).await {
+/// Asks the cluster to take in those of `nodes` that are to join but have not joined yet, and for
+/// the replica count. Waits until all replicas are in place, and prints the fault tolerance.
+pub(super) async fn reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) {
+    if let Err(failure) = try_reconcile(nodes, replicas).await {
         // The other nodes go on, and the operator can ask again.
-        let _ = writeln!(io::stderr(), "not every node could join: {failure}");
+        let _ = writeln!(io::stderr(), "cannot set up the members and replicas of the cluster: {failure}");
     }
 }
 
-async fn try_take_in(nodes: Vec<DevNode>) -> Result<(), Failure> {
+async fn try_reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) -> Result<(), Failure> {
     let Some(first) = nodes.first() else { return Ok(()) };
     let mut client = client_of(&first.config)?;
     let known = client.directory().await?;
@@ -32,12 +33,41 @@ async fn try_take_in(nodes: Vec<DevNode>) -> Result<(), Failure> {
         say(&format!("node {node} joins"))?;
         joined.push(node);
     }
-    if joined.is_empty() {
-        return Ok(());
+    let count = replicas.unwrap_or_else(|| count_after_growth(&known, joined.len()));
+    if count != known.shape().1 {
+        version = client.decide(&Change::Replicas(count), say).await?;
     }
     let directory = client.settled(version, |_| Ok(())).await?;
     let replicas = directory.replicas();
     let held =
         |node: &NodeId| say(&format!("node {node} holds {} of {replicas} replicas", directory.held(*node)));
-    joined.iter().try_for_each(held)
+    joined.iter().try_for_each(held)?;
+    let smallest_group = directory.assignments().values().map(|held| held.replicas.len()).min();
+    say(&replica_count::fault_tolerance(smallest_group.unwrap_or_default()))
+}
+
+/// The replica count after `joined` more nodes have joined. A cluster that has the default for its
+/// size gets the default for the new size. Any other count was chosen by the user, and stays.
+fn count_after_growth(directory: &Directory, joined: usize) -> u8 {
+    let (members, (_, count)) = (directory.members().len(), directory.shape());
+    if count == replica_count::default_for(members) {
+        replica_count::default_for(members + joined)
+    } else {
+        count
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Directory, Member, NodeId, count_after_growth};
+
+    #[test]
+    fn only_a_default_count_follows_the_size_of_the_cluster() {
+        let count = |nodes: u32, replicas, joined| {
+            let members = (1..=nodes).map(|node| (NodeId(node), Member::plain(NodeId(node), ""))).collect();
+            count_after_growth(&Directory::found(1, replicas, members), joined)
+        };
+        assert_eq!([count(3, 3, 1), count(3, 3, 2), count(4, 3, 3)], [3, 5, 5]);
+        assert_eq!([count(5, 3, 0), count(5, 3, 1), count(3, 1, 2)], [3, 3, 1]);
+    }
 }

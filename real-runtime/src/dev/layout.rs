@@ -17,6 +17,7 @@ use crate::config::{ArchitectureOption, Config, Source};
 use crate::failure::Failure;
 use crate::lock::FolderLock;
 use crate::peers::new_secret;
+use crate::replica_count;
 use broker_core::face::{Forward, WhileApart};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -62,8 +63,20 @@ pub(super) struct Prepared {
     pub(super) lock: FolderLock,
 }
 
-/// Prepares the folder for what `args` ask for, if that is possible.
-pub(super) fn prepare(args: &DevArgs) -> Result<Prepared, Failure> {
+/// Whether the architecture replicates shards.
+pub(super) fn is_replicated(args: &DevArgs) -> bool {
+    matches!(args.architecture, ArchitectureOption::Ownership | ArchitectureOption::SingleLog)
+}
+
+/// Prepares the folder for what `args` and `--replicas` ask for, if that is possible.
+pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, Failure> {
+    if replicas.is_some() && !is_replicated(args) {
+        return Err(Failure::usage(format!(
+            "the architecture {} has no replicas; leave out --replicas",
+            args.architecture.name()
+        )));
+    }
+    let replicas = replica_count::choose(usize::from(args.nodes), replicas)?;
     let shown = args.data.display();
     let cannot = |error: io::Error| {
         Failure::run(format!("cannot prepare the folder {shown}: {error}; choose another one with --data"))
@@ -86,6 +99,9 @@ pub(super) fn prepare(args: &DevArgs) -> Result<Prepared, Failure> {
         return Err(Failure::usage("a centralized broker is one node; leave out --nodes"));
     }
     let founders = founders(args, &folder)?;
+    // All founders must begin with the same count, so an existing folder keeps its founding count.
+    let replicas =
+        written(&folder, 1)?.and_then(|config| config.cluster).map_or(replicas, |old| old.replicas);
     check_joined(args, &folder, found.iter().filter(|node| !founders.contains(node)))?;
     check_ports(args)?;
     let mut private = DirBuilder::new();
@@ -98,7 +114,7 @@ pub(super) fn prepare(args: &DevArgs) -> Result<Prepared, Failure> {
         let own = folder.join(format!("{NODE_PREFIX}{number}"));
         private.create(&own).map_err(cannot)?;
         let config = own.join(CONFIGURATION);
-        let text = configuration(args, &folder, number, &founders).map_err(cannot)?;
+        let text = configuration(args, &folder, number, &founders, replicas).map_err(cannot)?;
         fs::write(&config, text).map_err(cannot)?;
         let joins_at = (!founders.contains(&number)).then(|| members_address(args, number));
         let is_alone = args.architecture == ArchitectureOption::Centralized;
@@ -217,7 +233,13 @@ fn make_secret(folder: &Path) -> io::Result<()> {
     fs::rename(temporary, path)
 }
 
-fn configuration(args: &DevArgs, folder: &Path, number: u16, founders: &BTreeSet<u16>) -> io::Result<String> {
+fn configuration(
+    args: &DevArgs,
+    folder: &Path,
+    number: u16,
+    founders: &BTreeSet<u16>,
+    replicas: u8,
+) -> io::Result<String> {
     let path = |path: PathBuf| {
         let text = path.to_str().ok_or_else(|| io::Error::other("its name is not UTF-8"))?;
         Ok::<_, io::Error>(Value::from(text))
@@ -229,7 +251,7 @@ fn configuration(args: &DevArgs, folder: &Path, number: u16, founders: &BTreeSet
             ("address".to_owned(), address),
         ]))
     });
-    let cluster = Table::from_iter([
+    let mut cluster = Table::from_iter([
         ("name".to_owned(), Value::from("dev")),
         ("node".to_owned(), Value::from(i64::from(number))),
         ("listen".to_owned(), Value::from(members_address(args, number).to_string())),
@@ -238,6 +260,9 @@ fn configuration(args: &DevArgs, folder: &Path, number: u16, founders: &BTreeSet
         ("architecture".to_owned(), Value::from(args.architecture.name())),
         ("secret_file".to_owned(), path(folder.join(SECRET))?),
     ]);
+    if is_replicated(args) {
+        cluster.insert("replicas".to_owned(), Value::from(i64::from(replicas)));
+    }
     let net = Table::from_iter([("shutdown_timeout_ms".to_owned(), Value::from(SHUTDOWN_TIMEOUT_MS))]);
     let limits = Table::from_iter([("connections_max".to_owned(), Value::from(CONNECTIONS_MAX))]);
     let mut config = Table::from_iter([
@@ -259,12 +284,16 @@ fn configuration(args: &DevArgs, folder: &Path, number: u16, founders: &BTreeSet
 
 #[cfg(test)]
 mod tests {
-    use super::{DevArgs, DevNode, Ipv4Addr, TcpListener, prepare};
+    use super::{ArchitectureOption, DevArgs, DevNode, Failure, Ipv4Addr, Prepared, TcpListener};
     use crate::config::Config;
     use crate::peers::Secret;
     use std::fs;
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::Path;
+
+    fn prepare(args: &DevArgs) -> Result<Prepared, Failure> {
+        super::prepare(args, None)
+    }
 
     /// Arguments with ports that were free a moment ago.
     fn args(folder: &Path, nodes: u16) -> DevArgs {
@@ -295,6 +324,31 @@ mod tests {
             Secret::read(&secret).expect("long enough");
             assert_eq!(fs::metadata(&secret).expect("it is there").permissions().mode() & 0o777, 0o600);
         }
+    }
+
+    #[test]
+    fn a_folder_keeps_the_replica_count_that_it_was_founded_with() {
+        let count = |args: &DevArgs, replicas| {
+            let nodes = super::prepare(args, replicas).expect("free ports").nodes;
+            config(nodes.last().expect("a node")).cluster.expect("a member").replicas
+        };
+        for (first, expected) in [(None, 5), (Some(3), 3)] {
+            let folder = tempfile::tempdir().expect("a temporary folder");
+            let args = args(folder.path(), 5);
+            assert_eq!([first, None, Some(4)].map(|replicas| count(&args, replicas)), [expected; 3]);
+        }
+    }
+
+    #[test]
+    fn an_impossible_replica_count_is_refused_before_anything_is_written() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let args = args(folder.path(), 3);
+        let refusal =
+            |args: &DevArgs, count| super::prepare(args, Some(count)).expect_err("wrong").to_string();
+        assert!(refusal(&args, 4).contains("needs 4 nodes"));
+        let flooding = DevArgs { architecture: ArchitectureOption::Flooding, ..args.clone() };
+        assert!(refusal(&flooding, 3).contains("has no replicas"));
+        assert!(!args.data.exists());
     }
 
     #[test]

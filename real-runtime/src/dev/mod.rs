@@ -12,7 +12,7 @@ use crate::signals::StopSignals;
 use layout::Prepared;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
-use supervise::Supervisor;
+use supervise::{Supervisor, Task};
 use tokio::runtime::Builder;
 
 /// Runs the nodes until SIGINT or SIGTERM, then stops them in order. If this process is killed, the
@@ -22,13 +22,21 @@ use tokio::runtime::Builder;
 /// Says in one sentence what is wrong and what to do: a port in use, data of another cluster, a
 /// node that cannot start.
 pub fn run(args: &DevArgs) -> Result<(), Failure> {
+    run_with_replicas(args, None)
+}
+
+/// Like [`run`], with the replica count of `--replicas`, if that is given. An existing cluster is
+/// changed to that count.
+pub(crate) fn run_with_replicas(args: &DevArgs, replicas: Option<u8>) -> Result<(), Failure> {
     let program = program()?;
-    let Prepared { nodes, lock: _lock } = layout::prepare(args)?;
+    let Prepared { nodes, lock: _lock } = layout::prepare(args, replicas)?;
     let cannot = |error| Failure::run(format!("cannot start: {error}; see to the limits of this process"));
     let runtime = Builder::new_current_thread().enable_all().build().map_err(cannot)?;
     runtime.block_on(async {
         let signals = StopSignals::catch().map_err(cannot)?;
-        Supervisor::start(program, nodes, args.restart, signals)?.await
+        let is_replicated = layout::is_replicated(args);
+        let reconcile = is_replicated.then(|| Box::pin(join::reconcile(nodes.clone(), replicas)) as Task);
+        Supervisor::start(program, nodes, reconcile, args.restart, signals)?.await
     })
 }
 

@@ -1,6 +1,5 @@
 //! Keeps the nodes running, reports their state, and stops them.
 
-use super::join::take_in;
 use super::layout::DevNode;
 use super::say;
 use crate::attend::Stop as _;
@@ -20,6 +19,9 @@ const RESTART_AFTER: Duration = Duration::from_secs(2);
 /// How long the nodes may take to stop. Those that are still running then are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Work that runs beside the nodes.
+pub(super) type Task = Pin<Box<dyn Future<Output = ()>>>;
+
 /// All nodes, as a future that completes when they have ended.
 pub(super) struct Supervisor {
     program: PathBuf,
@@ -27,6 +29,8 @@ pub(super) struct Supervisor {
     restart: bool,
     signals: StopSignals,
     joining: Joining,
+    /// The task to start when the founders are ready.
+    when_founded: Option<Task>,
     /// Where a node shows the dashboard, until that is told.
     dashboard: Option<String>,
     stopping: Option<Stopping>,
@@ -36,7 +40,7 @@ pub(super) struct Supervisor {
 enum Joining {
     /// The nodes that the cluster began with are not ready yet.
     Waiting,
-    Asking(Pin<Box<dyn Future<Output = ()>>>),
+    Asking(Task),
     Done,
 }
 
@@ -67,6 +71,7 @@ impl Supervisor {
     pub(super) fn start(
         program: PathBuf,
         nodes: Vec<DevNode>,
+        when_founded: Option<Task>,
         restart: bool,
         signals: StopSignals,
     ) -> Result<Self, Failure> {
@@ -76,6 +81,7 @@ impl Supervisor {
             restart,
             signals,
             joining: Joining::Waiting,
+            when_founded,
             dashboard: None,
             stopping: None,
         };
@@ -152,11 +158,7 @@ impl Supervisor {
         if matches!(self.joining, Joining::Waiting)
             && self.nodes.iter().filter(is_founder).all(|supervised| supervised.ready)
         {
-            let nodes: Vec<DevNode> = self.nodes.iter().map(|supervised| supervised.node.clone()).collect();
-            self.joining = match nodes.iter().any(|node| node.joins_at.is_some()) {
-                true => Joining::Asking(Box::pin(take_in(nodes))),
-                false => Joining::Done,
-            };
+            self.joining = self.when_founded.take().map_or(Joining::Done, Joining::Asking);
         }
         if self.nodes.iter().all(|supervised| supervised.ready) {
             say("cluster ready")?;

@@ -9,7 +9,7 @@ use crate::peers::Secret;
 use crate::peers::frames::read_frame;
 use crate::peers::handshake::{ANYBODY, HandshakeError, Identity, OPERATOR, dial, in_time, nonce};
 use crate::peers::operator::{Answer, Question, decode, encode, has_name};
-use broker_core::cluster::{Change, Directory};
+use broker_core::cluster::{Change, Directory, Refusal, ReplicaCountError};
 use broker_core::ids::NodeId;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,6 +30,10 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How often to ask how far everything is.
 const ASK_EVERY: Duration = Duration::from_millis(200);
+/// How often to repeat a change that the cluster's level does not allow yet, and the pause between
+/// the attempts. The level rises shortly after the last member has started.
+const LEVEL_RETRIES: u32 = 4;
+const LEVEL_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// An operator's connection with a cluster.
 pub(crate) struct OperatorClient<N: Net> {
@@ -49,6 +53,8 @@ enum Trouble {
     NotUnderstood,
     /// Not all members can dial a name.
     NoNames,
+    /// The member's version cannot change the replica count.
+    FixedReplicaCount,
     NotMember,
 }
 
@@ -66,6 +72,7 @@ impl fmt::Display for Trouble {
             Trouble::NoNames => f.write_str(
                 "some members run a version that knows no names; upgrade them first, or give the address as a number",
             ),
+            Trouble::FixedReplicaCount => ReplicaCountError::NotUpgraded.fmt(f),
             Trouble::NotMember => f.write_str(
                 "it is no member of the cluster; give the configuration of one that is, with --config",
             ),
@@ -175,10 +182,18 @@ impl<N: Net> OperatorClient<N> {
         mut tell: impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<u64, Failure> {
         let end = Instant::now() + PATIENCE;
+        let mut level_retries = LEVEL_RETRIES;
         loop {
             let (node, answer) = self.ask(&Question::Change(change.clone())).await?;
             match answer {
                 Answer::Changed(Ok(version)) => return Ok(version),
+                Answer::Changed(Err(Refusal::ReplicaCount(ReplicaCountError::NotUpgraded)))
+                    if level_retries > 0 =>
+                {
+                    level_retries -= 1;
+                    self.turn_to_next();
+                    sleep(LEVEL_RETRY_AFTER).await;
+                }
                 Answer::Changed(Err(refusal)) => return Err(Failure::run(refusal.to_string())),
                 Answer::Undecided if Instant::now() < end => {
                     tell(&format!("node {node} cannot tell whether it is decided; it is asked for again"))?;
@@ -236,6 +251,9 @@ impl<N: Net> OperatorClient<N> {
                 Err(Trouble::NotUnderstood) if matches!(question, Question::Change(change) if has_name(change)) =>
                 {
                     troubles.push((node, address, Trouble::NoNames));
+                }
+                Err(Trouble::NotUnderstood) if matches!(question, Question::Change(Change::Replicas(_))) => {
+                    troubles.push((node, address, Trouble::FixedReplicaCount));
                 }
                 Err(trouble) => troubles.push((node, address, trouble)),
             }

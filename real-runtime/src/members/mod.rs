@@ -8,6 +8,7 @@ use crate::cli::MembersArgs;
 use crate::config::{Config, Source};
 use crate::failure::Failure;
 use crate::net::{Net, TokioNet};
+use crate::replica_count;
 use crate::tls::{Keys, SecureNet};
 use broker_core::cluster::{Change, Directory};
 pub(crate) use client::{OperatorClient, ask_anybody};
@@ -109,6 +110,10 @@ fn done(change: &Change) -> String {
         Change::Serve(node) => format!("node {node} serves"),
         Change::Leave(node) => format!("node {node} leaves"),
         Change::Replace { old, new, .. } => format!("node {new} takes the place of node {old}"),
+        Change::Replicas(count) => format!(
+            "the replica count is {count}; once all replicas are in place, {}",
+            replica_count::fault_tolerance(usize::from(*count))
+        ),
     }
 }
 

@@ -102,7 +102,7 @@ pub fn is_feasible(change: &Change) -> bool {
     match change {
         Change::Join { node, member } => can_be(node, &member.address) && member.seat == *node,
         Change::Replace { new, address, .. } => can_be(new, address),
-        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) => true,
+        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => true,
     }
 }
 
@@ -112,7 +112,7 @@ pub fn has_name(change: &Change) -> bool {
     let address = match change {
         Change::Join { member, .. } => &member.address,
         Change::Replace { address, .. } => address,
-        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) => return false,
+        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => return false,
     };
     matches!(address.parse(), Ok(Address::Name(..)))
 }
