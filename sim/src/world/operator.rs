@@ -32,14 +32,20 @@ impl World<'_> {
             FaultKind::Drain { node } => self.want(Change::Drain(node)),
             FaultKind::Replace { old, new, lost } => {
                 if lost {
-                    let ix = self.node_ix(old);
-                    self.bring_down(ix, NodeDown::PowerLost);
-                    self.nodes[ix.0].retire();
+                    self.fail_permanently(old);
                 }
                 self.want(Change::Replace { old, new, address: String::new() });
             }
+            FaultKind::SetReplicas { replicas } => self.want(Change::Replicas(replicas)),
+            FaultKind::PermanentFailure { node } => self.fail_permanently(node),
             _ => {}
         }
+    }
+
+    fn fail_permanently(&mut self, node: NodeId) {
+        let ix = self.node_ix(node);
+        self.bring_down(ix, NodeDown::PowerLost);
+        self.nodes[ix.0].retire();
     }
 
     /// A fault ends. If it drained a member, the operator asks that the member serves again.

@@ -7,8 +7,14 @@ use sim::scenario::{Architecture, FaultKind, NodeSpec, Roams};
 
 /// The names of the faults that are changes of the members.
 #[cfg(test)]
-pub(super) const NAMES: [&str; 5] =
-    ["node that joins", "node that leaves", "drained node", "replaced node", "lost node that is replaced"];
+pub(super) const NAMES: [&str; 6] = [
+    "node that joins",
+    "node that leaves",
+    "drained node",
+    "replaced node",
+    "lost node that is replaced",
+    "replica count change",
+];
 
 /// Lets the members change once or twice.
 pub(crate) fn change(scenario: &mut Scenario, rng: &mut Rng) {
@@ -41,6 +47,27 @@ pub(crate) fn change(scenario: &mut Scenario, rng: &mut Rng) {
     }
 }
 
+/// Lets the operator change the replica count once or twice, in one scenario of six.
+pub(super) fn perhaps_change_replica_count(scenario: &mut Scenario, rng: &mut Rng) {
+    if !rng.chance(1, 6) {
+        return;
+    }
+    let loses_disk = scenario.faults.iter().any(|fault| {
+        matches!(
+            fault.kind,
+            FaultKind::Replace { lost: true, .. } | FaultKind::Wipe { .. } | FaultKind::BitRot { .. }
+        )
+    });
+    // Fewer than three replicas do not survive the loss of a disk. One more than there are nodes is
+    // refused.
+    let (least, most) = (if loses_disk { 3 } else { 1 }, scenario.topology.nodes.len() as u64 + 1);
+    for _ in 0..rng.between(1, 2) {
+        let at_ms = rng.between(500, scenario.phases.safety_ms - 1_000);
+        let replicas = u8::try_from(rng.between(least, most)).expect("nodes are few");
+        scenario.fault(at_ms, at_ms, FaultKind::SetReplicas { replicas });
+    }
+}
+
 /// A new node joins.
 pub(crate) fn join(scenario: &mut Scenario, at_ms: u64) -> NodeId {
     let node = newcomer(scenario);
@@ -67,7 +94,7 @@ fn newcomer(scenario: &mut Scenario) -> NodeId {
 }
 
 /// Lets clients go elsewhere when their node is gone.
-fn roam(scenario: &mut Scenario) {
+pub(crate) fn roam(scenario: &mut Scenario) {
     for client in scenario.clients.iter_mut().filter(|client| client.roams == Roams::Stay) {
         client.roams = Roams::Next;
     }

@@ -3,8 +3,9 @@
 use crate::generator::cluster::{self, members};
 use crate::stories::Story;
 use crate::stories::plot::{Plot, RELIABLE};
+use broker_core::ids::NodeId;
 use sim::history::Qos;
-use sim::scenario::{FaultKind, Scenario};
+use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
 
 pub(super) const JOIN: Story = Story::new(
     "node-joins",
@@ -74,6 +75,61 @@ pub(super) const WIPED: Story = Story::new(
     },
 );
 
+pub(super) const REPLICA_COUNT: Story = Story::new(
+    "replica-count-changes",
+    "a group loses acknowledged messages or its quorum while replicas are added or removed",
+    "ours",
+    |seed| {
+        let (mut plot, at_ms) = served("replica-count-changes", seed);
+        // The second change often comes before the first one is complete.
+        for at_ms in [at_ms, at_ms + plot.ms(200, 6_000)] {
+            let replicas = u8::try_from(plot.rng.between(1, plot.nodes.len() as u64)).expect("nodes are few");
+            plot.fault(at_ms, at_ms, FaultKind::SetReplicas { replicas });
+            let (node, after_ms) = (plot.any_node(), plot.ms(0, 3_000));
+            plot.crash_of(node, at_ms + after_ms);
+        }
+        if plot.rng.chance(1, 2) {
+            let (from_ms, lasts_ms) = (at_ms + plot.ms(0, 4_000), plot.ms(500, 4_000));
+            let kind = cluster::split(&mut plot.rng, &plot.nodes.clone());
+            plot.fault(from_ms, from_ms + lasts_ms, kind);
+        }
+        plot.ends(END_MS + 1_000)
+    },
+);
+
+pub(super) const TWO_OF_FIVE: Story = Story::new(
+    "two-of-five-fail",
+    "five nodes stop serving when two fail for good, or when the operator then removes those two",
+    "ours",
+    |seed| {
+        let mut plot = Plot::in_cluster("two-of-five-fail", seed);
+        let like = plot.scenario.topology.nodes[0].clone();
+        plot.nodes = (1..=5).map(NodeId).collect();
+        plot.scenario.topology.nodes =
+            plot.nodes.iter().map(|&node| NodeSpec { node, ..like.clone() }).collect();
+        plot.scenario.architecture = Architecture::Ownership { shards: 2, replicas: 3 };
+        add_clients(&mut plot);
+        members::roam(&mut plot.scenario);
+        plot.fault(500, 500, FaultKind::SetReplicas { replicas: 5 });
+        // Six replicas are in place by then.
+        let failed_ms = plot.ms(8_000, 9_000);
+        let failed = cluster::shuffled(&mut plot.rng, &plot.nodes.clone())[..2].to_vec();
+        for &node in &failed {
+            let at_ms = failed_ms + plot.ms(0, 500);
+            plot.fault(at_ms, at_ms, FaultKind::PermanentFailure { node });
+        }
+        if plot.rng.chance(1, 2) {
+            let lowered_ms = failed_ms + plot.ms(1_000, 3_000);
+            plot.fault(lowered_ms, lowered_ms, FaultKind::SetReplicas { replicas: 3 });
+            for node in failed {
+                plot.fault(END_MS, END_MS, FaultKind::Leave { node });
+            }
+        }
+        plot.ends(END_MS + 1_000)
+    },
+)
+.of_one_version();
+
 /// When the clients stop working.
 const END_MS: u64 = 14_000;
 
@@ -96,6 +152,12 @@ fn make(name: &str, seed: u64, change: impl FnOnce(&mut Scenario, u64)) -> Scena
 fn served(name: &str, seed: u64) -> (Plot, u64) {
     let mut plot = Plot::in_cluster(name, seed);
     let at_ms = plot.ms(1_000, 2_500);
+    add_clients(&mut plot);
+    (plot, at_ms)
+}
+
+/// Adds clients that publish and subscribe until [`END_MS`].
+fn add_clients(plot: &mut Plot) {
     for name in ["one", "two", "three"] {
         let publisher = plot.durable(name);
         plot.work(publisher, (200, END_MS), (20, 150), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
@@ -107,5 +169,4 @@ fn served(name: &str, seed: u64) -> (Plot, u64) {
     }
     let passing = plot.clean("passing");
     plot.subscribe(50, passing, "t/#", Qos::AtLeastOnce);
-    (plot, at_ms)
 }
