@@ -250,7 +250,7 @@ async fn conduct(
                 Cue::Begin(FaultKind::Drain { node }) => operator.want(format!("drain {node}")),
                 Cue::End(FaultKind::Drain { node }) => operator.want(format!("serve {node}")),
                 Cue::Begin(FaultKind::SetReplicas { replicas }) => {
-                    operator.want(format!("replicas {replicas}"))
+                    operator.want(format!("replicas {replicas}"));
                 }
                 Cue::Begin(FaultKind::PermanentFailure { node }) => fleet.lose(node)?,
                 Cue::Begin(FaultKind::Replace { old, new, lost }) => {
