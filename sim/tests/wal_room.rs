@@ -155,3 +155,21 @@ fn room_that_comes_and_goes_costs_nothing_whatever_crashes() {
     let Seen { waited, went_on, snapshots_refused, crashes } = seen;
     assert!(waited > 1_000 && went_on > 300 && snapshots_refused > 100 && crashes > 100, "{seen:?}");
 }
+
+#[test]
+fn the_reserve_survives_another_program_and_a_restart() {
+    let mut rng = Rng::from_seed(1);
+    let disk = SimDisk::new(rng.fork("disk"));
+    disk.set_capacity(Some(1 << 20));
+    let mut ledger = Ledger::default();
+    drop(Wal::open(disk.clone(), OPTIONS).unwrap());
+    // Another program takes all free space, also what the restart would release.
+    disk.power_loss(&mut rng);
+    disk.set_capacity(Some(0));
+    let (mut wal, _) = Wal::open(disk.clone(), OPTIONS).unwrap();
+    let mut appended = 0;
+    while wal.append_fitting(&[ledger.record(1_000)]).unwrap() == 1 {
+        appended += 1_000;
+    }
+    assert!(appended > 4 * OPTIONS.segment_bytes, "only {appended} bytes found space");
+}

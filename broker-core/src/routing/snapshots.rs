@@ -22,6 +22,12 @@ use crate::base::time::{Duration, Instant};
 const PAUSE: Duration = Duration::from_secs(2);
 const BYTES_A_SECOND: u64 = 10 << 20;
 
+/// While the disk is full, a snapshot is taken at once when the log has used this fraction of the
+/// reserve.
+const URGENT_SHARE: u64 = 8;
+/// While the disk is nearly full, a log below this fraction of the reserve is not worth a snapshot.
+const WORTHWHILE_SHARE: u64 = 32;
+
 /// A log shorter than this is not worth a snapshot: it is a segment of the usual length, and only
 /// whole segments are deleted.
 const LOG_BYTES_MIN: u64 = 16 << 20;
@@ -68,7 +74,7 @@ impl Snapshots {
     pub(super) fn is_due(
         &mut self,
         log_bytes: u64,
-        state_bytes: impl FnOnce() -> u64,
+        state_bytes: impl Fn() -> u64,
         allowance: &Allowance,
         now: Instant,
     ) -> bool {
@@ -82,10 +88,15 @@ impl Snapshots {
         if log_bytes >= LOG_BYTES_MIN && log_bytes / LOG_PER_STATE >= self.cost(state_bytes()) {
             return true;
         }
+        let room = allowance.room();
         if allowance.is_short() || self.was_given_up {
-            return now.saturating_since(ended_at) >= self.pause();
+            // Consumers must not use up the space that the snapshot needs, and the space that they
+            // have freed should return soon.
+            let is_urgent =
+                log_bytes * URGENT_SHARE > room.reserve || 2 * self.cost(state_bytes()) < self.last_bytes;
+            return (is_urgent && !self.was_given_up) || now.saturating_since(ended_at) >= self.pause();
         }
-        log_bytes >= allowance.room().bytes
+        log_bytes >= room.unreserved().max(room.reserve / WORTHWHILE_SHARE)
     }
 
     /// How many bytes a snapshot would have now: those of the last one, and by how much the state has
@@ -153,7 +164,7 @@ mod tests {
             snapshots.is_due(bytes, || 0, allowance, Instant::ZERO)
         };
         assert!(!due(&mut snapshots, &allowance, 999) && due(&mut snapshots, &allowance, 1_000));
-        allowance.set(Room { bytes: 300, reserve: 10 });
+        allowance.set(Room { bytes: 310, reserve: 10 });
         assert!(!due(&mut snapshots, &allowance, 299) && due(&mut snapshots, &allowance, 300));
         take(&mut snapshots, 600, 0);
         assert!(!due(&mut snapshots, &allowance, 5_000), "one is under way");

@@ -7,8 +7,9 @@
 //!
 //! From the ground up: `disk` (the calls), `data` (what goes in and comes back), `error`, `header`
 //! (the first bytes of every file), `frame` (one record), `segment` (one file of records),
-//! `snapshot`, `space` (which files there are), `room` (how much they can take), `recovery`
-//! (decides what a folder holds, changes nothing), `wal` (the log), `backlog` (what waits for it).
+//! `snapshot`, `estimate` (the size of the next one), `space` (which files there are), `room` (how
+//! much they can take), `recovery` (decides what a folder holds, changes nothing), `wal` (the log),
+//! `backlog` (what waits for it).
 //! The bytes are in `docs/wal-format.md`.
 
 mod backlog;
@@ -16,6 +17,7 @@ pub mod conformance;
 mod data;
 pub mod disk;
 mod error;
+mod estimate;
 mod frame;
 mod header;
 mod recovery;

@@ -36,6 +36,8 @@ pub(super) struct Survey {
     pub(super) files: Files,
     /// What the core gets.
     pub(super) recovered: Recovered,
+    /// The size on disk of the records that the core gets.
+    pub(super) log_bytes: u64,
     /// The last record of the log.
     pub(super) last: Lsn,
     /// The highest record that is proven to be on disk.
@@ -127,9 +129,10 @@ pub(super) fn survey<D: Disk>(disk: &mut D, node: NodeId, files: Files) -> Resul
     let report = RecoveryReport { segments: segments.len(), records: records.len(), torn, unreadable };
     let kept: Vec<Lsn> = named.into_iter().filter(|upto| *upto <= base_upto).collect();
     let kept = kept[kept.len().saturating_sub(2)..].to_vec();
+    let log_bytes = records.iter().map(|record| frame::frame_bytes(record.body.len()) as u64).sum();
     let recovered = Recovered { snapshot: base, records };
     let data = owner.data.expect("the headers were read");
-    Ok(Survey { data, segments, kept, files, recovered, last, proven, tail, report })
+    Ok(Survey { data, segments, kept, files, recovered, log_bytes, last, proven, tail, report })
 }
 
 impl Tail {

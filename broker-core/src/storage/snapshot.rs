@@ -31,14 +31,13 @@ pub struct SnapshotJob {
 }
 
 impl SnapshotJob {
-    /// Begins with an empty temporary file.
+    /// Creates the temporary file, which must not exist.
     pub(super) fn begin<D: Disk>(
         disk: &mut D,
         identity: Identity,
         snapshot: Snapshot,
         number: u64,
     ) -> Result<SnapshotJob, DiskError> {
-        discard(disk)?;
         disk.create(TEMPORARY, 0)?;
         let bytes = snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum();
         let numbers = [snapshot.upto.0, snapshot.chunks.len() as u64, bytes];
@@ -81,6 +80,12 @@ impl SnapshotJob {
     pub fn upto(&self) -> Lsn {
         self.snapshot.upto
     }
+}
+
+/// The length of the file that holds `snapshot`.
+pub(super) fn file_bytes(snapshot: &Snapshot) -> u64 {
+    let chunks = snapshot.chunks.iter().map(|chunk| CHUNK_HEADER_BYTES + chunk.len());
+    (HEADER_BYTES + chunks.sum::<usize>()) as u64
 }
 
 /// Removes what there is of a snapshot that is not done.

@@ -5,9 +5,12 @@
 //! old header is overwritten: a power loss that undoes the renaming finds the old segment whole.
 //!
 //! Where the disk has no room for a segment of the usual length, a shorter one will do. Beside it
-//! there has to be room for a snapshot: without one, no segment can ever go.
+//! there has to be room for a snapshot: without one, no segment can ever go. See [`budget`].
+
+mod budget;
 
 use super::disk::{Disk, DiskError, DiskErrorKind};
+use super::estimate::SnapshotEstimate;
 use super::header::Identity;
 use super::segment::{DATA_START, SECTOR, Segment, parse_hex};
 use crate::base::ids::Lsn;
@@ -15,8 +18,10 @@ use std::collections::VecDeque;
 
 /// Spares kept for use; more are removed.
 const SPARES_MAX: usize = 2;
-/// The shortest segment is so many times shorter than a usual one, and so is what is kept back.
+/// The shortest segment is so many times shorter than a usual one.
 const SHORTER_MAX: u64 = 8;
+/// The estimate of the next snapshot is exact to this fraction of a segment.
+const SAMPLES_PER_SEGMENT: u64 = 64;
 
 /// The segments and spares of a data folder.
 #[derive(Debug)]
@@ -28,11 +33,15 @@ pub(super) struct Space {
     pub(super) segments: VecDeque<Segment>,
     /// Files with any content.
     pub(super) spares: Vec<Spare>,
+    /// The spare that is used last, when the disk has no space for a segment.
+    reserve: Option<Spare>,
     /// The number of the next spare.
     pub(super) spare_next: u64,
-    /// The length of the newest snapshot.
-    pub(super) snapshot_bytes: u64,
-    /// What the disk has left for segments, when it was last asked; `None` if it cannot say.
+    /// The size of the next snapshot.
+    pub(super) estimate: SnapshotEstimate,
+    /// Bytes written so far of a snapshot that is being stored.
+    pub(super) temporary_bytes: u64,
+    /// The free space of the disk, when it was last asked; `None` if it cannot say.
     pub(super) free_bytes: Option<u64>,
     /// Why the next segment could not be made. It is not tried again before [`Space::prepare`].
     pub(super) obstacle: Option<DiskError>,
@@ -53,10 +62,27 @@ impl Space {
             segment_bytes,
             segments: VecDeque::new(),
             spares: Vec::new(),
+            reserve: None,
             spare_next: 1,
-            snapshot_bytes: 0,
+            estimate: SnapshotEstimate::new(segment_bytes / SAMPLES_PER_SEGMENT),
+            temporary_bytes: 0,
             free_bytes: None,
             obstacle: None,
+        }
+    }
+
+    /// Takes over a spare that was found on disk. Returns a file that is of no use, to be removed.
+    pub(super) fn adopt(&mut self, spare: Spare) -> Option<Spare> {
+        if spare.bytes == self.segment_bytes {
+            self.spares.push(spare);
+            return None;
+        }
+        // The disk may be full, so the reserve file could not be allocated again.
+        let is_usable = spare.bytes > 0 && spare.bytes.is_multiple_of(budget::BLOCK_BYTES);
+        if is_usable && self.reserve.as_ref().is_none_or(|held| held.bytes < spare.bytes) {
+            self.reserve.replace(spare)
+        } else {
+            Some(spare)
         }
     }
 
@@ -79,15 +105,7 @@ impl Space {
         frame: usize,
     ) -> Result<bool, DiskError> {
         let needed = (DATA_START as u64 + frame as u64).next_multiple_of(SECTOR);
-        let fitting = self.spares.iter().rposition(|spare| spare.bytes >= needed);
-        let spare = match fitting {
-            Some(place) => self.spares.remove(place),
-            None if self.obstacle.is_some() => return Ok(false),
-            None => match self.create_spare(disk, needed)? {
-                Some(spare) => spare,
-                None => return Ok(false),
-            },
-        };
+        let Some(spare) = self.take_spare(disk, needed)? else { return Ok(false) };
         let seq = self.segments.back().map_or(1, |last| last.seq + 1);
         let segment = Segment::new(self.identity.data, seq, first, spare.bytes);
         let mut sector = [0; DATA_START];
@@ -106,7 +124,33 @@ impl Space {
         disk.sync_dir()?;
         self.segments.push_back(segment);
         self.look(disk);
+        self.allocate_reserve(disk)?;
         Ok(true)
+    }
+
+    /// A file of at least `needed` bytes for the next segment. When space is low, a short new file
+    /// is better than a long spare: a spare can still be removed in favour of a snapshot.
+    fn take_spare<D: Disk>(&mut self, disk: &mut D, needed: u64) -> Result<Option<Spare>, DiskError> {
+        let mut fitting = self.spares.iter().rposition(|spare| spare.bytes >= needed);
+        if let Some(place) = fitting.filter(|place| self.can_afford(self.spares[*place].bytes)) {
+            return Ok(Some(self.spares.remove(place)));
+        }
+        // The budget counts the long spare as free space, so its space goes to the short file.
+        let least = needed.max(self.shortest());
+        let must_split = self.obstacle.is_none() && !self.has_free(least) && self.can_afford(0);
+        if let Some(place) =
+            fitting.take_if(|place| must_split && self.spares[*place].bytes >= least + self.shortest())
+        {
+            disk.remove(&self.spares.remove(place).name)?;
+            self.look(disk);
+        }
+        if self.obstacle.is_none()
+            && let Some(spare) = self.create_spare(disk, needed)?
+        {
+            return Ok(Some(spare));
+        }
+        let spare = fitting.map(|place| self.spares.remove(place));
+        Ok(spare.or_else(|| self.reserve.take_if(|reserve| reserve.bytes >= needed)))
     }
 
     /// Makes sure, if the disk has room, that the next segment need not be created when an append
@@ -114,14 +158,15 @@ impl Space {
     pub(super) fn prepare<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
         self.look(disk);
         self.obstacle = None;
+        self.allocate_reserve(disk)?;
         let longest = self.spares.iter().map(|spare| spare.bytes).max();
         let least = match longest {
-            None => self.shortest(),
+            None if self.can_afford(self.shortest()) => self.shortest(),
             // A short one is there: only a usual one is better.
-            Some(bytes) if bytes < self.segment_bytes && self.has_free(self.segment_bytes) => {
+            Some(bytes) if bytes < self.segment_bytes && self.may_create(self.segment_bytes) => {
                 self.segment_bytes
             }
-            Some(_) => return Ok(()),
+            _ => return Ok(()),
         };
         if let Some(spare) = self.create_spare(disk, least)? {
             disk.sync(&spare.name)?;
@@ -148,17 +193,15 @@ impl Space {
         Ok(())
     }
 
-    /// Asks the disk how much it has left.
-    pub(super) fn look<D: Disk>(&mut self, disk: &mut D) {
-        let kept = self.snapshot_bytes + self.shortest();
-        self.free_bytes = disk.free_bytes().map(|free| free.saturating_sub(kept));
+    /// The size of the segments that [`Space::recycle`] would release.
+    pub(super) fn covered_bytes(&self, upto: Lsn) -> u64 {
+        let pairs = self.segments.iter().zip(self.segments.iter().skip(1));
+        pairs.take_while(|(_, next)| next.first <= upto.next()).map(|(segment, _)| segment.bytes).sum()
     }
 
-    /// What can be written to segments that are not begun; `None` if nobody knows.
-    pub(super) fn beyond_active(&self) -> Option<u64> {
-        let spares = self.spares.iter().map(|spare| spare.bytes - DATA_START as u64).sum::<u64>();
-        let free = if self.obstacle.is_some() { 0 } else { self.free_bytes? };
-        Some(spares + if free < self.shortest() { 0 } else { free })
+    /// Asks the disk how much it has left.
+    pub(super) fn look<D: Disk>(&mut self, disk: &mut D) {
+        self.free_bytes = disk.free_bytes();
     }
 
     /// Whether the disk refused what was written to a file that is there.
@@ -168,9 +211,7 @@ impl Space {
 
     /// Whether the disk has no room for another segment of the usual length.
     pub(super) fn is_cramped(&self) -> bool {
-        self.obstacle.is_some()
-            || !(self.spares.iter().any(|spare| spare.bytes >= self.segment_bytes)
-                || self.has_free(self.segment_bytes))
+        self.obstacle.is_some() || !self.can_afford(self.segment_bytes)
     }
 
     /// The length of the shortest segment that is made, unless one record needs more.
@@ -185,7 +226,8 @@ impl Space {
         let mut bytes = self.segment_bytes.max(least);
         loop {
             let name = self.spare_name();
-            let refused = if self.has_free(bytes) {
+            // The shortest file may use the snapshot's space: consumers must be able to go on.
+            let refused = if self.may_create(bytes) || (bytes == least && self.has_free(bytes)) {
                 match disk.create(&name, bytes) {
                     Ok(()) => return Ok(Some(Spare { name, bytes })),
                     Err(error) if error.is_refusal() => error,
@@ -206,9 +248,14 @@ impl Space {
         }
     }
 
-    /// Whether the disk has so much left for a segment, as far as it says.
+    /// Whether a segment of this length fits on the disk and into the budget.
+    fn may_create(&self, bytes: u64) -> bool {
+        self.has_free(bytes) && self.can_afford(bytes)
+    }
+
+    /// Whether the disk has space for such a segment and a small snapshot, as far as it says.
     fn has_free(&self, bytes: u64) -> bool {
-        self.free_bytes.is_none_or(|free| free >= bytes)
+        self.free_bytes.is_none_or(|free| free >= bytes + self.shortest())
     }
 
     fn spare_name(&mut self) -> String {
@@ -218,7 +265,8 @@ impl Space {
     }
 }
 
-fn no_room(name: &str) -> DiskError {
+/// The error of a disk that has no space for the file `name`.
+pub(super) fn no_room(name: &str) -> DiskError {
     let (file, reason) = (name.to_owned(), "no space left on device".to_owned());
     DiskError { call: "create", file, kind: DiskErrorKind::Full, reason }
 }

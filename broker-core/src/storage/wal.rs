@@ -1,5 +1,6 @@
 //! The write-ahead log: appends records, syncs them, stores snapshots, finds everything again.
 
+mod compaction;
 mod opening;
 
 pub use opening::Found;
@@ -125,9 +126,7 @@ impl<D: Disk> Wal<D> {
 
     /// How much it can still take.
     pub fn room(&self) -> Room {
-        let Some(beyond) = self.space.beyond_active() else { return Room::AMPLE };
-        let here = if self.space.takes_nothing() { 0 } else { self.rest() as u64 };
-        Room { bytes: here + beyond, reserve: self.space.shortest() }
+        self.space.room(if self.space.takes_nothing() { 0 } else { self.rest() as u64 })
     }
 
     /// Asks the disk how much it has left: others use it, too. [`Wal::room`] tells.
@@ -135,10 +134,10 @@ impl<D: Disk> Wal<D> {
         self.space.look(&mut self.disk);
     }
 
-    /// Whether the disk has no room for the next segment: [`Wal::prepare`] is to be called again,
-    /// after some time.
+    /// Whether the disk has no room for the next segment, or little for new data: [`Wal::prepare`]
+    /// is to be called again, after some time.
     pub fn is_cramped(&self) -> bool {
-        self.space.is_cramped()
+        self.space.is_cramped() || !self.room().has_margin()
     }
 
     /// Makes all records durable.
@@ -167,12 +166,16 @@ impl<D: Disk> Wal<D> {
     /// # Errors
     /// If a call to the disk fails.
     pub fn prepare(&mut self) -> Result<(), WalError> {
-        self.guard(|wal| if wal.is_writable()? { wal.space.prepare(&mut wal.disk) } else { Ok(()) })
+        self.guard(|wal| {
+            wal.look();
+            wal.release_fallback_if_low()?;
+            if wal.is_writable()? { wal.space.prepare(&mut wal.disk) } else { Ok(()) }
+        })
     }
 
     /// Stores `snapshot`, which takes the place of all records up to `snapshot.upto`. The last two
-    /// snapshots are kept, and the records after the older one. Does nothing if a snapshot that is
-    /// as new is stored.
+    /// snapshots are kept, and the records after the older one; only the last one if disk space is
+    /// low. Does nothing if a snapshot that is as new is stored.
     ///
     /// # Errors
     /// If a call to the disk fails. What was stored before is not touched. After a
@@ -202,6 +205,7 @@ impl<D: Disk> Wal<D> {
         );
         self.snapshot_job += 1;
         self.guard_snapshot(|wal| {
+            wal.make_room_for_snapshot(snapshot.upto, snapshot::file_bytes(&snapshot))?;
             SnapshotJob::begin(&mut wal.disk, wal.space.identity, snapshot, wal.snapshot_job)
         })
     }
@@ -219,6 +223,9 @@ impl<D: Disk> Wal<D> {
             let written = job.step(&mut wal.disk)?;
             if written {
                 wal.keep_snapshot(job)?;
+            } else {
+                wal.space.temporary_bytes = job.bytes();
+                wal.look();
             }
             Ok(written)
         })
@@ -274,6 +281,8 @@ impl<D: Disk> Wal<D> {
                 // What was written of it takes room that is wanted.
                 snapshot::discard(&mut wal.disk)?;
                 wal.snapshot_job += 1;
+                wal.space.temporary_bytes = 0;
+                wal.look();
                 Ok(Err(error.into()))
             }
             result => result.map(Ok),
@@ -291,13 +300,9 @@ impl<D: Disk> Wal<D> {
             if self.rest() < self.frames.len() + frame {
                 self.write_records(&mut written)?;
                 self.sync_frames()?;
-                if written.next() != record.lsn
-                    || !self.space.add_segment(&mut self.disk, record.lsn, frame)?
-                {
+                if written.next() != record.lsn || !self.begin_segment(record.lsn, frame)? {
                     break;
                 }
-                self.end = DATA_START;
-                self.attested = self.durable;
             }
             let salt = self.space.active().salt;
             frame::put_record(&mut self.frames, salt, record.lsn, self.durable, &record.body);
@@ -307,10 +312,26 @@ impl<D: Disk> Wal<D> {
         Ok(usize::try_from(written.0 - begun.0).expect("as many as records"))
     }
 
+    /// Continues in a new segment with room for a frame of `frame` bytes. False if the disk has no
+    /// space for one. All records must be on disk.
+    fn begin_segment(&mut self, first: Lsn, frame: usize) -> Result<bool, DiskError> {
+        self.release_fallback_if_low()?;
+        let is_added = self.space.add_segment(&mut self.disk, first, frame)?;
+        if is_added {
+            self.end = DATA_START;
+            self.attested = self.durable;
+        }
+        Ok(is_added)
+    }
+
     /// Writes the gathered records behind `written`. If the disk refuses them, they are taken back.
     fn write_records(&mut self, written: &mut Lsn) -> Result<(), DiskError> {
+        let bytes = self.frames.len() as u64;
         match self.write_frames() {
-            Ok(()) => *written = self.last,
+            Ok(()) => {
+                *written = self.last;
+                self.space.estimate.on_append(self.last, bytes);
+            }
             Err(error) if error.is_refusal() => {
                 self.frames.clear();
                 self.last = *written;
@@ -370,36 +391,6 @@ impl<D: Disk> Wal<D> {
                 self.attested = self.durable;
             }
         }
-        Ok(())
-    }
-
-    /// Gives a snapshot that is on disk its name, and lets go what it makes superfluous.
-    fn keep_snapshot(&mut self, job: &SnapshotJob) -> Result<(), DiskError> {
-        let upto = job.upto();
-        if self.snapshots.last().is_some_and(|newest| *newest >= upto) {
-            return self.disk.remove(snapshot::TEMPORARY);
-        }
-        // Its name says that all records up to it were on disk.
-        if self.durable < upto {
-            self.sync_frames()?;
-        }
-        self.disk.rename(snapshot::TEMPORARY, &snapshot::name(upto))?;
-        self.disk.sync_dir()?;
-        self.space.snapshot_bytes = job.bytes();
-        self.snapshots.push(upto);
-        if self.snapshots.len() > 2 {
-            self.snapshots.remove(0);
-        }
-        for name in self.disk.list()? {
-            if snapshot::upto(&name).is_some_and(|upto| !self.snapshots.contains(&upto)) {
-                self.disk.remove(&name)?;
-            }
-        }
-        if let [older, _] = self.snapshots[..] {
-            self.space.recycle(&mut self.disk, older)?;
-        }
-        self.disk.sync_dir()?;
-        self.space.look(&mut self.disk);
         Ok(())
     }
 

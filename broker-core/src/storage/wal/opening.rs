@@ -96,8 +96,9 @@ fn resume<D: Disk>(mut disk: D, options: WalOptions, survey: Survey) -> Result<W
     let mut space = clean(&mut disk, identity, options.segment_bytes, survey.files)?;
     space.segments.extend(survey.segments);
     if let Some(newest) = survey.kept.last() {
-        space.snapshot_bytes = disk.len(&snapshot::name(*newest))?;
+        space.estimate.on_snapshot(*newest, disk.len(&snapshot::name(*newest))?);
     }
+    space.estimate.on_append(survey.last, survey.log_bytes);
     space.look(&mut disk);
     let end = survey.tail.unproven_at + survey.tail.unproven.len();
     let mut wal = Wal {
@@ -115,6 +116,8 @@ fn resume<D: Disk>(mut disk: D, options: WalOptions, survey: Survey) -> Result<W
     };
     wal.rewrite_tail(survey.tail.unproven_at, &survey.tail.unproven)?;
     wal.write_attest()?;
+    wal.release_fallback_if_low()?;
+    wal.space.allocate_reserve(&mut wal.disk)?;
     Ok(wal)
 }
 
@@ -157,10 +160,9 @@ fn clean<D: Disk>(
     let numbers = files.spares.iter().filter_map(|name| space::spare_number(name));
     space.spare_next = numbers.max().map_or(1, |number| number + 1);
     for name in files.spares {
-        if disk.len(&name)? == segment_bytes {
-            space.spares.push(Spare { name, bytes: segment_bytes });
-        } else {
-            disk.remove(&name)?;
+        let bytes = disk.len(&name)?;
+        if let Some(useless) = space.adopt(Spare { name, bytes }) {
+            disk.remove(&useless.name)?;
         }
     }
     Ok(space)

@@ -1,0 +1,80 @@
+//! Estimates the size of the next snapshot, so that disk space can be kept free for it.
+//!
+//! Records are opaque here. The estimate assumes that every byte logged since the last snapshot is
+//! still part of the state, and each new snapshot corrects it.
+
+use crate::base::ids::Lsn;
+use std::collections::VecDeque;
+
+/// The size of the last snapshot plus the bytes logged after it.
+#[derive(Debug)]
+pub(super) struct SnapshotEstimate {
+    snapshot_bytes: u64,
+    /// Bytes logged since the log was opened, including recovered records.
+    logged_bytes: u64,
+    /// The value of `logged_bytes` that the last snapshot covers.
+    covered_bytes: u64,
+    /// Samples of `logged_bytes` after a record. A snapshot arrives some time after its last record.
+    samples: VecDeque<(Lsn, u64)>,
+    sample_step_bytes: u64,
+    last: Lsn,
+}
+
+impl SnapshotEstimate {
+    /// An empty log. The estimate may exceed its exact value by `sample_step_bytes`.
+    pub(super) fn new(sample_step_bytes: u64) -> Self {
+        SnapshotEstimate {
+            snapshot_bytes: 0,
+            logged_bytes: 0,
+            covered_bytes: 0,
+            samples: VecDeque::new(),
+            sample_step_bytes,
+            last: Lsn(0),
+        }
+    }
+
+    /// The estimated size of a snapshot taken now.
+    pub(super) fn bytes(&self) -> u64 {
+        self.snapshot_bytes + self.logged_bytes - self.covered_bytes
+    }
+
+    /// Records up to `last` were appended, which added `bytes` to the log.
+    pub(super) fn on_append(&mut self, last: Lsn, bytes: u64) {
+        self.last = last;
+        self.logged_bytes += bytes;
+        let sampled = self.samples.back().map_or(self.covered_bytes, |(_, logged)| *logged);
+        if self.logged_bytes - sampled >= self.sample_step_bytes {
+            self.samples.push_back((last, self.logged_bytes));
+        }
+    }
+
+    /// The state up to record `upto` takes `bytes`, whether or not that snapshot can be stored.
+    pub(super) fn on_snapshot(&mut self, upto: Lsn, bytes: u64) {
+        self.snapshot_bytes = bytes;
+        while let Some((_, logged)) = self.samples.pop_front_if(|(lsn, _)| *lsn <= upto) {
+            self.covered_bytes = logged;
+        }
+        if upto >= self.last {
+            self.covered_bytes = self.logged_bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Lsn, SnapshotEstimate};
+
+    #[test]
+    fn records_after_a_snapshot_still_count_when_it_is_stored() {
+        let mut estimate = SnapshotEstimate::new(200);
+        (1..=10).for_each(|lsn| estimate.on_append(Lsn(lsn), 100));
+        assert_eq!(estimate.bytes(), 1_000);
+        estimate.on_snapshot(Lsn(6), 50);
+        assert_eq!(estimate.bytes(), 450);
+        estimate.on_snapshot(Lsn(7), 50);
+        assert_eq!(estimate.bytes(), 450, "between two samples it errs on the high side");
+        estimate.on_append(Lsn(11), 100);
+        estimate.on_snapshot(Lsn(11), 70);
+        assert_eq!(estimate.bytes(), 70);
+    }
+}

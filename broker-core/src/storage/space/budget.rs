@@ -1,0 +1,135 @@
+//! Divides the disk between new data, the next snapshot, and records that consume a backlog.
+//!
+//! Only a snapshot releases segments, and a snapshot is as large as the state. So the state may grow
+//! only while a snapshot of it still fits. Each new byte counts twice: in the log, and in that
+//! snapshot.
+//!
+//! ```text
+//!   ├─ snapshots, segments ─┼─── growth, twice ───┼─ next snapshot + 25 % ─┼─ reserve file ─┤
+//! ```
+//! The reserve file is allocated in advance, so another program that fills the disk cannot take its
+//! space. It becomes a segment when no other can be made.
+
+use super::{Space, Spare};
+use crate::storage::disk::{Disk, DiskError};
+use crate::storage::room::Room;
+use crate::storage::segment::DATA_START;
+
+/// The reserve file is at least this large, or four segments if that is less.
+const RESERVE_BYTES_MIN: u64 = 1 << 20;
+/// File systems allocate space in blocks of this size.
+pub(super) const BLOCK_BYTES: u64 = 4096;
+
+impl Space {
+    /// The room in the log if the active segment has `rest` bytes left.
+    pub(in crate::storage) fn room(&self, rest: u64) -> Room {
+        if self.free_bytes.is_none() && self.obstacle.is_none() {
+            return Room::AMPLE;
+        }
+        let unallocated = self.free().saturating_sub(self.shortest());
+        let unallocated = if unallocated < self.shortest() { 0 } else { unallocated };
+        let spares = self.all_spares().map(|spare| spare.bytes - DATA_START as u64).sum::<u64>();
+        let bytes = rest + spares + unallocated;
+        let reserve = u64::try_from(i128::from(bytes) - self.growth(rest)).unwrap_or(0);
+        Room { bytes, reserve: reserve.max(self.shortest()) }
+    }
+
+    /// How many bytes the state may still grow by. Negative if it is too large already.
+    fn growth(&self, rest: u64) -> i128 {
+        let slack = i128::from(self.pool()) - i128::from(self.headroom(0));
+        // A byte in the active segment needs 5/4 bytes of slack, any later one 9/4.
+        let (rest, for_rest) = (i128::from(rest), i128::from(with_margin(rest)));
+        let growth = match slack {
+            ..0 => slack * 4 / 9,
+            _ if slack < for_rest => slack * 4 / 5,
+            _ => rest + (slack - for_rest) * 4 / 9,
+        };
+        // The first segment is allocated regardless of the budget, and may take most of a small disk.
+        if self.active().seq == 1 { growth.max(rest - i128::from(self.shortest())) } else { growth }
+    }
+
+    /// Whether a snapshot still fits after a new segment of `bytes` has been filled with new state.
+    pub(super) fn can_afford(&self, bytes: u64) -> bool {
+        self.free_bytes.is_none() || self.pool() >= bytes + self.headroom(bytes)
+    }
+
+    /// Whether disk space is low enough to give up the older snapshot, and to seal segments early.
+    pub(in crate::storage) fn is_low(&self) -> bool {
+        !self.can_afford(2 * self.segment_bytes)
+    }
+
+    /// Allocates the reserve file, as far as that leaves space for a snapshot. A disk that does not
+    /// report its free space gets none.
+    pub(in crate::storage) fn allocate_reserve<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        let Some(free) = self.free_bytes else { return Ok(()) };
+        let available = free.saturating_sub(with_margin(self.estimate.bytes()) + 2 * BLOCK_BYTES);
+        let bytes = self.reserve_bytes().min(available / BLOCK_BYTES * BLOCK_BYTES);
+        // A short one is replaced only by one of full size.
+        let is_better = |held: &Spare| held.bytes < bytes && bytes == self.reserve_bytes();
+        if bytes == 0 || !self.reserve.as_ref().is_none_or(is_better) {
+            return Ok(());
+        }
+        let name = self.spare_name();
+        match disk.create(&name, bytes) {
+            Err(error) if error.is_refusal() => return Ok(()),
+            created => created?,
+        }
+        disk.sync(&name)?;
+        if let Some(short) = self.reserve.replace(Spare { name, bytes }) {
+            disk.remove(&short.name)?;
+        }
+        disk.sync_dir()?;
+        self.look(disk);
+        Ok(())
+    }
+
+    /// Removes spares until a snapshot of `bytes` fits. Returns false, and removes nothing, if it
+    /// cannot fit. The reserve file is removed only if `may_use_reserve`.
+    pub(in crate::storage) fn free_for_snapshot<D: Disk>(
+        &mut self,
+        disk: &mut D,
+        bytes: u64,
+        may_use_reserve: bool,
+    ) -> Result<bool, DiskError> {
+        let Some(mut free) = self.free_bytes else { return Ok(true) };
+        let removable = self.spares.iter().chain(self.reserve.iter().filter(|_| may_use_reserve));
+        if free + removable.map(|spare| spare.bytes).sum::<u64>() < bytes {
+            return Ok(false);
+        }
+        while free < bytes
+            && let Some(spare) = self.spares.pop().or_else(|| self.reserve.take())
+        {
+            disk.remove(&spare.name)?;
+            free += spare.bytes;
+        }
+        self.free_bytes = Some(free);
+        Ok(true)
+    }
+
+    /// The bytes that a snapshot could use: free space, spares, and the snapshot being written.
+    fn pool(&self) -> u64 {
+        self.free() + self.all_spares().map(|spare| spare.bytes).sum::<u64>() + self.temporary_bytes
+    }
+
+    /// The part of the pool that must remain after the state has grown by `growth` bytes.
+    fn headroom(&self, growth: u64) -> u64 {
+        with_margin(self.estimate.bytes() + growth) + self.reserve_bytes() + self.shortest()
+    }
+
+    fn free(&self) -> u64 {
+        self.free_bytes.filter(|_| self.obstacle.is_none()).unwrap_or(0)
+    }
+
+    fn all_spares(&self) -> impl Iterator<Item = &Spare> {
+        self.spares.iter().chain(&self.reserve)
+    }
+
+    fn reserve_bytes(&self) -> u64 {
+        self.shortest().max(RESERVE_BYTES_MIN.min(4 * self.segment_bytes)).next_multiple_of(BLOCK_BYTES)
+    }
+}
+
+/// The size of a snapshot, plus space for the records that are logged until it is stored.
+fn with_margin(bytes: u64) -> u64 {
+    bytes + bytes / 4
+}

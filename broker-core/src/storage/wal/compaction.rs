@@ -1,0 +1,112 @@
+//! Releases disk space around snapshots.
+//!
+//! With enough space the log keeps a *fallback*: the older snapshot and the segments after it, in
+//! case the newer snapshot is damaged. When space is low, the fallback is released first.
+
+use super::Wal;
+use crate::base::ids::Lsn;
+use crate::storage::disk::{Disk, DiskError};
+use crate::storage::segment::DATA_START;
+use crate::storage::snapshot::{self, SnapshotJob};
+use crate::storage::space::no_room;
+
+/// The fallback is kept only while the disk has this many times its size free.
+const FREE_PER_FALLBACK: u64 = 4;
+
+impl<D: Disk> Wal<D> {
+    /// Frees space for a snapshot of `bytes` up to record `upto`. A snapshot that cannot fit is
+    /// refused before it is written, because it would take the last space from appends.
+    pub(super) fn make_room_for_snapshot(&mut self, upto: Lsn, bytes: u64) -> Result<(), DiskError> {
+        snapshot::discard(&mut self.disk)?;
+        self.space.temporary_bytes = 0;
+        // Another program may take the space of the reserve file. That risk pays only if most of
+        // the log is garbage.
+        let may_use_reserve = self.space.estimate.bytes() >= 2 * bytes;
+        if self.snapshots.last().is_none_or(|newest| *newest < upto) {
+            self.space.estimate.on_snapshot(upto, bytes);
+        }
+        self.space.look(&mut self.disk);
+        self.release_fallback_if_low()?;
+        if self.space.free_for_snapshot(&mut self.disk, bytes, may_use_reserve)? {
+            Ok(())
+        } else {
+            Err(no_room(snapshot::TEMPORARY))
+        }
+    }
+
+    /// Gives a snapshot that is on disk its name, and removes what it makes superfluous.
+    pub(super) fn keep_snapshot(&mut self, job: &SnapshotJob) -> Result<(), DiskError> {
+        let upto = job.upto();
+        self.space.temporary_bytes = 0;
+        if self.snapshots.last().is_some_and(|newest| *newest >= upto) {
+            return self.disk.remove(snapshot::TEMPORARY);
+        }
+        // Its name says that all records up to it were on disk.
+        if self.durable < upto {
+            self.sync_frames()?;
+        }
+        self.disk.rename(snapshot::TEMPORARY, &snapshot::name(upto))?;
+        self.disk.sync_dir()?;
+        self.snapshots.push(upto);
+        if self.snapshots.len() > 2 {
+            self.snapshots.remove(0);
+        }
+        for name in self.disk.list()? {
+            if snapshot::upto(&name).is_some_and(|upto| !self.snapshots.contains(&upto)) {
+                self.disk.remove(&name)?;
+            }
+        }
+        if let [older, _] = self.snapshots[..] {
+            self.space.recycle(&mut self.disk, older)?;
+        }
+        self.disk.sync_dir()?;
+        self.space.look(&mut self.disk);
+        self.compact()
+    }
+
+    /// Releases the fallback if disk space is low.
+    pub(super) fn release_fallback_if_low(&mut self) -> Result<(), DiskError> {
+        if self.space.is_low() { self.release_fallback() } else { Ok(()) }
+    }
+
+    /// Releases as much as the newest snapshot allows, if the disk needs the space.
+    fn compact(&mut self) -> Result<(), DiskError> {
+        let Some(free) = self.space.free_bytes else { return Ok(()) };
+        if self.space.is_low() || self.fallback_bytes()? > free / FREE_PER_FALLBACK {
+            self.release_fallback()?;
+        }
+        self.space.allocate_reserve(&mut self.disk)?;
+        // Only sealed segments can be released, and a full node writes too little to fill one.
+        if self.space.is_low() && self.end - DATA_START > self.rest() && !self.space.takes_nothing() {
+            self.sync_frames()?;
+            self.begin_segment(self.last.next(), 0)?;
+            self.release_fallback()?;
+            self.space.allocate_reserve(&mut self.disk)?;
+        }
+        Ok(())
+    }
+
+    fn fallback_bytes(&mut self) -> Result<u64, DiskError> {
+        let Some((newest, older)) = self.snapshots.split_last() else { return Ok(0) };
+        let mut bytes = self.space.covered_bytes(*newest);
+        for upto in older {
+            bytes += self.disk.len(&snapshot::name(*upto))?;
+        }
+        Ok(bytes)
+    }
+
+    /// Removes the older snapshot, and the segments that the newest snapshot covers.
+    fn release_fallback(&mut self) -> Result<(), DiskError> {
+        let Some(&newest) = self.snapshots.last() else { return Ok(()) };
+        if self.snapshots.len() == 1 && self.space.covered_bytes(newest) == 0 {
+            return Ok(());
+        }
+        for older in self.snapshots.drain(..self.snapshots.len() - 1) {
+            self.disk.remove(&snapshot::name(older))?;
+        }
+        self.space.recycle(&mut self.disk, newest)?;
+        self.disk.sync_dir()?;
+        self.space.look(&mut self.disk);
+        Ok(())
+    }
+}
