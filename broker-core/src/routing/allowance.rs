@@ -1,22 +1,27 @@
-//! What a node may begin while its disk has little room.
+//! Admission control while disk space is low.
 //!
 //! ```text
-//!   room left   ├──────────── 4 reserves ──────── 1 reserve ──── half ───── 0
-//!   messages    │ kept                           │ refused ───────────────►
-//!   clients     │ let in                                      │ refused ──►
-//!   what ends   │ written ───────────────────────────────────────────────► waits
+//!   room left      ├──────────── reserve ────── client floor ────── consumer floor ───── 0
+//!   messages       │ accepted   │ refused ───────────────────────────────────────────────►
+//!   other clients  │ admitted                  │ refused ────────────────────────────────►
+//!   consumers      │ admitted                                      │ refused ────────────►
+//!   acks, votes    │ written ────────────────────────────────────────────────────────────► wait
 //! ```
-//! Once messages are refused they are so until there is room for many: the node is not to say every
-//! second that it has room, and has none.
+//! Once messages are refused, they stay refused until there is a margin above the reserve. This
+//! hysteresis keeps the node from changing its state with every message.
 
 use crate::event::Event;
+use crate::message::Message;
+use crate::shard::Machine;
 use crate::storage::Room;
 
 /// What an entry has beside its texts and its payload, and what its record has beside the entry, at
 /// most.
 pub(super) const ENTRY_BYTES: u64 = 256;
-/// So many reserves are left again when messages are kept again.
-const RESERVES_AGAIN: u64 = 4;
+/// Upper bounds on the two floors. They lie within the log's reserve file, so they hold even if
+/// another program has taken all free space.
+const CLIENT_FLOOR_BYTES_MAX: u64 = 512 << 10;
+const CONSUMER_FLOOR_BYTES_MAX: u64 = 32 << 10;
 
 /// The room in the log, and whether it is short.
 #[derive(Debug, Default)]
@@ -30,7 +35,7 @@ impl Allowance {
     /// if that changes something.
     pub(super) fn set(&mut self, room: Room) -> Option<Event> {
         self.room = room;
-        if self.is_short && room.bytes >= room.reserve.saturating_mul(RESERVES_AGAIN) {
+        if self.is_short && room.has_margin() {
             self.is_short = false;
             return Some(Event::RoomAgain);
         }
@@ -40,19 +45,36 @@ impl Allowance {
     /// Whether `bytes` of something new may be stored, with so many bytes `pending` (proposed, not
     /// handed out). If not, returns an event unless it was told before.
     pub(super) fn admit(&mut self, bytes: u64, pending: u64) -> Result<(), Option<Event>> {
-        let left = self.room.less(pending).bytes;
-        if !self.is_short && left.saturating_sub(bytes) >= self.room.reserve {
+        let left = self.room.less(pending);
+        if !self.is_short && left.unreserved() >= bytes {
             return Ok(());
         }
-        // What is only too large is no reason to refuse small things.
-        let is_little = left < self.room.reserve.saturating_mul(RESERVES_AGAIN - 1);
-        Err(if is_little { self.run_short() } else { None })
+        // One message that is too large is no reason to refuse small ones.
+        Err(if left.has_margin() { None } else { self.run_short() })
     }
 
-    /// Whether existing work may go on: a client that comes back, or what other members have
-    /// decided. Half of the reserve is left for the rest.
+    /// The bytes available to clients that store no messages: connects, and deletions of retained
+    /// messages.
+    pub(super) fn for_clients(&self, pending: u64) -> u64 {
+        let floor = (self.room.reserve / 2).min(CLIENT_FLOOR_BYTES_MAX);
+        self.room.less(pending).bytes.saturating_sub(floor)
+    }
+
+    /// Whether there is room for `bytes` of work that frees space or is under way: a consumer's
+    /// connect, or entries that other members have accepted.
     pub(super) fn may_go_on(&self, bytes: u64, pending: u64) -> bool {
-        self.room.less(pending).bytes.saturating_sub(bytes) >= self.room.reserve / 2
+        let floor = (self.room.reserve / 16).min(CONSUMER_FLOOR_BYTES_MAX);
+        self.room.less(pending).bytes.saturating_sub(bytes) >= floor
+    }
+
+    /// Whether a client may connect, which takes `bytes`. A client whose session may have queued
+    /// messages is admitted longest, so that publishers that keep reconnecting cannot lock it out.
+    pub(super) fn may_connect(&self, machine: &Machine, client_id: &str, bytes: u64, pending: u64) -> bool {
+        let is_consumer = || {
+            let session = machine.session_of(client_id);
+            session.is_some_and(|session| !session.consuming.is_empty() || !session.subscriptions.is_empty())
+        };
+        self.for_clients(pending) >= bytes || (self.may_go_on(bytes, pending) && is_consumer())
     }
 
     /// Whether nothing new is kept.
@@ -70,9 +92,14 @@ impl Allowance {
     }
 }
 
+/// Whether a publish deletes a retained message. That frees space, so a full node accepts it.
+pub(super) fn deletes_retained(message: &Message) -> bool {
+    message.retain && message.payload.is_empty()
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{Allowance, Event, Room};
+    use super::{Allowance, Event, Machine, Room};
 
     fn room(bytes: u64) -> Room {
         Room { bytes, reserve: 100 }
@@ -107,10 +134,18 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_on_has_half_of_the_reserve() {
+    fn work_under_way_may_use_more_of_the_reserve_than_new_clients() {
         let mut allowance = Allowance::default();
         allowance.set(room(90));
-        assert!(allowance.is_short() && allowance.may_go_on(30, 10));
-        assert!(!allowance.may_go_on(31, 10));
+        let connects = |bytes| allowance.may_connect(&Machine::sole(), "new", bytes, 10);
+        assert!(allowance.is_short() && connects(30) && !connects(31));
+        assert!(allowance.may_go_on(74, 10) && !allowance.may_go_on(75, 10));
+    }
+
+    #[test]
+    fn a_large_state_does_not_raise_the_floors_above_the_reserve_file() {
+        let mut allowance = Allowance::default();
+        allowance.set(Room { bytes: 1 << 20, reserve: 1 << 40 });
+        assert!(allowance.may_connect(&Machine::sole(), "new", 1_000, 0) && allowance.may_go_on(900_000, 0));
     }
 }

@@ -8,11 +8,11 @@ use crate::codec::packet::SubscriptionOptions;
 use crate::event::DropReason;
 use crate::message::Message;
 use crate::replication::{Committed, Receipt};
-use crate::routing::allowance::ENTRY_BYTES;
+use crate::routing::allowance::{ENTRY_BYTES, deletes_retained};
 use crate::session::Gateway;
 use crate::session::confirm::Answer;
 use crate::session::outbound::drop_event;
-use crate::shard::Attach;
+use crate::shard::{Attach, Attachment};
 use crate::storage::Room;
 use crate::topic::TopicFilter;
 
@@ -36,8 +36,16 @@ impl Centralized {
         self.allowance.set(room).into_iter().for_each(|event| gateway.event(event));
     }
 
+    /// Whether a client's publish may be stored.
+    pub(super) fn has_room_for_message(&mut self, message: &Message, gateway: &mut Gateway) -> bool {
+        if deletes_retained(message) {
+            return self.allowance.for_clients(self.group.unwritten_bytes()) >= message.size() + ENTRY_BYTES;
+        }
+        self.has_room_for(message.size(), gateway)
+    }
+
     /// Whether an entry with `bytes` from a client may be stored.
-    pub(super) fn has_room_for(&mut self, bytes: u64, gateway: &mut Gateway) -> bool {
+    fn has_room_for(&mut self, bytes: u64, gateway: &mut Gateway) -> bool {
         let admitted = self.allowance.admit(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
         match admitted {
             Ok(()) => true,
@@ -56,7 +64,8 @@ impl Centralized {
     /// Whether a client may connect. Its will needs room, and so does its leaving.
     pub(super) fn may_attach(&self, attach: &Attach) -> bool {
         let will = attach.will.as_ref().map_or(0, |will| will.message.size());
-        self.allowance.may_go_on(will + 2 * ENTRY_BYTES, self.group.unwritten_bytes())
+        let (bytes, pending) = (will + 2 * ENTRY_BYTES, self.group.unwritten_bytes());
+        self.allowance.may_connect(&self.machine, &attach.client_id, bytes, pending)
     }
 
     /// Refuses a publish. A client that cannot be told loses its connection. Otherwise it would
@@ -77,6 +86,7 @@ impl Centralized {
             return gateway.event(drop_event(None, message, why.dropped));
         };
         if gateway.can_be_told(conn) {
+            gateway.note_refusal(&receipt, &message.topic);
             self.answer_in_turn(receipt, why.reason, taken, gateway);
         } else if self.has_taken(taken) {
             self.answer_in_turn(receipt, ReasonCode::Success, None, gateway);
@@ -86,15 +96,21 @@ impl Centralized {
         }
     }
 
-    /// Refuses subscriptions that would have to be stored.
+    /// Refuses subscriptions that would have to be stored. A consumer that comes back may repeat
+    /// those it has.
     pub(super) fn refuse_filters(
         &mut self,
+        session: Attachment,
         for_machine: &mut Vec<(TopicFilter, SubscriptionOptions)>,
         asked: &mut [AskedFilter],
         gateway: &mut Gateway,
     ) {
         let bytes = for_machine.iter().map(|(filter, _)| filter.as_str().len() as u64).sum();
-        if for_machine.is_empty() || self.has_room_for(bytes, gateway) {
+        let record = self.machine.session(session.incarnation);
+        let is_held = |filter| record.is_some_and(|record| record.subscriptions.contains_key(filter));
+        let is_repeated = for_machine.iter().all(|(filter, _)| is_held(filter))
+            && self.allowance.may_go_on(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
+        if for_machine.is_empty() || is_repeated || self.has_room_for(bytes, gateway) {
             return;
         }
         for_machine.clear();

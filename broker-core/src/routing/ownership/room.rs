@@ -1,27 +1,102 @@
-//! What a member does while its disk is nearly full: others lead its groups, and it takes no
-//! entries that it could not write.
+//! A member's behaviour while disk space is low, on this node or on others.
 //!
-//! Its clients are served all the same, because the leaders write for them. Where nobody else can
-//! lead, this node refuses its own clients whatever must be stored, and those of other nodes wait.
+//! Members tell each other their [`DiskStatus`]. Every gateway refuses publishes for a shard unless a
+//! majority of its replicas has space. So the reserves remain for consumers and snapshots.
+//!
+//! A full member hands over what it leads. Its clients are still served, because other members write
+//! for them. As a follower it stops storing messages, and catches up later: see [`follower`].
+
+mod follower;
 
 use super::Ownership;
-use crate::base::time::Instant;
-use crate::replication::raft::brings_entries;
+use super::frame::{Addressed, Frame};
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::level::Level;
+use crate::base::time::{Duration, Instant};
+use crate::cluster::META;
 use crate::routing::allowance::ENTRY_BYTES;
 use crate::session::Gateway;
 use crate::shard::Op;
 use crate::storage::Room;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Another member whose disk has become full has this long to hand over its shards. Then publishes
+/// for them are refused.
+const HAND_OVER_GRACE: Duration = Duration::from_secs(1);
+/// A credit of at least this size counts as unlimited.
+const CREDIT_BYTES_MAX: u64 = 2 << 30;
+/// A credit is rounded down to this many significant bits, so that it seldom changes.
+const CREDIT_BITS: u32 = 3;
+/// Publishes in flight may overshoot into this fraction of the remaining space.
+const OVERSHOOT_SHARE: u64 = 8;
+
+/// The state of a member's disk, as other members see it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DiskStatus {
+    /// Whether the member wants no new messages.
+    pub(super) is_full: bool,
+    /// How many bytes of publishes a gateway may have in flight. A status takes time to arrive, and
+    /// a burst must not exhaust the reserve meanwhile.
+    pub(super) credit_bytes: u64,
+    /// The shards whose entries the member drops, each with the size of its state there.
+    pub(super) stalled: BTreeMap<ShardId, u64>,
+}
+
+/// The status of a member that has reported none.
+static AMPLE: DiskStatus = DiskStatus { is_full: false, credit_bytes: u64::MAX, stalled: BTreeMap::new() };
+
+/// The disks of this member and of the linked ones.
+#[derive(Debug)]
+pub(super) struct Disks {
+    own: DiskStatus,
+    /// The status of each member that has reported another than [`AMPLE`].
+    peers: BTreeMap<NodeId, DiskStatus>,
+    /// The status that each member was sent last, unless that was [`AMPLE`].
+    sent: BTreeMap<NodeId, DiskStatus>,
+    /// The links and the version of the directory from which the gateway's limits were derived.
+    /// `None` after a status has changed.
+    limits_basis: Option<(Vec<NodeId>, u64)>,
+    /// Bytes accepted in this turn. The groups record them only at its end.
+    accepted_bytes: u64,
+}
+
+impl Default for Disks {
+    fn default() -> Self {
+        let (peers, sent) = (BTreeMap::new(), BTreeMap::new());
+        Disks { own: AMPLE.clone(), peers, sent, limits_basis: None, accepted_bytes: 0 }
+    }
+}
+
+impl Disks {
+    /// The link to a member is lost. Both sides report again on the next link.
+    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.peers.remove(&peer);
+        self.sent.remove(&peer);
+        self.limits_basis = None;
+    }
+
+    fn of_peer(&self, peer: NodeId) -> &DiskStatus {
+        self.peers.get(&peer).unwrap_or(&AMPLE)
+    }
+}
 
 impl Ownership {
     /// How much the log can still take.
     pub fn set_room(&mut self, now: Instant, room: Room, gateway: &mut Gateway) {
-        let was_short = self.allowance.is_short();
         self.allowance.set(room).into_iter().for_each(|event| gateway.event(event));
-        let is_short = self.allowance.is_short();
-        if was_short != is_short {
-            self.edge.refuses_own = is_short;
-            self.avoid_leading(is_short.then_some(now));
+        let is_full = self.allowance.is_short();
+        let credit_bytes =
+            credit(room.unreserved().saturating_add(self.allowance.for_clients(0) / OVERSHOOT_SHARE));
+        if (is_full, credit_bytes) == (self.disks.own.is_full, self.disks.own.credit_bytes) {
+            return;
         }
+        if is_full != self.disks.own.is_full {
+            self.edge.admission.full_leaders.extend(is_full.then_some((self.node, now)));
+            self.avoid_leading(is_full.then_some(now));
+        }
+        (self.disks.own.is_full, self.disks.own.credit_bytes) = (is_full, credit_bytes);
+        self.update_limits();
     }
 
     /// There was no room for the last snapshot.
@@ -29,16 +104,102 @@ impl Ownership {
         self.snapshots.end(false);
     }
 
-    /// Whether a message of another replica can be taken. If not, it counts as lost on its way, and
-    /// the leader sends it again.
-    pub(super) fn can_keep(&self, message: &[u8]) -> bool {
-        self.may_go_on(message.len() as u64) || !brings_entries(message)
+    /// A member has reported the state of its disk.
+    pub(super) fn on_disk_status(&mut self, peer: NodeId, status: DiskStatus, now: Instant) {
+        match (self.disks.of_peer(peer).is_full, status.is_full) {
+            (false, true) => drop(self.edge.admission.full_leaders.insert(peer, now + HAND_OVER_GRACE)),
+            // The member may have declined to take over while it was full.
+            (true, false) if self.disks.own.is_full => self.avoid_leading(Some(now)),
+            _ => {}
+        }
+        if status == AMPLE {
+            self.disks.peers.remove(&peer);
+        } else {
+            self.disks.peers.insert(peer, status);
+        }
+        self.update_limits();
     }
 
-    /// Whether the log has room for `bytes` more of what the members continue with.
-    pub(super) fn may_go_on(&self, bytes: u64) -> bool {
-        self.allowance.may_go_on(bytes, self.log.unwritten_bytes())
+    /// Ends the turn: sends this member's status to those that do not have it.
+    pub(super) fn share_disk_status(&mut self, gateway: &mut Gateway) {
+        self.disks.accepted_bytes = 0;
+        let basis = self.disks.limits_basis.as_ref();
+        if basis
+            .is_none_or(|(linked, version)| *linked != self.linked || *version != self.directory.version())
+        {
+            self.update_limits();
+        }
+        let Disks { own, sent, .. } = &mut self.disks;
+        own.stalled
+            .retain(|shard, _| self.replicas.get(*shard).is_some_and(|held| held.serving_since().is_none()));
+        if self.directory.level() < Level::THIRD || (*own == AMPLE && sent.is_empty()) {
+            return;
+        }
+        let mut out = Vec::new();
+        for &to in &self.up {
+            if sent.get(&to).unwrap_or(&AMPLE) != own {
+                out.push(Addressed { to, frame: Frame::Disk(own.clone()) });
+                sent.insert(to, own.clone());
+            }
+        }
+        sent.retain(|_, status| *status != AMPLE);
+        self.send(out, gateway);
     }
+
+    /// Derives the gateway's limit for each shard from the disks of its replicas.
+    fn update_limits(&mut self) {
+        self.disks.limits_basis = Some((self.linked.clone(), self.directory.version()));
+        let status = |node| if node == self.node { &self.disks.own } else { self.disks.of_peer(node) };
+        let shards = self.directory.assignments().iter().filter(|(shard, _)| **shard != META);
+        let limits = shards.filter_map(|(shard, assigned)| {
+            let linked = assigned.replicas.iter().filter(|node| self.linked.contains(node));
+            let limit = shard_limit(assigned.replicas.len(), linked.map(|node| status(*node)).collect())?;
+            Some((*shard, limit))
+        });
+        self.edge.admission.limits = limits.collect();
+        self.edge.admission.full_leaders.retain(|node, _| status(*node).is_full);
+    }
+
+    /// Whether the leader of `shard` has disk space for a CONNECT of this client.
+    pub(super) fn may_connect(&self, shard: ShardId, client_id: &str) -> bool {
+        self.replicas.get(shard).is_none_or(|replica| {
+            self.allowance.may_connect(&replica.machine, client_id, 2 * ENTRY_BYTES, self.pending_bytes())
+        })
+    }
+
+    /// Takes `bytes` of disk space for work that is under way. False if even the reserve is used up.
+    pub(super) fn take_disk_space(&mut self, bytes: u64) -> bool {
+        let has_room = self.allowance.may_go_on(bytes, self.pending_bytes());
+        if has_room {
+            self.disks.accepted_bytes = self.disks.accepted_bytes.saturating_add(bytes);
+        }
+        has_room
+    }
+
+    /// Bytes that will be written, but that the driver does not know yet.
+    fn pending_bytes(&self) -> u64 {
+        self.disks.accepted_bytes.max(self.log.unwritten_bytes())
+    }
+}
+
+/// Whether a shard is full, and its credit, given the status of its reachable replicas. Both are
+/// those of the majority with the most space. `None` if there is no limit, or no majority: then
+/// publishes wait for a quorum as usual.
+fn shard_limit(replicas: usize, mut reachable: Vec<&DiskStatus>) -> Option<(bool, u64)> {
+    reachable.sort_by_key(|status| (status.is_full, std::cmp::Reverse(status.credit_bytes)));
+    let majority = reachable.get(..=replicas / 2)?;
+    let is_full = majority.iter().any(|status| status.is_full);
+    let credit_bytes = majority.iter().map(|status| status.credit_bytes).min()?;
+    (is_full || credit_bytes < u64::MAX).then_some((is_full, credit_bytes))
+}
+
+/// The credit to report for so many available bytes.
+fn credit(bytes: u64) -> u64 {
+    if bytes >= CREDIT_BYTES_MAX {
+        return u64::MAX;
+    }
+    let dropped_bits = (u64::BITS - bytes.leading_zeros()).saturating_sub(CREDIT_BITS);
+    bytes >> dropped_bits << dropped_bits
 }
 
 /// How many bytes of the log a request needs, roughly.
@@ -51,4 +212,20 @@ pub(super) fn bytes_of(op: &Op) -> u64 {
         _ => 0,
     };
     message + ENTRY_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AMPLE, DiskStatus, shard_limit};
+
+    #[test]
+    fn a_shard_is_limited_by_the_majority_with_the_most_space() {
+        let full = DiskStatus { is_full: true, credit_bytes: 10, ..AMPLE.clone() };
+        let small = DiskStatus { credit_bytes: 500, ..AMPLE.clone() };
+        assert_eq!(shard_limit(3, vec![&full, &AMPLE, &AMPLE]), None);
+        assert_eq!(shard_limit(3, vec![&full, &AMPLE, &small]), Some((false, 500)));
+        assert_eq!(shard_limit(3, vec![&full, &AMPLE, &full]), Some((true, 10)));
+        assert_eq!(shard_limit(3, vec![&AMPLE, &full]), Some((true, 10)), "the third replica is down");
+        assert_eq!(shard_limit(3, vec![&full]), None, "without a quorum publishes wait");
+    }
 }

@@ -174,6 +174,7 @@ impl Edge {
         while let Some((receipt, answer)) = self.clients.get_mut(&conn).and_then(|client| client.turns.next())
         {
             gateway.waited_for_log(conn);
+            self.admission.on_answered(&receipt);
             if let Some((committed, answer)) = answer {
                 gateway.confirm(receipt, committed, answer);
             }

@@ -36,9 +36,13 @@ impl Edge {
         if self.clients.get(&conn).is_none_or(|client| client.cut_off) {
             return;
         }
-        if self.is_refused(shard, &message) {
+        if self.is_refused(shard, &message, gateway.now()) {
             return self.refuse_publish(conn, receipt, inbound, &message, gateway);
         }
+        if !gateway.keeps_order(conn, &message) {
+            return;
+        }
+        receipt.iter().for_each(|receipt| self.admission.on_accepted(receipt, &message));
         let message = Rc::new(Rc::unwrap_or_clone(message).owned());
         let Some(client) = self.clients.get_mut(&conn) else { return };
         if message.qos == QoS::AtMostOnce {
@@ -166,13 +170,11 @@ impl Edge {
         }
     }
 
-    /// Whether a client's publish is refused, because this node would have to store it and has no
-    /// room.
-    pub(super) fn is_refused(&mut self, shard: ShardId, message: &Message) -> bool {
-        let own = self.stream(shard).gateway.node;
-        self.refuses_own
-            && (message.retain || message.qos > QoS::AtMostOnce)
-            && self.stream(shard).requests.leader() == Some(own)
+    /// Whether a publish is refused, because the replicas of its shard have no disk space for it.
+    fn is_refused(&self, shard: ShardId, message: &Message, now: Instant) -> bool {
+        let leader = self.streams[usize::from(shard.0)].requests.leader();
+        (message.retain || message.qos > QoS::AtMostOnce)
+            && self.admission.refuses(shard, leader, message, now)
     }
 
     /// Refuses a publish. A client that cannot be told loses its connection. Otherwise it would
@@ -191,6 +193,7 @@ impl Edge {
         if id.is_some_and(|id| self.has_taken(conn, id)) {
             self.answer_in_turn(receipt, ReasonCode::Success, gateway);
         } else if gateway.can_be_told(conn) {
+            gateway.note_refusal(&receipt, &message.topic);
             match id {
                 Some(id) => self.refuse_unless_taken(receipt, ReasonCode::QuotaExceeded, id, gateway),
                 None => self.answer_in_turn(receipt, ReasonCode::QuotaExceeded, gateway),
@@ -205,7 +208,9 @@ impl Edge {
     pub(in crate::routing::ownership) fn report(&mut self, messages: Vec<Message>, now: Instant) {
         for message in messages {
             let shard = self.placement.topic_shard(&message.topic);
-            self.request(shard, Op::Report(Rc::new(message)), OnAnswer::Report, now);
+            if !self.is_refused(shard, &message, now) {
+                self.request(shard, Op::Report(Rc::new(message)), OnAnswer::Report, now);
+            }
         }
     }
 
