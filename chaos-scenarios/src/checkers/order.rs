@@ -1,8 +1,9 @@
 //! The order of deliveries (checker 15).
 
 use super::{Because, Checker, unless_forgetful};
-use crate::model::{Copy, Delivery, Model, Published};
+use crate::model::{Copy, Delivery, Life, Model, Published};
 use sim::history::{ClientNo, Qos};
+use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
 pub(super) const ORDER: Checker = Checker {
@@ -14,7 +15,7 @@ pub(super) const ORDER: Checker = Checker {
 };
 
 fn order(model: &Model<'_>) -> Option<Because> {
-    for (_, subs, deliveries) in model.sessions() {
+    for (life, subs, deliveries) in model.sessions() {
         let mut last: BTreeMap<Ordered<'_>, (&Delivery<'_>, &Published<'_>)> = BTreeMap::new();
         for delivery in deliveries.iter().filter(|delivery| delivery.copy == Copy::First) {
             let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
@@ -36,10 +37,10 @@ fn order(model: &Model<'_>) -> Option<Because> {
                 (false, false) => (all, &[all][..]),
             };
             match last.get(&key) {
-                // `message` is surely earlier only if its last sending came before the first
-                // sending of `later`.
                 Some((other, later))
-                    if message.tag.number < later.tag.number && entirely_before(model, message, later) =>
+                    if message.tag.number < later.tag.number
+                        && (entirely_before(model, message, later)
+                            || first_sending_counts(model, life, delivery, message, later)) =>
                 {
                     let what = format!(
                         "{} on '{topic}' was delivered after {}, which was sent later",
@@ -74,4 +75,34 @@ fn entirely_before(model: &Model<'_>, message: &Published<'_>, later: &Published
         let answered = sending.conn == later.first().conn || model.conns[&sending.conn].connack.is_some();
         sending.place < later.first().place && answered
     })
+}
+
+/// Whether `message` must precede `later` although it was resent afterwards. The broker read both on
+/// one connection, in this order. So it either accepted `message` first, or it refused `message` and
+/// had to wait until the client knew that.
+///
+/// The first sending does not count if the session may have had no claim to it: a drop is on record,
+/// the message expires, or the subscription was not surely in force with QoS 1 or 2. Federated nodes
+/// learn of subscriptions late, so there the rule covers only QoS 2, which is accepted once.
+fn first_sending_counts(
+    model: &Model<'_>,
+    life: &Life<'_>,
+    delivery: &Delivery<'_>,
+    message: &Published<'_>,
+    later: &Published<'_>,
+) -> bool {
+    let first = message.first();
+    let is_claimed = model.subs_of(life.no).iter().any(|sub| {
+        let granted = model.surely(life.no, sub, first.place, delivery.place);
+        sub.matches(&message.topic) && granted.is_some_and(|qos| qos > Qos::AtMostOnce)
+    });
+    let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
+    first.conn == later.first().conn
+        && first.place < later.first().place
+        && model.sent_in_one_life(message)
+        && is_claimed
+        && !delivery.retained
+        && message.expiry_s.is_none()
+        && (message.qos == Qos::ExactlyOnce || !is_federated)
+        && !model.drops.keys().any(|(_, tag)| *tag == message.tag)
 }

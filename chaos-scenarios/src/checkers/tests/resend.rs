@@ -160,6 +160,20 @@ fn a_message_that_overtakes_another_is_found() {
 }
 
 #[test]
+fn a_resend_does_not_excuse_being_overtaken_on_the_first_connection() {
+    let mut tale = Tale::new();
+    let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));
+    tale.subscribes(bob, "t", QOS1);
+    let [one, two] = [1, 2].map(|id| tale.publishes(alice, "t", QOS1, id));
+    tale.closes(alice, Closer::Network);
+    tale.join(alice);
+    tale.republishes(alice, one);
+    tale.takes(bob, two, 1);
+    tale.takes(bob, one, 2);
+    assert_eq!(tale.violation(15).message, Some(one));
+}
+
+#[test]
 fn order_is_not_asked_of_what_was_sent_again_after_the_other() {
     let mut tale = Tale::new();
     let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));
