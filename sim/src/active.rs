@@ -30,6 +30,8 @@ pub(crate) struct Active {
     upgrades: BTreeMap<FaultId, (NodeId, Level)>,
     /// The directions that lose packets, each with its sender and receiver.
     lossy: BTreeMap<FaultId, ((NodeIx, NodeIx), LossyStream)>,
+    /// The capacity of each small disk. It outlasts its fault.
+    capacities: BTreeMap<NodeId, u64>,
 }
 
 impl Active {
@@ -46,6 +48,7 @@ impl Active {
             places: nodes.map(|(place, spec)| (spec.node, NodeIx(place))).collect(),
             upgrades: upgrades.collect(),
             lossy: BTreeMap::new(),
+            capacities: BTreeMap::new(),
         }
     }
 
@@ -65,6 +68,9 @@ impl Active {
         if let FaultKind::PacketLoss { from, to, percent } = kind {
             let rng = Rng::from_seed(scenario.seed).fork(&format!("packet loss {id}"));
             self.lossy.insert(id, ((self.places[&from], self.places[&to]), LossyStream::new(rng, percent)));
+        }
+        if let FaultKind::SmallDisk { node, bytes } = kind {
+            self.capacities.insert(node, bytes);
         }
         self.plan_flap(stage, id);
         if let Some(client) = kind.client() {
@@ -209,6 +215,11 @@ impl Active {
     pub(crate) fn program(&self, node: NodeId) -> Level {
         let pending = self.upgrades.values().filter(|(old, _)| *old == node);
         pending.map(|(_, level)| *level).min().unwrap_or(Level::NEWEST)
+    }
+
+    /// The capacity of the disk of `node`, if it is limited.
+    pub(crate) fn capacity(&self, node: NodeId) -> Option<u64> {
+        self.capacities.get(&node).copied()
     }
 
     /// Whether the disk of `node` is full.

@@ -97,6 +97,8 @@ const OWN: [Story; 56] = [
     left_behind::RELEASE,
     members::REPLICA_COUNT,
     members::TWO_OF_FIVE,
+    super::backlog_fills_disk::IN_CLUSTER,
+    super::unseen_refusal::IN_CLUSTER,
 ];
 
 /// Single-node stories that say nothing, or take too long, in a cluster.

@@ -4,6 +4,7 @@
 mod access_list_replay;
 mod another_user;
 mod async_crash;
+mod backlog_fills_disk;
 mod bit_rot;
 mod bridge_resume;
 pub mod by_architecture;
@@ -36,6 +37,7 @@ mod suback_route;
 mod subscribe_to_retained;
 mod takeover_in_flight;
 mod torn_tail;
+mod unseen_refusal;
 mod upgrade;
 mod will_and_takeover;
 mod will_at_node_death;
@@ -128,6 +130,8 @@ pub const ALL: &[Story] = &[
     parting::HASTE,
     parting::EXPIRY,
     parting::PEACE,
+    backlog_fills_disk::STORY,
+    unseen_refusal::STORY,
 ];
 
 impl Story {

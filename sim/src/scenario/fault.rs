@@ -365,4 +365,12 @@ pub enum FaultKind {
         /// The node.
         node: NodeId,
     },
+    /// The node's disk has a fixed capacity, which the node's own writes can fill. It does not heal:
+    /// the capacity stays until the end of the run.
+    SmallDisk {
+        /// The node.
+        node: NodeId,
+        /// The capacity in bytes.
+        bytes: u64,
+    },
 }

@@ -59,7 +59,9 @@ impl World<'_> {
             let ground = self.active.ground(node);
             self.nodes[ix.0].set_ground(&mut self.stage, ground);
             let disk = &self.nodes[ix.0].host.disk;
-            disk.set_capacity(self.active.is_full(node).then(|| disk.used_bytes()));
+            disk.set_capacity(
+                self.active.is_full(node).then(|| disk.used_bytes()).or(self.active.capacity(node)),
+            );
             self.listen();
         }
         if kind.is_between_nodes() {
@@ -136,6 +138,7 @@ impl World<'_> {
             | FaultKind::ClientStall { .. }
             | FaultKind::LateAck { .. }
             | FaultKind::NoAck { .. }
+            | FaultKind::SmallDisk { .. }
             | FaultKind::Stranger { .. } => {}
             machines => unreachable!("{machines:?} is a fault of nodes"),
         }

@@ -57,6 +57,7 @@ impl FaultKind {
             FaultKind::CrashLeader { .. }
             | FaultKind::IsolateLeader { .. }
             | FaultKind::Stop { .. }
+            | FaultKind::SmallDisk { .. }
             | FaultKind::Upgrade { .. }
             | FaultKind::UpgradeFrom { .. }
             | FaultKind::PacketLoss { .. }

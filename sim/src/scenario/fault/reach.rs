@@ -8,7 +8,7 @@ use sans_io_sim::Node;
 
 impl FaultKind {
     /// All names, in alphabetical order.
-    pub const NAMES: [&str; 46] = [
+    pub const NAMES: [&str; 47] = [
         "bit rot",
         "block between nodes",
         "bridge",
@@ -49,6 +49,7 @@ impl FaultKind {
         "ring of majorities",
         "slow reader",
         "slow sync",
+        "small disk",
         "stall",
         "stop",
         "stranger",
@@ -106,6 +107,7 @@ impl FaultKind {
             FaultKind::Stranger { .. } => "stranger",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
+            FaultKind::SmallDisk { .. } => "small disk",
         }
     }
 
@@ -129,6 +131,7 @@ impl FaultKind {
             FaultKind::FailSync { .. } => "a sync fails, which ends the process",
             FaultKind::FailWrite { .. } => "a write fails, which ends the process",
             FaultKind::DiskFull { .. } => "files cannot be created or grown",
+            FaultKind::SmallDisk { .. } => "a disk has a fixed capacity that its node can fill, for good",
             FaultKind::BitRot { .. } => "bits of what was on disk have flipped",
             FaultKind::Wipe { .. } => "a node came back under its number with an empty disk",
             FaultKind::Latency { .. } => "what a client and its node say to each other takes longer",
@@ -191,6 +194,7 @@ impl FaultKind {
             | FaultKind::FailSync { node }
             | FaultKind::FailWrite { node }
             | FaultKind::DiskFull { node }
+            | FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
             | FaultKind::Wipe { node }
             | FaultKind::WallJump { node, .. }
@@ -224,6 +228,7 @@ impl FaultKind {
             | FaultKind::FailSync { node }
             | FaultKind::FailWrite { node }
             | FaultKind::DiskFull { node }
+            | FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
             | FaultKind::Wipe { node }
             | FaultKind::WallJump { node, .. }
