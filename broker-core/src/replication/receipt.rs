@@ -64,6 +64,14 @@ impl Receipt {
         self.conn
     }
 
+    /// The packet identifier of the PUBLISH that it answers, if it answers one.
+    pub(crate) fn publish_id(&self) -> Option<PacketId> {
+        match self.owed {
+            Owed::PubAck(id) | Owed::PubRec(id) => Some(id),
+            _ => None,
+        }
+    }
+
     /// Spends it.
     pub fn spend(self, _proof: Committed) -> Owed {
         self.owed

@@ -23,6 +23,8 @@ pub(super) enum End {
     Said(Box<Disconnect>),
     /// It was lost.
     Lost,
+    /// The client must reconnect, and resend its unanswered publishes in order.
+    Resend,
 }
 
 impl Nothing for HeldPackets {

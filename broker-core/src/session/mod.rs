@@ -36,6 +36,7 @@ mod publishing;
 mod rare;
 mod rates;
 mod refusal;
+mod refusal_order;
 mod refuse;
 mod report;
 mod rights;

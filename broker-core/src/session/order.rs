@@ -57,6 +57,9 @@ impl Gateway {
                     return Some(intent);
                 };
                 if let Some(intent) = link.admit_in_turn(intent) {
+                    if !self.track_refusals(id, &intent) {
+                        continue;
+                    }
                     return Some(intent);
                 }
                 if link.order.waiting.len() == HELD_MAX {
@@ -98,6 +101,7 @@ impl Gateway {
         match end {
             Some(End::Said(disconnect)) => self.on_disconnect(id, &disconnect),
             Some(End::Lost) => self.forget_lost(id),
+            Some(End::Resend) => self.close_for_resend(id),
             None => {}
         }
     }

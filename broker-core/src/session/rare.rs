@@ -1,6 +1,7 @@
 //! What few connections need.
 
 use super::alias;
+use super::refusal_order::UnconfirmedRefusals;
 use super::spent::Spent;
 use super::waiting::{Behind, Paced};
 use crate::base::seldom::{Nothing, Seldom};
@@ -20,6 +21,7 @@ pub(super) struct Rare {
     /// QoS 0 messages that wait for the socket.
     pub(super) paced: Seldom<Paced>,
     pub(super) behind: Seldom<Behind>,
+    pub(super) refusals: Seldom<UnconfirmedRefusals>,
 }
 
 impl Nothing for Rare {
@@ -31,5 +33,6 @@ impl Nothing for Rare {
         spent: Seldom::nothing(),
         paced: Seldom::nothing(),
         behind: Seldom::nothing(),
+        refusals: Seldom::nothing(),
     };
 }
