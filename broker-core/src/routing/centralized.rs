@@ -293,7 +293,7 @@ impl Centralized {
             return;
         }
         if message.retain || inbound.is_some() || wanted {
-            if !self.has_room_for(message.size(), gateway) {
+            if !self.has_room_for_message(&message, gateway) {
                 return self.refuse_publish(
                     conn,
                     receipt,
@@ -303,10 +303,15 @@ impl Centralized {
                     gateway,
                 );
             }
+            if !gateway.keeps_order(conn, &message) {
+                return;
+            }
             gateway.wait_for_log(conn);
             let message = Rc::new(Rc::unwrap_or_clone(message).owned());
             let op = Op::Publish(Publish { session, inbound, message });
             self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
+        } else if !gateway.keeps_order(conn, &message) {
+            // The client sends the message again on its next connection.
         } else if gateway.must_wait(conn) {
             gateway.wait_for_log(conn);
             self.group.follow(Ticket::Volatile { conn, receipt, message });
@@ -354,7 +359,7 @@ impl Centralized {
             Ok((filter, options)) => AskedFilter::Hub(filter, options),
         });
         let mut asked: Vec<AskedFilter> = asked.collect();
-        self.refuse_filters(&mut for_machine, &mut asked, gateway);
+        self.refuse_filters(session, &mut for_machine, &mut asked, gateway);
         if for_machine.is_empty() {
             let committed = self.group.at_once();
             let asked = effects::Asked { subscription_id, filters: asked };

@@ -18,6 +18,7 @@
 
 mod check;
 mod divergence;
+mod disk_demand;
 mod elections;
 mod gathered;
 mod group;
@@ -35,6 +36,7 @@ mod transfer;
 mod wire;
 
 pub use check::StepError;
+pub(crate) use disk_demand::DiskDemand;
 pub use group::RaftGroup;
 pub use setup::{Commit, GroupSetup, ProposeError, Reader, Role, TICK};
-pub(crate) use wire::{brings_entries, may_wait, told};
+pub(crate) use wire::{may_wait, told};

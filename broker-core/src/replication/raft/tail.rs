@@ -156,6 +156,15 @@ impl GroupLog {
         }
     }
 
+    /// Forgets the entries up to `upto`, which must be applied, unless a snapshot needs them.
+    pub(super) fn compact(&mut self, upto: Index) {
+        let upto = self.held_from.map_or(upto, |base| base.min(upto));
+        while let Some(first) = self.entries.pop_front_if(|first| first.index <= upto.0) {
+            self.bytes -= first.data.len();
+            (self.base.index, self.base.term) = (Index(first.index), Term(first.term));
+        }
+    }
+
     /// The place of the entry `index`, which is the last that is applied and not trimmed.
     ///
     /// # Panics

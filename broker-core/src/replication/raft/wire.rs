@@ -51,13 +51,6 @@ pub(crate) fn told(bytes: &[u8]) -> Option<String> {
     Wire::decode(bytes).ok()?.told()
 }
 
-/// Whether `bytes` bring what a replica would have to write down: entries, or a piece of a machine.
-/// An append without entries is taken for one with some: to answer it would have the leader send
-/// all that is missing, again and again.
-pub(crate) fn brings_entries(bytes: &[u8]) -> bool {
-    matches!(Wire::decode(bytes), Ok(Wire::Append { .. } | Wire::Piece { .. }))
-}
-
 /// Whether `bytes` can be sent a little later: the answer to a heartbeat. This is asked of every
 /// message that is sent, so it reads only the variant. Decoding would copy all entries of an append.
 pub(crate) fn may_wait(bytes: &[u8]) -> bool {

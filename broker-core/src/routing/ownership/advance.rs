@@ -109,6 +109,7 @@ impl Ownership {
     pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         self.give_away(now);
         self.advance(gateway);
+        self.share_disk_status(gateway);
         if self.snapshots.needs_record(self.log.log_bytes(), &self.allowance, now) {
             self.log.repeat_life();
         }

@@ -74,7 +74,8 @@ impl Ownership {
         let mut out = self.take_room();
         let (now, wall) = (gateway.now(), gateway.wall());
         match frame {
-            Frame::Raft { message, .. } if !self.can_keep(&message) => {}
+            Frame::Raft { shard, message } if !self.can_keep(shard, &message) => {}
+            Frame::Disk(status) => self.on_disk_status(from, status, now),
             Frame::Raft { shard, message } => {
                 let taken = match shard {
                     META => self.meta_mut().map_or(Ok(()), |meta| meta.group.step(from, &message)),
@@ -261,7 +262,13 @@ impl Ownership {
         out: &mut Vec<Addressed>,
     ) {
         let has_room = match &frame {
-            Frame::Request { op, .. } => self.may_go_on(room::bytes_of(op)),
+            Frame::Request { op, .. } => self.take_disk_space(room::bytes_of(op)),
+            // The gateway repeats an unanswered question.
+            Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. }
+                if !self.may_connect(*shard, client_id) =>
+            {
+                return;
+            }
             _ => true,
         };
         let Some(replica) = frame.shard().and_then(|shard| self.replicas.get_mut(shard)) else { return };

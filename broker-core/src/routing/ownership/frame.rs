@@ -3,6 +3,7 @@
 //! An introduction is followed by the levels that its sender knows. Programs of the first level
 //! neither send nor read that.
 
+use super::room::DiskStatus;
 use crate::base::format::{self, Versions};
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::base::level::Level;
@@ -183,6 +184,8 @@ pub(super) enum Frame {
     /// The identity of the sender's cluster, if it is known. Sent to every program of level 3,
     /// whichever level the cluster uses.
     Identity(Option<ClusterId>),
+    /// The state of the sender's disk has changed.
+    Disk(DiskStatus),
 }
 
 /// A message that needs no entry.
@@ -309,6 +312,7 @@ impl Frame {
             | Frame::NotVouched { .. }
             | Frame::StillLeads { .. } => Level::OWNED_SESSIONS,
             Frame::Identity(_) => Level::THIRD,
+            Frame::Disk(_) => Level::THIRD,
             _ => Level::FIRST,
         }
     }

@@ -130,6 +130,7 @@ pub struct Ownership {
     snapshots: Snapshots,
     copies: Copies,
     allowance: Allowance,
+    disks: room::Disks,
     /// How many records were on disk behind the snapshot, and the last one, until that is logged.
     found: Option<(u64, Lsn)>,
 }
@@ -207,6 +208,7 @@ impl Ownership {
         self.unhurried.on_peer_down(peer);
         self.hand_overs.on_peer_down(peer);
         self.edge.on_peer_down(peer);
+        self.disks.on_peer_down(peer);
         for (leader, _) in self.leaders.iter_mut().filter(|(leader, _)| *leader == Some(peer)) {
             *leader = None;
         }
@@ -256,6 +258,7 @@ impl Ownership {
             if !self.is_stopping() {
                 self.steer_groups(&mut out);
             }
+            self.help_stalled_followers();
             self.balance(elapsed.ticks);
             gateway.send_away(SENT_AWAY_A_TICK);
             self.edge.look_after_leases(gateway);

@@ -180,6 +180,7 @@ impl Ownership {
             snapshots: Snapshots::new(snapshot_log_bytes, 0),
             copies: Copies::default(),
             allowance: Allowance::default(),
+            disks: super::room::Disks::default(),
             found: Some((recovered.records.len() as u64, last)),
         };
         ownership.open_replicas(found);

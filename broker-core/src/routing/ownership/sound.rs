@@ -78,6 +78,7 @@ impl Frame {
             | Frame::SessionIs { shard, .. }
             | Frame::SessionIsTo { shard, .. } => is_shard(*shard),
             Frame::StillLeads { shards, .. } => are_shards(*shards),
+            Frame::Disk(status) => status.stalled.keys().copied().all(is_shard),
             Frame::Directory(directory) => is_valid_directory(directory),
             Frame::Cluster(_)
             | Frame::Identity(_)

@@ -2,6 +2,7 @@
 //! `subscribe`, `attach`), those are sent to the leaders (`requests`), and what comes back becomes
 //! packets (`answers`).
 
+mod admission;
 mod answers;
 mod attach;
 mod client;
@@ -29,6 +30,7 @@ use crate::session::hub::Way;
 use crate::session::{Gateway, Intent};
 use crate::shard::{Attachment, Detach, GatewayId, Op, ShardSet};
 use crate::topic::TopicFilter;
+pub(super) use admission::Admission;
 use client::{Arriving, ClientState, Yielding};
 use gather::Gathers;
 use passed::PassedHere;
@@ -60,9 +62,8 @@ pub(super) struct Edge {
     pub(super) alive: bool,
     /// The level of the cluster.
     pub(super) level: Level,
-    /// Whether the disk has no room, so that clients are refused what this node itself would have
-    /// to store.
-    pub(super) refuses_own: bool,
+    /// Which publishes are refused for lack of disk space.
+    pub(super) admission: Admission,
 }
 
 impl Edge {
@@ -85,7 +86,7 @@ impl Edge {
             yielded: false,
             alive: false,
             level,
-            refuses_own: false,
+            admission: Admission::default(),
         }
     }
 
@@ -166,6 +167,7 @@ impl Edge {
 
     fn forget_conn(&mut self, conn: ConnId, now: Instant) {
         let Some(client) = self.clients.remove(&conn) else { return };
+        self.admission.on_closed(conn);
         for held in client.held {
             self.stream(held.shard).settled(held.passage);
         }

@@ -1,6 +1,6 @@
 use super::{
-    Attachment, Bytes, Claim, Frame, GatewayId, Introduction, Level, Levels, Message, NodeId, Op, Owner,
-    Passage, Passed, Passing, Position, Provided, Pushed, Rc, ShardId, Verdict,
+    Attachment, Bytes, Claim, DiskStatus, Frame, GatewayId, Introduction, Level, Levels, Message, NodeId, Op,
+    Owner, Passage, Passed, Passing, Position, Provided, Pushed, Rc, ShardId, Verdict,
 };
 use crate::base::format::tests::{hold_bytes, hold_part};
 use crate::base::ids::{Epoch, Incarnation};
@@ -79,6 +79,7 @@ fn frames_keep_their_form() {
             "Changed",
             Frame::Changed { request: 902, result: Err(Refusal::ReplicaCount(ReplicaCountError::Zero)) },
         ),
+        ("Disk", Frame::Disk(DiskStatus { is_full: true, credit_bytes: 300, stalled: [(SHARD, 7)].into() })),
     ];
     hold_bytes("Frame", |bytes| Frame::decode(Level::NEWEST, bytes).ok(), Frame::encode, &new);
     hold_part::<Pushed>("Pushed", &[]);
