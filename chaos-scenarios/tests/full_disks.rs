@@ -80,7 +80,7 @@ fn a_cluster_recovers_from_a_backlog() {
 
 #[test]
 fn federated_nodes_recover_from_a_backlog() {
-    for name in ["flooding/backlog-fills-disk", "routes/backlog-fills-disk", "tree/backlog-fills-disk"] {
+    for name in ["routes/backlog-fills-disk", "flooding/backlog-fills-disk", "tree/backlog-fills-disk"] {
         assert_recovers(name, SEEDS / 3);
     }
 }

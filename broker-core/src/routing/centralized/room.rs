@@ -6,7 +6,7 @@ use crate::base::ids::{ConnId, Incarnation, PacketId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::event::DropReason;
-use crate::message::Message;
+use crate::message::{Message, is_node};
 use crate::replication::{Committed, Receipt};
 use crate::routing::allowance::{ENTRY_BYTES, deletes_retained};
 use crate::session::Gateway;
@@ -110,7 +110,9 @@ impl Centralized {
         let is_held = |filter| record.is_some_and(|record| record.subscriptions.contains_key(filter));
         let is_repeated = for_machine.iter().all(|(filter, _)| is_held(filter))
             && self.allowance.may_go_on(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
-        if for_machine.is_empty() || is_repeated || self.has_room_for(bytes, gateway) {
+        // Another node does not ask twice. Its clients would miss messages after space has returned.
+        let is_route = record.is_some_and(|record| is_node(&record.client_id));
+        if for_machine.is_empty() || is_repeated || is_route || self.has_room_for(bytes, gateway) {
             return;
         }
         for_machine.clear();
