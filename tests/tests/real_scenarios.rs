@@ -25,6 +25,21 @@ fn real_nodes_play_the_scripts_as_the_simulator_does() {
     });
 }
 
+/// A campaign of a few minutes must reach these faults.
+#[test]
+fn the_first_seeds_of_a_campaign_have_packet_loss_small_disks_and_restarts_in_a_row() {
+    let scenarios = process::tasks(0, 12).into_iter().map(|task| task.story.scenario(task.seed));
+    let faults: Vec<Vec<&str>> =
+        scenarios.map(|scenario| scenario.faults.iter().map(|fault| fault.kind.name()).collect()).collect();
+    for (names, least) in
+        [(&["packet loss between nodes"][..], 1), (&["small disk"], 1), (&["kill", "stop"], 10)]
+    {
+        let is_reached =
+            |faults: &Vec<&str>| faults.iter().filter(|name| names.contains(name)).count() >= least;
+        assert!(faults.iter().any(is_reached), "no run has {least} of {names:?}");
+    }
+}
+
 fn play(script: &Story, means: &Means) {
     let scenario = Engine::Process.adapted(script.scenario(SEED)).expect("scripts are for every engine");
     let real = process::perform(&scenario, false, means);

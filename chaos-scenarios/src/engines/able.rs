@@ -46,6 +46,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         FaultKind::CrashInRecovery { .. }
         | FaultKind::PeerBandwidth { .. }
         | FaultKind::PacketLoss { .. }
+        | FaultKind::SmallDisk { .. }
         | FaultKind::PeerReset { .. }
         | FaultKind::Join { .. }
         | FaultKind::Leave { .. }
@@ -68,7 +69,7 @@ impl Engine {
 #[cfg(not(madsim))]
 fn allows(kind: &FaultKind) -> bool {
     match kind {
-        FaultKind::DiskFull { .. } => volume::can_be_filled(),
+        FaultKind::DiskFull { .. } | FaultKind::SmallDisk { .. } => volume::can_be_filled(),
         FaultKind::WallJump { .. } => wall::can_be_wrong(),
         _ => true,
     }

@@ -22,7 +22,7 @@ use super::encrypted::{Certificates, EncryptedNet, is_encrypted};
 use super::loopback::free_net;
 use super::stage::{SharedStage, Stage};
 use crate::campaign::Task;
-use crate::stories::cluster::{self, endurance};
+use crate::stories;
 use broker_core::ids::NodeId;
 use broker_core::rng::Rng;
 use broker_core::time::Instant;
@@ -53,6 +53,8 @@ use wall::WallClock;
 const HEARTBEAT: Duration = Duration::from_millis(2);
 /// How long a cluster may take to serve clients before the run begins.
 const START_LIMIT: Duration = Duration::from_secs(30);
+/// The scenarios that need real sockets and disks most.
+const FREQUENT: [&str; 3] = ["packet-loss", "restarts-in-a-row", "backlog-fills-members"];
 
 /// What runs of real processes need.
 #[derive(Clone, Debug)]
@@ -98,18 +100,20 @@ impl Means {
 /// never happens.
 pub fn left_out() -> Vec<&'static str> {
     let disks = (!volume::can_be_filled())
-        .then_some("no disk will be full: only root may mount the small file systems for that");
+        .then_some("no disk will be full or small: only root may mount the small file systems for that");
     let clocks = (!wall::can_be_wrong())
         .then_some("no clock will be wrong: `faketime` is not installed, which tells a process another time");
     disks.into_iter().chain(clocks).collect()
 }
 
 /// The runs of a campaign. Real processes play only a few hundred seeds an hour, so every fourth
-/// seed goes to the scenarios that need real sockets and disks most.
+/// seed goes to packet loss, restarts in a row or small disks.
 pub fn tasks(from: u64, seeds: u64) -> Vec<Task> {
     let story = |seed: u64| match seed % 4 {
-        0 => &endurance::ALL[(seed / 4 % endurance::ALL.len() as u64) as usize],
-        _ => cluster::turn(seed),
+        0 => {
+            stories::find(FREQUENT[(seed / 4 % FREQUENT.len() as u64) as usize]).expect("a cluster scenario")
+        }
+        _ => stories::cluster::turn(seed),
     };
     let seeds = from..from.saturating_add(seeds);
     seeds.map(|seed| Task { story: story(seed), seed, regression: false }).collect()
@@ -170,7 +174,13 @@ async fn found(stage: &SharedStage, scenario: &Scenario, means: &Means, folder: 
         let node = spec.node;
         let mut volume = Volume::new(folder.join(node.to_string()))?;
         let may_fail = scenario.faults.iter().any(|fault| fault.kind == FaultKind::DiskFull { node });
-        if may_fail && let Err(error) = volume.mount() {
+        let capacity = scenario.faults.iter().find_map(|fault| match fault.kind {
+            FaultKind::SmallDisk { node: small, bytes } if small == node => Some(bytes),
+            _ => None,
+        });
+        if let Some(bytes) = capacity.or(may_fail.then_some(volume::ROOMY_BYTES))
+            && let Err(error) = volume.mount(bytes)
+        {
             eprintln!(
                 "the disk of node {node} will not be full, because nothing can be mounted here: {error}"
             );

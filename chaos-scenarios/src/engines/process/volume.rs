@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// The size of a file system that is to be filled; a run needs a few megabytes.
-const SIZE: &str = "size=32m";
+pub(super) const ROOMY_BYTES: u64 = 32 << 20;
 
 /// Whether this process may mount file systems, as far as can be told before it is tried.
 pub(in crate::engines) fn can_be_filled() -> bool {
@@ -31,10 +31,10 @@ impl Volume {
         Ok(Volume { folder, is_mounted: false, is_full: false })
     }
 
-    /// Mounts a small file system at the volume's folder.
-    pub(super) fn mount(&mut self) -> io::Result<()> {
+    /// Mounts a file system of this size at the volume's folder.
+    pub(super) fn mount(&mut self, bytes: u64) -> io::Result<()> {
         let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", SIZE, "quorate-chaos"]).arg(&self.folder);
+        mount.args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "quorate-chaos"]).arg(&self.folder);
         run(&mut mount)?;
         self.is_mounted = true;
         Ok(())
