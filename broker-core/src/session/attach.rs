@@ -88,6 +88,7 @@ impl Gateway {
             client.conn.state = ConnState::Open(Box::new(link));
             client.note_ready();
         }
+        self.successors.note_changed(id);
         self.pause(id, Pause::Handshake, false);
         self.process(id);
         self.pace(id);

@@ -4,8 +4,7 @@ use super::counters::Tally;
 use super::link::Link;
 use super::outbox::Outbox;
 use super::pauses::Pauses;
-use crate::auth::{Decision, Permissions};
-use crate::base::ids::ConnId;
+use crate::auth::Permissions;
 use crate::base::seldom::{Nothing, Seldom};
 use crate::codec::packet::{Connect, Packet, Version};
 use crate::codec::{self, Dialect, Framer};
@@ -103,14 +102,6 @@ impl Named {
     pub(super) fn by(connect: &Connect) -> Self {
         Named { client_id: Some(connect.client_id.clone()), user: connect.user_name.clone() }
     }
-}
-
-/// A connection that waits for an earlier one of the same client.
-#[derive(Debug)]
-pub(super) struct Successor {
-    pub(super) earlier: ConnId,
-    pub(super) conn: ConnId,
-    pub(super) decision: Decision,
 }
 
 impl Conn {

@@ -1,6 +1,6 @@
 //! All client connections of a node, and what they share.
 
-use super::conn::{Conn, ConnState, Successor};
+use super::conn::{Conn, ConnState};
 use super::counters::{Reporting, Tally};
 use super::feed::Parts;
 use super::hub::{Hub, Route};
@@ -9,6 +9,7 @@ use super::link::Link;
 use super::outbox::Outbox;
 use super::pauses::Pauses;
 use super::shared::Shared;
+use super::successors::Successors;
 use crate::auth::ClientIds;
 use crate::base::boxed_map::BoxedMap;
 use crate::base::by_name::ByName;
@@ -25,7 +26,7 @@ use crate::face::{Output, TimerKind};
 use crate::message::{Message, is_node};
 use crate::shard::{Detach, Owner};
 use bytestring::ByteString;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 /// The longest time until progress of a consumer is written down.
@@ -53,11 +54,9 @@ pub struct Gateway {
     pub(super) nodes: usize,
     pub(super) hub: Hub,
     pub(super) routes: Vec<Route>,
-    /// Connections that were lost before their CONNECT was answered.
-    pub(super) hung_up: Vec<ConnId>,
-    pub(super) successors: Vec<Successor>,
-    /// Connections that end when earlier packets have taken effect.
-    pub(super) ending: Vec<ConnId>,
+    pub(super) successors: Successors,
+    /// Connections that are to end, and whose earlier packets may all have taken effect by now.
+    pub(super) ending: VecDeque<ConnId>,
     pub(super) stopping: bool,
     /// Whether clients are sent to other nodes.
     pub(super) away: bool,
@@ -87,9 +86,8 @@ impl Gateway {
             nodes: 0,
             hub: Hub::new(),
             routes: Vec::new(),
-            hung_up: Vec::new(),
-            successors: Vec::new(),
-            ending: Vec::new(),
+            successors: Successors::default(),
+            ending: VecDeque::new(),
             stopping: false,
             away: false,
             owned: false,
@@ -202,6 +200,7 @@ impl Gateway {
     /// Removes a connection and proposes the detach of its session.
     pub(super) fn forget(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         let Some(conn) = self.conns.remove(&id) else { return };
+        self.successors.note_changed(id);
         self.shared.timers.clear(TimerKind::ConnectTimeout(id));
         self.shared.timers.clear(TimerKind::KeepAlive(id));
         self.shared.timers.clear(TimerKind::Rate(id));
@@ -283,6 +282,7 @@ impl Gateway {
             self.attached.remove(&link.session.incarnation);
         }
         self.forget_name(id, &link.client_id);
+        self.successors.note_changed(id);
     }
 
     /// The deadlines of all connections, and the one set by routing.

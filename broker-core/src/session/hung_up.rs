@@ -4,7 +4,7 @@
 //! The client may already be back. Its next connection waits until then. Otherwise it would count
 //! as a takeover, and the client's will would be sent.
 
-use super::conn::{ConnState, Successor};
+use super::conn::ConnState;
 use super::gateway::Gateway;
 use super::held::End;
 use crate::auth::Decision;
@@ -23,8 +23,11 @@ impl Gateway {
             _ if conn.is_to_prove() => self.forget_lost(id),
             ConnState::Authenticating(_) | ConnState::Attaching(_) if conn.framer.held_bytes() > 0 => {
                 conn.has_hung_up = true;
-                self.hung_up.retain(|id| self.conns.contains_key(id));
-                self.hung_up.push(id);
+                let client_id = match &conn.state {
+                    ConnState::Authenticating(connect) => Some(&connect.client_id),
+                    _ => conn.client_id(),
+                };
+                client_id.into_iter().for_each(|client_id| self.successors.note_hung_up(id, client_id));
             }
             // What it had sent waits until it is back within its rates.
             ConnState::Open(_) if conn.is_ahead(self.shared.now) && conn.framer.held_bytes() > 0 => {
@@ -38,7 +41,7 @@ impl Gateway {
     /// Whether a client has hung up before its CONNECT was answered, and has sent something that
     /// counts.
     pub fn has_hung_up(&self, id: ConnId) -> bool {
-        self.hung_up.contains(&id)
+        self.successors.has_hung_up(id)
     }
 
     pub(super) fn forget_lost(&mut self, id: ConnId) {
@@ -52,7 +55,7 @@ impl Gateway {
         let Some(ConnState::Authenticating(connect)) = self.conns.get(&id).map(|conn| &conn.state) else {
             return Some(decision);
         };
-        let is_same = |other: &&ConnId| match self.conns.get(other).map(|conn| &conn.state) {
+        let is_same = |other: &ConnId| match self.conns.get(other).map(|conn| &conn.state) {
             Some(ConnState::Authenticating(earlier)) => earlier.client_id == connect.client_id,
             Some(ConnState::Attaching(earlier)) => earlier.connect.client_id == connect.client_id,
             Some(ConnState::Open(earlier)) if earlier.order.has_ended() => {
@@ -61,33 +64,22 @@ impl Gateway {
             _ => false,
         };
         // Two connections must not wait for each other. So one waits for those that hung up before it.
-        let left = self.hung_up.iter().take_while(|other| **other != id);
-        let earlier = self.ending.iter().chain(left).filter(is_same).last().copied();
+        let left = self.successors.hung_up_of(&connect.client_id).take_while(|other| *other != id);
+        let earlier = self.conn_of(&connect.client_id).into_iter().chain(left).filter(is_same).last();
         let Some(earlier) = earlier.filter(|_| !connect.client_id.is_empty()) else { return Some(decision) };
-        self.successors.push(Successor { earlier, conn: id, decision });
+        self.successors.wait(id, earlier, decision);
         None
     }
 
     /// Continues a connection that has waited. False if there is none.
     pub(super) fn let_successor_go(&mut self) -> bool {
-        let Some(place) = self.successor() else { return false };
-        let Successor { conn, decision, .. } = self.successors.remove(place);
-        self.hung_up
-            .retain(|id| self.conns.get(id).is_some_and(|conn| !matches!(conn.state, ConnState::Open(_))));
+        let is_done = |id: ConnId| match self.conns.get(&id).map(|conn| &conn.state) {
+            Some(ConnState::Authenticating(_) | ConnState::Attaching(_)) => false,
+            Some(ConnState::Open(link)) => !link.order.has_ended(),
+            _ => true,
+        };
+        let Some((conn, decision)) = self.successors.take_ready(is_done) else { return false };
         self.authenticated(conn, decision);
         true
-    }
-
-    /// A connection that need not wait any more.
-    pub(super) fn successor(&self) -> Option<usize> {
-        let is_done = |id: &ConnId| {
-            let state = self.conns.get(id).map(|conn| &conn.state);
-            match state {
-                Some(ConnState::Authenticating(_) | ConnState::Attaching(_)) => false,
-                Some(ConnState::Open(link)) => !link.order.has_ended(),
-                _ => true,
-            }
-        };
-        self.successors.iter().position(|successor| is_done(&successor.earlier))
     }
 }

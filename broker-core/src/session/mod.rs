@@ -44,6 +44,7 @@ mod sample;
 mod shared;
 mod spent;
 mod stretch;
+mod successors;
 mod trace;
 mod traced;
 mod trouble;

@@ -72,15 +72,14 @@ impl Gateway {
                 }
                 return None;
             };
-            self.ending.retain(|ending| *ending != id);
             let end = self.conns.get_mut(&id).and_then(Conn::link_mut).and_then(|link| link.order.end.take());
             self.end(id, end);
         }
     }
 
-    /// Whether there are intents for routing.
+    /// Whether [`Gateway::next_intent`] has work to do.
     pub fn has_intents(&self) -> bool {
-        !self.shared.intents.is_empty() || self.next_to_end().is_some() || self.successor().is_some()
+        !self.shared.intents.is_empty() || !self.ending.is_empty() || self.successors.has_changed()
     }
 
     /// Ends a connection after everything that it has sent was let through.
@@ -88,13 +87,14 @@ impl Gateway {
         let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else { return };
         if link.order.end.is_none() {
             link.order.end = Some(end);
-            self.ending.push(id);
+            self.ending.push_back(id);
         }
     }
 
     /// Whether a connection ends when everything that it has sent has taken effect.
     pub(super) fn is_ending(&self, id: ConnId) -> bool {
-        self.ending.contains(&id)
+        let state = self.conns.get(&id).map(|conn| &conn.state);
+        matches!(state, Some(ConnState::Open(link) | ConnState::Frozen(link)) if link.order.has_ended())
     }
 
     fn end(&mut self, id: ConnId, end: Option<End>) {
@@ -109,6 +109,9 @@ impl Gateway {
     /// Everything that a connection had let through has taken effect. The next packets follow.
     pub(super) fn let_held_go(&mut self, id: ConnId) {
         let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else { return };
+        if link.order.has_ended() {
+            self.ending.push_back(id);
+        }
         let held = link.take_held();
         if held.len() >= HELD_MAX {
             self.pause(id, Pause::Order, false);
@@ -117,14 +120,14 @@ impl Gateway {
         held.into_iter().rev().for_each(|intent| self.shared.intents.push_front(intent));
     }
 
-    fn next_to_end(&self) -> Option<ConnId> {
-        let may_end = |id: &ConnId| match self.conns.get(id).map(|conn| &conn.state) {
-            Some(ConnState::Open(link)) => link.may_end(),
-            // The connection that takes the session over ends it.
-            Some(ConnState::Frozen(_)) => false,
-            _ => true,
+    /// Takes the next connection that may end now. A frozen connection is ended by the connection
+    /// that takes its session over.
+    fn next_to_end(&mut self) -> Option<ConnId> {
+        let may_end = |id: &ConnId| {
+            let link = self.conns.get(id).and_then(Conn::link);
+            link.is_some_and(|link| link.order.has_ended() && link.may_end())
         };
-        self.ending.iter().copied().find(may_end)
+        std::iter::from_fn(|| self.ending.pop_front()).find(may_end)
     }
 }
 

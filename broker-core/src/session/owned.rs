@@ -112,6 +112,7 @@ impl Gateway {
         if let ConnState::Open(link) = std::mem::replace(&mut conn.state, ConnState::Closing) {
             conn.state = ConnState::Frozen(link);
         }
+        self.successors.note_changed(old);
         OldConnection::Sent(session, sent)
     }
 }

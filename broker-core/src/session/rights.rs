@@ -25,7 +25,7 @@ impl Gateway {
                     (&attaching.connect.client_id, attaching.connect.user_name.clone())
                 }
                 // It was let in, and waits for an earlier connection of the same client.
-                ConnState::Authenticating(connect) if self.successors.iter().any(|next| next.conn == *id) => {
+                ConnState::Authenticating(connect) if self.successors.is_waiting(*id) => {
                     (&connect.client_id, connect.user_name.clone())
                 }
                 ConnState::AwaitingConnect | ConnState::Authenticating(_) | ConnState::Closing => {
@@ -49,8 +49,8 @@ impl Gateway {
             self.close(id, ReasonCode::NotAuthorized, "its right to be connected was taken back");
             return;
         };
-        for next in self.successors.iter_mut().filter(|next| next.conn == id) {
-            next.decision = Decision::Allowed(permissions.clone());
+        if let Some(decision) = self.successors.decision_mut(id) {
+            *decision = Decision::Allowed(permissions.clone());
         }
         match self.conns.get_mut(&id).map(|conn| &mut conn.state) {
             Some(ConnState::Open(link) | ConnState::Frozen(link)) => link.permissions = permissions,

@@ -47,15 +47,19 @@ impl Groups {
             .collect()
     }
 
-    /// Adds a member, or changes its options. True if the group is new.
+    /// Adds a session that is not a member yet. True if the group is new.
     pub(super) fn join(&mut self, filter: &TopicFilter, member: GroupMember) -> bool {
         let new = !self.groups.contains_key(filter);
-        let group = self.groups.get_or_insert_with(filter, Group::default);
-        match group.members.iter_mut().find(|old| old.session == member.session) {
-            Some(old) => *old = member,
-            None => group.members.push(member),
-        }
+        self.groups.get_or_insert_with(filter, Group::default).members.push(member);
         new
+    }
+
+    /// Changes the options of a member.
+    pub(super) fn update(&mut self, filter: &TopicFilter, member: GroupMember) {
+        let mut members = self.groups.get_mut(filter).into_iter().flat_map(|group| &mut group.members);
+        if let Some(old) = members.find(|old| old.session == member.session) {
+            *old = member;
+        }
     }
 
     /// Removes a member. True if the group is empty and gone.

@@ -2,6 +2,7 @@
 
 use super::peer::PeerOp;
 use crate::base::ids::ShardId;
+use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,6 +10,10 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Outboxes {
     outboxes: BTreeMap<ShardId, ShardOutbox>,
+    /// The number of the last unconfirmed will, by client identifier and receiver. Derived from
+    /// `outboxes`.
+    #[serde(skip)]
+    wills: BTreeMap<(ByteString, ShardId), u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -20,14 +25,36 @@ struct ShardOutbox {
 
 impl Outboxes {
     pub(super) fn push(&mut self, to: ShardId, op: PeerOp) {
-        self.outboxes.entry(to).or_default().ops.push_back(op);
+        let outbox = self.outboxes.entry(to).or_default();
+        if let Some(key) = will_key(to, &op) {
+            self.wills.insert(key, outbox.confirmed + outbox.ops.len() as u64 + 1);
+        }
+        outbox.ops.push_back(op);
+    }
+
+    /// Rebuilds the index of wills after the outboxes were decoded.
+    pub(super) fn indexed(mut self) -> Self {
+        for (to, outbox) in &self.outboxes {
+            let numbered = outbox.ops.iter().zip(1..);
+            self.wills
+                .extend(numbered.filter_map(|(op, nth)| {
+                    Some((will_key(*to, op)?, outbox.confirmed.saturating_add(nth)))
+                }));
+        }
+        self
     }
 
     /// `to` has applied everything up to `upto`. Only what was sent can have been applied.
     pub(super) fn confirm(&mut self, to: ShardId, upto: u64) {
         let Some(outbox) = self.outboxes.get_mut(&to) else { return };
-        while outbox.confirmed < upto && outbox.ops.pop_front().is_some() {
+        while outbox.confirmed < upto
+            && let Some(op) = outbox.ops.pop_front()
+        {
             outbox.confirmed += 1;
+            if let Some(key) = will_key(to, &op).filter(|key| self.wills.get(key) == Some(&outbox.confirmed))
+            {
+                self.wills.remove(&key);
+            }
         }
     }
 
@@ -36,7 +63,9 @@ impl Outboxes {
         self.outboxes.get(&to).into_iter().flat_map(move |outbox| {
             let first = outbox.confirmed + 1;
             let skipped = usize::try_from(sequence.saturating_sub(first)).unwrap_or(usize::MAX);
-            (first..).zip(&outbox.ops).skip(skipped)
+            // `range` seeks in constant time. `skip` on a `zip` would visit each entry.
+            let skipped = skipped.min(outbox.ops.len());
+            (first + skipped as u64..).zip(outbox.ops.range(skipped..))
         })
     }
 
@@ -47,14 +76,9 @@ impl Outboxes {
     }
 
     /// The numbers under which wills of this client are on their way.
-    pub(super) fn wills_of(&self, client_id: &str) -> Vec<(ShardId, u64)> {
-        let last = |outbox: &ShardOutbox| {
-            let is_will =
-                |op: &PeerOp| matches!(op, PeerOp::Publish { message, .. } if message.publisher == client_id);
-            let index = outbox.ops.iter().rposition(is_will)?;
-            Some(outbox.confirmed + 1 + index as u64)
-        };
-        self.outboxes.iter().filter_map(|(to, outbox)| Some((*to, last(outbox)?))).collect()
+    pub(super) fn wills_of(&self, client_id: &ByteString) -> Vec<(ShardId, u64)> {
+        let all = self.wills.range((client_id.clone(), ShardId(0))..);
+        all.take_while(|((other, _), _)| other == client_id).map(|((_, to), last)| (*to, *last)).collect()
     }
 
     /// The shards that have something to confirm.
@@ -63,10 +87,39 @@ impl Outboxes {
     }
 }
 
+/// The key of `op` in the index of wills, if it is a will.
+fn will_key(to: ShardId, op: &PeerOp) -> Option<(ByteString, ShardId)> {
+    let PeerOp::Publish { message, .. } = op else { return None };
+    Some((message.publisher.clone(), to))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Outboxes, PeerOp, ShardId};
+    use crate::base::format;
     use crate::base::ids::Incarnation;
+    use crate::message::Message;
+    use crate::shard::tests::message;
+
+    #[test]
+    fn the_last_will_of_a_client_is_indexed_until_it_is_confirmed() {
+        let will = |publisher: &'static str| {
+            let message = Message { publisher: publisher.into(), ..message() };
+            PeerOp::Publish { message: message.into(), expiry_s: None }
+        };
+        let (mut outboxes, one, other) = (Outboxes::default(), ShardId(1), ShardId(2));
+        for op in [will("a"), retire(7), will("a"), will("ab")] {
+            outboxes.push(one, op);
+        }
+        outboxes.push(other, will("a"));
+        outboxes.confirm(one, 2);
+        assert_eq!(outboxes.wills_of(&"a".into()), [(one, 3), (other, 1)]);
+        let decoded: Outboxes = format::exactly(&format::encode(0, &outboxes)[1..]).expect("just encoded");
+        assert_eq!(decoded.indexed(), outboxes);
+        outboxes.confirm(one, 3);
+        assert_eq!(outboxes.wills_of(&"a".into()), [(other, 1)]);
+        assert_eq!(outboxes.wills_of(&"ab".into()), [(one, 4)]);
+    }
 
     fn retire(session: u64) -> PeerOp {
         PeerOp::Retire { incarnation: Incarnation(session) }

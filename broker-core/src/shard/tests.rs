@@ -36,7 +36,7 @@ pub(crate) fn attach_as(user: &'static str) -> Op {
     Op::AttachAs { claim, attach: Box::new(attach) }
 }
 
-fn message() -> Message {
+pub(super) fn message() -> Message {
     Message {
         topic: TopicName::parse("t".into()).expect("valid"),
         payload: bytes::Bytes::from_static(b"21"),

@@ -86,9 +86,12 @@ impl Machine {
     ) {
         // A route follows a `Bind`, which creates the participant.
         let Some(held) = self.participants.get_mut(&session) else { return };
-        held.routes.insert(filter.clone(), subscription);
+        let is_replaced = held.routes.insert(filter.clone(), subscription).is_some();
         if filter.share().is_some() {
-            if self.groups.join(filter, GroupMember { session, subscription }) {
+            let member = GroupMember { session, subscription };
+            if is_replaced {
+                self.groups.update(filter, member);
+            } else if self.groups.join(filter, member) {
                 self.group_routes.insert(filter, filter.clone(), ());
             }
             return;

@@ -106,7 +106,7 @@ impl Machine {
         machine.limits = state.limits;
         machine.time = state.time;
         machine.streams = state.streams;
-        machine.outboxes = state.outboxes;
+        machine.outboxes = state.outboxes.indexed();
         machine.next_incarnation = state.next_incarnation;
         machine.log = state.log;
         machine.participants = state.participants;

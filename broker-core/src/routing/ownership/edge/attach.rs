@@ -9,7 +9,7 @@ use super::super::frame::{Addressed, Frame};
 use super::Edge;
 use super::client::{Arriving, ClientState};
 use super::stream::OnAnswer;
-use crate::base::ids::ShardId;
+use crate::base::ids::{ConnId, ShardId};
 use crate::base::level::Level;
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
@@ -30,7 +30,7 @@ impl Edge {
         out: &mut Vec<Addressed>,
     ) {
         self.ask_session(&attach.client_id, &claim, out);
-        self.arriving.insert(receipt.conn(), Arriving { receipt, claim, attach });
+        self.arriving.insert((attach.client_id.clone(), receipt.conn()), Arriving { receipt, claim, attach });
     }
 
     fn ask_session(&mut self, client_id: &ByteString, claim: &Claim, out: &mut Vec<Addressed>) {
@@ -48,10 +48,17 @@ impl Edge {
 
     /// `shard` has a new leader: asks again.
     pub(super) fn ask_again(&mut self, shard: ShardId, out: &mut Vec<Addressed>) {
+        self.repeat_questions(Some(shard), out);
+    }
+
+    /// Repeats the unanswered questions to one shard, or to all.
+    fn repeat_questions(&mut self, only: Option<ShardId>, out: &mut Vec<Addressed>) {
         let all = self.arriving.values().map(|arriving| (&arriving.attach.client_id, &arriving.claim));
-        let of_shard = all.filter(|(client_id, _)| self.placement.session_shard(client_id) == shard);
+        let wanted = all.filter(|(client_id, _)| {
+            only.is_none_or(|shard| self.placement.session_shard(client_id) == shard)
+        });
         let asked: Vec<(ByteString, Claim)> =
-            of_shard.map(|(client_id, claim)| (client_id.clone(), claim.clone())).collect();
+            wanted.map(|(client_id, claim)| (client_id.clone(), claim.clone())).collect();
         for (client_id, claim) in asked {
             self.ask_session(&client_id, &claim, out);
         }
@@ -59,14 +66,12 @@ impl Edge {
 
     /// Repeats unanswered questions, and forgets connections that are gone.
     pub(super) fn look_after_arriving(&mut self, gateway: &mut Gateway, out: &mut Vec<Addressed>) {
-        let gone = self.arriving.extract_if(.., |conn, _| !gateway.is_attaching(*conn));
+        let gone = self.arriving.extract_if(.., |(_, conn), _| !gateway.is_attaching(*conn));
         let left: Vec<ByteString> = gone.map(|(_, arriving)| arriving.attach.client_id).collect();
         for client_id in left {
             gateway.abandon_attach(&client_id);
         }
-        for shard in self.placement.clone().all() {
-            self.ask_again(shard, out);
-        }
+        self.repeat_questions(None, out);
     }
 
     /// The shard has said which attachment the session had last. The connections that wait for it
@@ -78,9 +83,10 @@ impl Edge {
         last: Option<Attachment>,
         gateway: &mut Gateway,
     ) {
-        let theirs = self.arriving.extract_if(.., |_, arriving| {
-            arriving.attach.client_id == *client_id && user.is_none_or(|user| arriving.claim.user == *user)
-        });
+        let of_client = (client_id.clone(), ConnId(0))..=(client_id.clone(), ConnId(u64::MAX));
+        let theirs = self
+            .arriving
+            .extract_if(of_client, |_, arriving| user.is_none_or(|user| arriving.claim.user == *user));
         for arriving in theirs.map(|(_, arriving)| arriving).collect::<Vec<_>>() {
             self.attach(arriving, last, gateway);
         }

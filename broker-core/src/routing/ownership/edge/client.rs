@@ -2,7 +2,7 @@
 
 use super::passages::PublishWay;
 use super::turns::{PublishTurn, Turns};
-use crate::base::ids::{NodeId, PacketId, ShardId};
+use crate::base::ids::{PacketId, ShardId};
 use crate::codec::ReasonCode;
 use crate::replication::Receipt;
 use crate::shard::{Attach, Attachment, Claim, Passage, Publish, ShardSet};
@@ -107,11 +107,4 @@ pub(super) struct Arriving {
     pub(super) receipt: Receipt,
     pub(super) claim: Claim,
     pub(super) attach: Box<Attach>,
-}
-
-/// The node to tell when an attachment has ended.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Yielding {
-    pub(super) session: Attachment,
-    pub(super) to: NodeId,
 }

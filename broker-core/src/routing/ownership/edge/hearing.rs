@@ -11,6 +11,7 @@ use crate::session::Gateway;
 use crate::session::hub::Way;
 use crate::shard::{GatewayId, Op};
 use crate::topic::TopicFilter;
+use std::ops::RangeToInclusive;
 
 /// After so many positions of a hub's queue the shard is told about the progress.
 const HEARD_STEP: u64 = 64;
@@ -100,7 +101,7 @@ impl Edge {
         out: &mut Vec<Addressed>,
     ) {
         let stream = self.stream(shard);
-        stream.tags_end.push((from, tag));
+        stream.tags_end.insert((from, tag));
         if stream.hub_next.is_none() {
             stream.hub_next = Some(Position(0));
             if stream.unanswered_hears == 0 {
@@ -108,7 +109,7 @@ impl Edge {
             }
         }
         gateway.hub_hear(conn, &filter, shard, Way::Passing);
-        self.stream(shard).beginning.push((from, conn, filter));
+        self.stream(shard).beginning.insert((from, tag), (conn, filter));
         self.follow_hub(shard, gateway);
     }
 
@@ -117,10 +118,14 @@ impl Edge {
     pub(super) fn follow_hub(&mut self, shard: ShardId, gateway: &mut Gateway) {
         let Some(next) = self.stream(shard).hub_next else { return };
         self.begin_hearing(shard, next, gateway);
-        let ended: Vec<_> = self.stream(shard).ending.extract_if(.., |(end, _)| *end <= next).collect();
-        for (_, number) in ended {
+        let RequestStream { tags, tags_end, ending, .. } = self.stream(shard);
+        for (_, tag) in tags_end.extract_if(reached(next), |_| true) {
+            tags.remove(&tag);
+        }
+        let ended: Vec<_> = ending.extract_if(reached(next), |_, _| true).collect();
+        for ((_, number), parts) in ended {
             if let Some(gather) = self.gathers.get_mut(number) {
-                gather.answered();
+                (0..parts).for_each(|_| gather.answered());
             }
             let committed = self.at_once();
             self.finish_gather(number, committed, gateway);
@@ -130,7 +135,7 @@ impl Edge {
     /// The hub's queue has reached `next`. Subscriptions that begin there count from now on.
     /// Earlier messages were sent to them as retained ones, if they wanted those.
     fn begin_hearing(&mut self, shard: ShardId, next: Position, gateway: &mut Gateway) {
-        for (_, conn, filter) in self.stream(shard).beginning.extract_if(.., |(from, ..)| *from <= next) {
+        for (_, (conn, filter)) in self.stream(shard).beginning.extract_if(reached(next), |_, _| true) {
             gateway.hub_hear(conn, &filter, shard, Way::Queued);
             gateway.caught_up(conn, shard);
         }
@@ -172,16 +177,13 @@ impl Edge {
         self.stream(shard).hub_next = Some(next);
         self.follow_hub(shard, gateway);
         let stream = self.stream(shard);
-        let RequestStream { tags, tags_end, .. } = stream;
-        tags_end.retain(|(end, tag)| {
-            let needed = *end > next;
-            if !needed {
-                tags.remove(tag);
-            }
-            needed
-        });
         if next.0 - stream.hub_told.0 >= HEARD_STEP {
             stream.tell_heard(now);
         }
     }
+}
+
+/// The keys of all that waits for a position of the hub's queue up to `next`.
+fn reached(next: Position) -> RangeToInclusive<(Position, u64)> {
+    ..=(next, u64::MAX)
 }

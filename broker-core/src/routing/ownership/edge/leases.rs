@@ -74,12 +74,12 @@ impl Edge {
                 lost.insert(*conn);
             }
         }
-        self.yielded = true;
-        for (_, gather) in std::mem::take(&mut self.stream(shard).ending) {
+        for ((_, gather), _) in std::mem::take(&mut self.stream(shard).ending) {
             lost.extend(self.gathers.give_up(gather));
         }
         lost.extend(self.stream(shard).passages.take_all().iter().map(|(_, handed)| handed.conn));
         for ticket in self.stream(shard).begin_anew() {
+            self.yields.on_answer(ticket.of_session());
             match ticket {
                 OnAnswer::Silent | OnAnswer::Report => {}
                 OnAnswer::Attach { receipt, .. } | OnAnswer::Detach { receipt: Some(receipt), .. } => {

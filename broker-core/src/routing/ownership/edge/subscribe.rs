@@ -137,7 +137,7 @@ impl Edge {
                 self.will_hear(conn, shard, filter, (from, tag), gateway, out);
             }
             (GatherPart::LastHeard, Verdict::Hearing { from }) => {
-                self.stream(shard).ending.push((from, number));
+                *self.stream(shard).ending.entry((from, number)).or_default() += 1;
                 self.follow_hub(shard, gateway);
                 return;
             }

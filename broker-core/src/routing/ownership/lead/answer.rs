@@ -1,21 +1,14 @@
 //! When an entry is applied, its gateway gets the answer, and other nodes get what follows from it.
 
 use super::super::frame::{Addressed, Frame};
+use super::outbox::is_confirmed;
 use super::{Lead, Surroundings};
-use crate::base::ids::{ShardId, Term};
+use crate::base::ids::Term;
 use crate::base::time::Instant;
 use crate::event::Event;
 use crate::session::Gateway;
 use crate::shard::machine::due::RETIRED_KEPT;
 use crate::shard::{Attachment, Effect, Entry, GatewayId, Machine, Op, Producer, Stamp, Verdict};
-
-/// What an answer waits for.
-#[derive(Debug)]
-pub(super) struct WaitingAnswer {
-    pub(super) gateway: GatewayId,
-    pub(super) sequence: u64,
-    pub(super) awaits: Vec<(ShardId, u64)>,
-}
 
 impl Lead {
     /// An entry was applied. Answers the gateway that asked for it, and sends out its effects.
@@ -115,12 +108,9 @@ impl Lead {
     ) {
         let awaits =
             machine.answer(Producer::Gateway(gateway), sequence).map_or(&[][..], |kept| &kept.awaits);
-        let open: Vec<(ShardId, u64)> =
-            awaits.iter().copied().filter(|wanted| !self.is_confirmed(*wanted, machine)).collect();
-        if open.is_empty() {
+        let is_met = |condition| is_confirmed(&self.confirmed, condition, machine);
+        if !self.waiting.hold((gateway, sequence), awaits.to_vec(), &is_met) {
             self.push_answer(gateway, sequence, verdict, machine, out);
-        } else {
-            self.waiting.push(WaitingAnswer { gateway, sequence, awaits: open });
         }
     }
 

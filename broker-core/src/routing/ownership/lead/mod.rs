@@ -10,13 +10,13 @@ mod refused;
 mod request;
 mod takeover;
 mod volatile;
+mod waiting;
 mod watch;
 
 use crate::base::ids::{Incarnation, NodeId, ShardId, Term};
 use crate::base::level::Level;
 use crate::base::time::{Instant, WallTime};
 use crate::shard::{Authors, GatewayId, Machine};
-use answer::WaitingAnswer;
 use late::Late;
 use passing::Passing;
 pub(super) use passing::portions;
@@ -26,6 +26,7 @@ pub(super) use request::propose;
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use takeover::Question;
 use takeover::Takeovers;
+use waiting::WaitingAnswers;
 
 /// What a leader knows of the rest of the cluster.
 pub(super) struct Surroundings<'a> {
@@ -57,7 +58,7 @@ pub(super) struct Lead {
     trimmed: BTreeMap<ShardId, u64>,
     /// The node that sent the last entry of another shard's outbox.
     forwarders: BTreeMap<ShardId, NodeId>,
-    waiting: Vec<WaitingAnswer>,
+    waiting: WaitingAnswers,
     heard: BTreeMap<GatewayId, Instant>,
     lost: BTreeSet<GatewayId>,
     last_entry_at: Instant,
@@ -95,7 +96,7 @@ impl Lead {
             confirmed: BTreeMap::new(),
             trimmed: BTreeMap::new(),
             forwarders: BTreeMap::new(),
-            waiting: Vec::new(),
+            waiting: WaitingAnswers::default(),
             heard: BTreeMap::new(),
             lost: BTreeSet::new(),
             last_entry_at: now,

@@ -1,20 +1,30 @@
 //! Messages between shards.
 
 use super::super::frame::{Addressed, Frame};
-use super::answer::WaitingAnswer;
+use super::waiting::Condition;
 use super::{Lead, Surroundings};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Instant, WallTime};
 use crate::replication::raft::RaftGroup;
 use crate::shard::{Entry, Machine, Op, PeerOp, Producer, Stamp};
+use std::collections::BTreeMap;
+
+/// How many entries of the outbox are in flight to one shard at most. The rest waits here. In a
+/// burst it would otherwise fill the links, and delay heartbeats and lease renewals.
+const IN_FLIGHT_MAX: u64 = 64;
+
+/// Whether `shard` has applied the outbox up to `upto`. `confirmed` is what shards told this leader.
+pub(super) fn is_confirmed(
+    confirmed: &BTreeMap<ShardId, u64>,
+    (shard, upto): Condition,
+    machine: &Machine,
+) -> bool {
+    let told = confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
+    // What is recorded as confirmed has left the outbox.
+    told || machine.outbox(shard, 0).next().is_none_or(|(first, _)| first > upto)
+}
 
 impl Lead {
-    pub(super) fn is_confirmed(&self, (shard, upto): (ShardId, u64), machine: &Machine) -> bool {
-        let told = self.confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
-        // What is recorded as confirmed has left the outbox.
-        told || machine.outbox(shard, 0).next().is_none_or(|(first, _)| first > upto)
-    }
-
     /// Tells the leader of another shard how much of its outbox was applied here.
     pub(super) fn confirm(&mut self, from: ShardId, machine: &Machine, out: &mut Vec<Addressed>) {
         let upto = machine.last_of(Producer::Shard(from));
@@ -63,13 +73,12 @@ impl Lead {
         if *confirmed < upto {
             *confirmed = upto;
             self.outbox_moved.insert(by, now);
+            // There is room in the window again.
+            self.outbox_ready.insert(by);
         }
-        for WaitingAnswer { gateway, sequence, awaits } in std::mem::take(&mut self.waiting) {
-            let open: Vec<(ShardId, u64)> =
-                awaits.into_iter().filter(|wanted| !self.is_confirmed(*wanted, machine)).collect();
-            if !open.is_empty() {
-                self.waiting.push(WaitingAnswer { gateway, sequence, awaits: open });
-            } else if let Some(kept) = machine.answer(Producer::Gateway(gateway), sequence) {
+        let is_met = |condition| is_confirmed(&self.confirmed, condition, machine);
+        for (gateway, sequence) in self.waiting.release(by, &is_met) {
+            if let Some(kept) = machine.answer(Producer::Gateway(gateway), sequence) {
                 let verdict = kept.verdict.clone();
                 self.push_answer(gateway, sequence, verdict, machine, out);
             }
@@ -84,8 +93,11 @@ impl Lead {
         out: &mut Vec<Addressed>,
     ) {
         let Some(leader) = around.leaders[usize::from(to.0)].0 else { return };
+        let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
+        let Some((first, _)) = machine.outbox(to, confirmed + 1).next() else { return };
         let next = self.outbox_next.entry(to).or_insert(0);
-        for (sequence, op) in machine.outbox(to, *next) {
+        let unsent = machine.outbox(to, first.max(*next));
+        for (sequence, op) in unsent.take_while(|(sequence, _)| sequence - first < IN_FLIGHT_MAX) {
             let frame = Frame::Forward { from: self.shard, to, sequence, op: op.clone() };
             out.push(Addressed { to: leader, frame });
             *next = sequence + 1;
