@@ -109,7 +109,8 @@ impl<O, T> Upstream<O, T> {
         if known {
             self.sent = self.next;
         }
-        let open = self.unanswered.iter().filter(move |one| one.sequence >= from && one.ticket.is_some());
+        let sent = self.unanswered.partition_point(|one| one.sequence < from);
+        let open = self.unanswered.range(sent..).filter(|one| one.ticket.is_some());
         open.map(move |one| Request { sequence: one.sequence, answered, op: &one.op })
     }
 

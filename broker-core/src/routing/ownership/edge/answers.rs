@@ -36,7 +36,7 @@ impl Edge {
             _ => {}
         }
         let Some((ticket, committed)) = stream.requests.on_answer(sequence) else { return };
-        self.yielded = true;
+        self.yields.on_answer(ticket.of_session());
         self.on_verdict(ticket, committed, verdict, shard, gateway, out);
     }
 

@@ -18,6 +18,7 @@ mod stream;
 mod subscribe;
 mod turns;
 mod yielding;
+mod yields;
 
 use super::frame::{Addressed, VolatileTarget};
 use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
@@ -31,12 +32,14 @@ use crate::session::{Gateway, Intent};
 use crate::shard::{Attachment, Detach, GatewayId, Op, ShardSet};
 use crate::topic::TopicFilter;
 pub(super) use admission::Admission;
-use client::{Arriving, ClientState, Yielding};
+use bytestring::ByteString;
+use client::{Arriving, ClientState};
 use gather::Gathers;
 use passed::PassedHere;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use stream::{OnAnswer, RequestStream};
+use yields::Yields;
 
 /// The gateway part of a member.
 #[derive(Debug)]
@@ -53,11 +56,9 @@ pub(super) struct Edge {
     next_tag: u64,
     passed_here: PassedHere,
     /// Connections whose attach is not requested yet.
-    arriving: BTreeMap<ConnId, Arriving>,
+    arriving: BTreeMap<(ByteString, ConnId), Arriving>,
     /// Connections that were closed for another one of their client, until the leader is told.
-    yielding: Vec<Yielding>,
-    /// Whether anything has happened that could complete one of them.
-    yielded: bool,
+    yields: Yields,
     /// Whether this life is on disk. Before that the gateway requests nothing.
     pub(super) alive: bool,
     /// The level of the cluster.
@@ -82,8 +83,7 @@ impl Edge {
             next_tag: 0,
             passed_here: PassedHere::default(),
             arriving: BTreeMap::new(),
-            yielding: Vec::new(),
-            yielded: false,
+            yields: Yields::default(),
             alive: false,
             level,
             admission: Admission::default(),
@@ -98,7 +98,7 @@ impl Edge {
 
     /// Whether there is nothing to send.
     pub(super) fn is_at_rest(&self) -> bool {
-        self.requesting.is_empty() && self.passing.is_empty() && (self.yielding.is_empty() || !self.yielded)
+        self.requesting.is_empty() && self.passing.is_empty() && !self.yields.has_changed()
     }
 
     /// Permission to answer where no request is needed.
@@ -107,6 +107,7 @@ impl Edge {
     }
 
     fn request(&mut self, shard: ShardId, op: Op, ticket: OnAnswer, now: Instant) {
+        self.yields.on_request(ticket.of_session());
         self.stream(shard).request(op, ticket, now);
     }
 
@@ -168,6 +169,7 @@ impl Edge {
     fn forget_conn(&mut self, conn: ConnId, now: Instant) {
         let Some(client) = self.clients.remove(&conn) else { return };
         self.admission.on_closed(conn);
+        self.yields.note_changed(client.session);
         for held in client.held {
             self.stream(held.shard).settled(held.passage);
         }

@@ -9,7 +9,7 @@ use crate::codec::packet::QoS;
 use crate::replication::{Receipt, Upstream};
 use crate::shard::{Attach, Attachment, Claim, GatewayId, Op, Passage};
 use crate::topic::TopicFilter;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What to do when a request is answered.
 #[derive(Debug)]
@@ -77,13 +77,14 @@ pub(super) struct RequestStream {
     pub(super) unanswered_hears: usize,
     /// How much of the hub's queue the shard knows to be delivered.
     pub(super) hub_told: Position,
-    /// Subscriptions that count from a position of the hub's queue on, which has not come yet.
-    pub(super) beginning: Vec<(Position, ConnId, TopicFilter)>,
-    /// Combined answers that wait for a position of the hub's queue.
-    pub(super) ending: Vec<(Position, u64)>,
+    /// Subscriptions that count from a position of the hub's queue on, which has not come yet. By
+    /// position and tag.
+    pub(super) beginning: BTreeMap<(Position, u64), (ConnId, TopicFilter)>,
+    /// Combined answers that wait for a position of the hub's queue, and how many of their parts do.
+    pub(super) ending: BTreeMap<(Position, u64), usize>,
     pub(super) tags: BTreeMap<u64, Tag>,
     /// Tags that are no longer needed from a position of the hub's queue on.
-    pub(super) tags_end: Vec<(Position, u64)>,
+    pub(super) tags_end: BTreeSet<(Position, u64)>,
 }
 
 impl RequestStream {
@@ -98,10 +99,10 @@ impl RequestStream {
             hub_next: None,
             unanswered_hears: 0,
             hub_told: Position(0),
-            beginning: Vec::new(),
-            ending: Vec::new(),
+            beginning: BTreeMap::new(),
+            ending: BTreeMap::new(),
             tags: BTreeMap::new(),
-            tags_end: Vec::new(),
+            tags_end: BTreeSet::new(),
         }
     }
 

@@ -3,7 +3,6 @@
 
 use super::super::frame::{Addressed, Frame};
 use super::Edge;
-use super::client::Yielding;
 use super::stream::OnAnswer;
 use crate::base::ids::NodeId;
 use crate::session::Gateway;
@@ -20,8 +19,7 @@ impl Edge {
         if self.has(session) {
             gateway.give_way(session.incarnation);
         }
-        self.yielding.push(Yielding { session, to });
-        self.yielded = true;
+        self.yields.ask(session, to);
     }
 
     /// Tells about attachments that have ended. Their last requests must have been sent before.
@@ -30,22 +28,22 @@ impl Edge {
         gateway: &Gateway,
         out: &mut Vec<Addressed>,
     ) {
-        if self.yielding.is_empty() || gateway.has_intents() || !std::mem::take(&mut self.yielded) {
+        if !self.yields.has_changed() || gateway.has_intents() {
             return;
         }
-        let all = self.streams.iter().flat_map(|stream| stream.requests.tickets());
-        let mut open: Vec<Attachment> = all.filter_map(OnAnswer::of_session).collect();
-        // What the client has sent before it left may still have to take effect.
-        open.extend(self.yielding.iter().map(|one| one.session).filter(|session| self.has(*session)));
-        for Yielding { session, to } in self.yielding.extract_if(.., |one| !open.contains(&one.session)) {
-            out.push(Addressed { to, frame: Frame::Yielded { session } });
+        for session in self.yields.take_changed() {
+            // What the client has sent before it left may still have to take effect.
+            if !self.has(session) {
+                let leaders = self.yields.finish(session).into_iter();
+                out.extend(leaders.map(|to| Addressed { to, frame: Frame::Yielded { session } }));
+            }
         }
     }
 }
 
 impl OnAnswer {
     /// The attachment, if its end waits for this answer.
-    fn of_session(&self) -> Option<Attachment> {
+    pub(super) fn of_session(&self) -> Option<Attachment> {
         match self {
             OnAnswer::Progress { session, .. } | OnAnswer::Detach { session, .. } => Some(*session),
             OnAnswer::Silent
