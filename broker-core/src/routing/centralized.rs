@@ -4,6 +4,7 @@
 //! when its entry is on this disk, or at once if nothing durable depends on it. What is on this
 //! disk survives a crash.
 
+mod attach;
 mod held_for;
 mod passing;
 pub(super) mod room;
@@ -24,12 +25,12 @@ use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::face::{Durability, Output, TimerKind};
 use crate::message::Message;
 use crate::replication::{Committed, LocalGroup, Receipt};
-use crate::session::attach::{Attached, ResumeFrom};
 use crate::session::confirm::Answer;
 use crate::session::{Gateway, Intent, Led};
 use crate::shard::machine::due::ALIVE_INTERVAL;
 use crate::shard::{Attachment, Effect, Entry, Machine, Op, Publish, QueueLimits, Verdict};
 use crate::topic::TopicFilter;
+use attach::PendingWills;
 use room::NO_ROOM;
 use std::rc::Rc;
 
@@ -81,6 +82,7 @@ pub struct Centralized {
     /// The last connection that was closed because its publish could not be stored. What it sent
     /// after that does not count either.
     cut_off: Option<ConnId>,
+    pending_wills: PendingWills,
 }
 
 impl Centralized {
@@ -114,6 +116,7 @@ impl Centralized {
             encoding: None,
             allowance: Allowance::default(),
             cut_off: None,
+            pending_wills: PendingWills::default(),
         }
     }
 
@@ -178,14 +181,7 @@ impl Centralized {
                 gateway.refuse_for_room(receipt.conn());
                 gateway.abandon_attach(&attach.client_id);
             }
-            Intent::Attach { receipt, claim, attach } => {
-                let op = if self.program < Level::OWNED_SESSIONS {
-                    Op::Attach(attach)
-                } else {
-                    Op::AttachAs { claim, attach }
-                };
-                self.propose_connection(gateway, op, Ticket::Attach { receipt }, true);
-            }
+            Intent::Attach { receipt, claim, attach } => self.on_attach(receipt, claim, attach, gateway),
             Intent::Release { session, receipt, id } => {
                 gateway.wait_for_log(receipt.conn());
                 self.propose(gateway, Op::Release { session, id }, Ticket::Release { receipt }, true);
@@ -244,6 +240,10 @@ impl Centralized {
             let verdict = commit.entry.map(|entry| self.machine.apply(&entry, &mut effects));
             self.on_commit(commit.ticket, verdict, commit.committed, &mut effects, gateway);
             self.effects = effects;
+        }
+        // Without a sync to wait for, the released attaches are committed already.
+        if self.release_attaches(gateway) {
+            self.advance(gateway);
         }
     }
 
@@ -466,30 +466,5 @@ impl Centralized {
             (Ticket::Publish { .. } | Ticket::Release { .. } | Ticket::Unsubscribe { .. }, _) => {}
         }
         effects::carry_out(effects, gateway);
-    }
-
-    /// CONNACK.
-    fn confirm_attach(
-        &self,
-        receipt: Receipt,
-        committed: Committed,
-        verdict: Option<&Verdict>,
-        gateway: &mut Gateway,
-    ) {
-        let (session, present, durable) = match verdict {
-            Some(&Verdict::Attached { session, present, durable, .. }) => (session, present, durable),
-            Some(Verdict::NotOwner { owner }) => return gateway.refuse_stranger(receipt, committed, owner),
-            _ => {
-                gateway.limit_reached("sessions_max", receipt.conn());
-                gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::QuotaExceeded));
-                return;
-            }
-        };
-        let held = self.machine.participant(session.incarnation);
-        let (base, sent) = held.map(|held| (held.queue.base(), held.queue.sent())).unwrap_or_default();
-        let from = ResumeFrom { shard: SHARD, base, sent };
-        let from = if durable { &[from][..] } else { &[] };
-        let attached = Attached { session, present, durable, from };
-        gateway.confirm_attach(receipt, committed, &attached);
     }
 }

@@ -98,11 +98,12 @@ impl Gateway {
     }
 
     /// Ends an attachment over which nothing was sent. The client may already be waiting for the
-    /// session on another connection.
+    /// session on another connection. Its CONNECT was never accepted, so it leaves no will.
+    /// \[MQTT-3.1.2-7\]
     fn detach_unsent(&mut self, attached: &Attached<'_>) {
         let (session, sent) = (attached.session, SentUpto::new());
         let grace_ms = if attached.present { self.limits.connect_timeout_ms } else { 0 };
-        let detach = Detach { session, expiry_s: None, discard_will: false, sent, grace_ms };
+        let detach = Detach { session, expiry_s: None, discard_will: true, sent, grace_ms };
         self.shared.intents.push_back(Intent::Detach { receipt: None, detach });
     }
 

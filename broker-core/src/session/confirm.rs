@@ -37,6 +37,7 @@ impl Gateway {
         let result = match (receipt.spend(committed), answer) {
             (Owed::Close, _) => return self.close_after_disconnect(id),
             (Owed::ConnAck, Answer::Reason(reason)) => {
+                self.set_will_in_doubt(id, false);
                 Err(ConnRefusal::connect(reason, "the attach was refused"))
             }
             (owed, answer) => match self.client(id) {

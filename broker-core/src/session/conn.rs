@@ -35,6 +35,8 @@ pub(super) enum ConnState {
 pub(super) struct Attaching {
     pub(super) connect: Box<Connect>,
     pub(super) will_topic: Option<TopicName>,
+    /// Whether an attach with its will was proposed, and the outcome is unknown.
+    pub(super) is_will_in_doubt: bool,
     pub(super) assigned: bool,
     pub(super) expiry_s: u32,
     pub(super) keep_alive_s: u16,

@@ -152,8 +152,16 @@ impl Gateway {
             expected: Expected::Anything,
         };
         self.attaching.insert(attaching_key(&connect), id);
-        let attaching =
-            Attaching { connect, will_topic, assigned, expiry_s, keep_alive_s, receive_max, permissions };
+        let attaching = Attaching {
+            connect,
+            will_topic,
+            is_will_in_doubt: false,
+            assigned,
+            expiry_s,
+            keep_alive_s,
+            receive_max,
+            permissions,
+        };
         let conn = self.conns.get_mut(&id).expect("it was just authenticated");
         conn.state = ConnState::Attaching(Box::new(attaching));
         let receipt = Receipt::new(id, Owed::ConnAck);

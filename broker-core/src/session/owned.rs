@@ -49,6 +49,7 @@ impl Gateway {
     pub fn refuse_stranger(&mut self, receipt: Receipt, committed: Committed, owner: &Owner) {
         let id = receipt.conn();
         assert_eq!(receipt.spend(committed), Owed::ConnAck, "an attach owes CONNACK");
+        self.set_will_in_doubt(id, false);
         let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get(&id) else { return };
         let user = Owner::of(attaching.connect.user_name.as_ref());
         let why =

@@ -17,15 +17,28 @@ impl Gateway {
         let told = if secret { reason.words() } else { &why };
         let Some(conn) = self.conns.get(&id) else { return };
         let open = matches!(conn.state, ConnState::Open(_) | ConnState::Frozen(_));
+        // CONNACK with an error promises that no will follows. That cannot be promised while the log
+        // may hold the will, so such a connection is closed without an answer.
+        let is_in_doubt =
+            matches!(&conn.state, ConnState::Attaching(attaching) if attaching.is_will_in_doubt);
         let peer = conn.peer.to_string();
         if let Some(limit) = limit {
             self.limit_reached(limit, id);
         }
         if !open {
-            self.send_refusal(id, reason, told);
+            if !is_in_doubt {
+                self.send_refusal(id, reason, told);
+            }
             self.event_of(id, Event::Refused { conn: id, peer, code: reason.code(), why: why.clone() });
         }
         self.close_saying(id, reason, told, &why);
+    }
+
+    /// Sets whether the log may hold the will of a connection that still waits for CONNACK.
+    pub(crate) fn set_will_in_doubt(&mut self, id: ConnId, is_in_doubt: bool) {
+        if let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get_mut(&id) {
+            attaching.is_will_in_doubt = is_in_doubt;
+        }
     }
 
     /// Ends a connection that cannot be served here now. Its client should try another node. Only

@@ -14,6 +14,7 @@ mod lazy_writes;
 mod limits;
 mod proofs;
 mod refusals;
+mod refused_wills;
 mod rights;
 mod sessions;
 mod views;

@@ -24,8 +24,8 @@ pub(super) const WILL_SENT: Checker = Checker {
 pub(super) const WILL_SUPPRESSED: Checker = Checker {
     number: 30,
     name: "WillSuppressed",
-    statement: "the will is not published after DISCONNECT 0x00, nor if the session goes on within the delay",
-    clause: "MQTT-3.14.4-3, MQTT-3.1.3-9",
+    statement: "the will is not published after a refused CONNECT or DISCONNECT 0x00, nor if the session goes on within the delay",
+    clause: "MQTT-3.1.2-7, MQTT-3.14.4-3, MQTT-3.1.3-9",
     check: |model| {
         unless_forgetful(model, || wills(model).find_map(|(will, conn)| wrongly_sent(model, will, conn)))
     },
@@ -205,6 +205,9 @@ fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Opt
 /// Why the will of `conn` must not have been published, with the place that shows it. A subscriber
 /// received the will at `seen`.
 fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: Place) -> Option<(&'static str, Place)> {
+    if let Some((place, ..)) = conn.connack.filter(|(_, _, connack)| connack.reason != 0) {
+        return Some(("its CONNECT was refused", place));
+    }
     let accepted = conn.accepted()?;
     if let Some((place, Disconnect { reason: 0, .. })) = conn.left
         && conn.goodbye_heard

@@ -1,5 +1,5 @@
 use crate::checkers::tale::{QOS1, Tale};
-use sim::history::{ClientNo, Closer, Connect, NodeDown, Tag};
+use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag};
 
 /// Bob watches; Alice connects with a will.
 fn alice_has_a_will(delay_s: u32) -> (Tale, ClientNo, ClientNo, Tag) {
@@ -134,5 +134,24 @@ fn a_will_is_due_although_its_client_came_back_if_that_was_after_the_delay() {
             true => assert_eq!(tale.violation(29).message, Some(will)),
             false => tale.holds(&[29, 30]),
         }
+    }
+}
+
+#[test]
+fn the_will_of_a_refused_connect_is_found() {
+    for reason in [None, Some(0x87), Some(0x88), Some(0x9c)] {
+        let mut tale = Tale::of_cluster();
+        let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));
+        tale.subscribes(bob, "w", QOS1);
+        tale.leaves(alice, 0);
+        let (tag, will) = tale.will(alice, "w", 0);
+        let connect = Connect { will: Some(will), ..tale.connect_of(alice) };
+        tale.call(alice, connect);
+        if let Some(reason) = reason {
+            tale.got(alice, Packet::ConnAck(ConnAck::bare(reason)));
+        }
+        tale.closes(alice, Closer::Broker);
+        tale.takes(bob, tag, 1);
+        assert_eq!(tale.verdict(30).violation().is_some(), reason.is_some(), "CONNACK {reason:?}");
     }
 }

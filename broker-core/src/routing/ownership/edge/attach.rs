@@ -4,12 +4,16 @@
 //! shard applies the attach only if that is still so. So a CONNECT that was held up behind a
 //! partition, and whose client has meanwhile connected elsewhere, takes nothing over. If the client
 //! still waits, the gateway tries again.
+//!
+//! A CONNECT with a will first probes the shard. A leader that has lost its quorum still appends
+//! entries for a while, and they may commit long after the client was refused. The will would then
+//! be published. So it is sent only to a shard that has committed an entry since the CONNECT came.
 
 use super::super::frame::{Addressed, Frame};
 use super::Edge;
 use super::client::{Arriving, ClientState};
 use super::stream::OnAnswer;
-use crate::base::ids::{ConnId, ShardId};
+use crate::base::ids::{ConnId, Epoch, Incarnation, ShardId};
 use crate::base::level::Level;
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
@@ -17,11 +21,38 @@ use crate::replication::{Committed, Receipt};
 use crate::session::Gateway;
 use crate::session::attach::Attached;
 use crate::session::confirm::Answer;
-use crate::shard::{Attach, Attachment, Claim, Expected, Op, Owner, ShardSet, Verdict};
+use crate::shard::{Attach, Attachment, Claim, Expected, OldConnection, Op, Owner, ShardSet, Verdict};
 use bytestring::ByteString;
 
+/// The condition of a probe. It is never met, because the epochs of connections begin at 1.
+const NEVER: Expected = Expected::Last(Some(Attachment { incarnation: Incarnation(0), epoch: Epoch(0) }));
+
 impl Edge {
-    /// Handles CONNECT: asks which attachment the session had last.
+    /// Handles CONNECT.
+    pub(super) fn on_connect(
+        &mut self,
+        receipt: Receipt,
+        claim: Claim,
+        attach: Box<Attach>,
+        now: Instant,
+        out: &mut Vec<Addressed>,
+    ) {
+        if attach.will.is_none() {
+            return self.begin_attach(receipt, claim, attach, out);
+        }
+        // The probe is an attach that changes nothing. Its verdict has the real attach begin, as
+        // after any attach whose condition was not met.
+        let probe = Attach {
+            client_id: attach.client_id.clone(),
+            will: None,
+            old: OldConnection::Unknown,
+            expected: NEVER,
+            ..*attach
+        };
+        self.request_attach(Box::new(probe), Arriving { receipt, claim, attach }, now);
+    }
+
+    /// Asks which attachment the session had last.
     pub(super) fn begin_attach(
         &mut self,
         receipt: Receipt,
@@ -101,14 +132,17 @@ impl Edge {
         }
         attach.expected = Expected::Last(last);
         attach.old = gateway.old_connection(last);
+        gateway.set_will_in_doubt(receipt.conn(), attach.will.is_some());
+        self.request_attach(attach.clone(), Arriving { receipt, claim, attach }, gateway.now());
+    }
+
+    /// Sends `sent` to the session's shard, for the connection `arriving`.
+    fn request_attach(&mut self, sent: Box<Attach>, arriving: Arriving, now: Instant) {
+        let Arriving { receipt, claim, attach } = arriving;
         let shard = self.placement.session_shard(&attach.client_id);
         let named = self.level >= Level::OWNED_SESSIONS;
-        let op = if named {
-            Op::AttachAs { claim: claim.clone(), attach: attach.clone() }
-        } else {
-            Op::Attach(attach.clone())
-        };
-        self.request(shard, op, OnAnswer::Attach { receipt, claim, named, attach }, gateway.now());
+        let op = if named { Op::AttachAs { claim: claim.clone(), attach: sent } } else { Op::Attach(sent) };
+        self.request(shard, op, OnAnswer::Attach { receipt, claim, named, attach }, now);
     }
 
     /// Gives the session of a connection to its user, if it was attached before sessions had
