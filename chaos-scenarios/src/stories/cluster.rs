@@ -23,6 +23,7 @@ mod members;
 mod passing;
 mod queued;
 mod recovered;
+mod refused_will;
 mod restarts;
 mod resumed;
 mod retained;
@@ -99,6 +100,7 @@ const OWN: [Story; 56] = [
     members::TWO_OF_FIVE,
     super::backlog_fills_disk::IN_CLUSTER,
     super::unseen_refusal::IN_CLUSTER,
+    refused_will::STORY,
 ];
 
 /// Single-node stories that say nothing, or take too long, in a cluster.

@@ -54,6 +54,7 @@ impl Edge {
             OnAnswer::Attach { receipt, claim, named, attach } => match verdict {
                 // Another connection attached first. It must end before this one can attach.
                 Verdict::AttachedSince { .. } if gateway.is_attaching(receipt.conn()) => {
+                    gateway.set_will_in_doubt(receipt.conn(), false);
                     self.begin_attach(receipt, claim, attach, out);
                 }
                 Verdict::NotOwner { owner } => {

@@ -115,7 +115,7 @@ impl Edge {
     pub(super) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway, out: &mut Vec<Addressed>) {
         let now = gateway.now();
         match intent {
-            Intent::Attach { receipt, claim, attach } => self.begin_attach(receipt, claim, attach, out),
+            Intent::Attach { receipt, claim, attach } => self.on_connect(receipt, claim, attach, now, out),
             Intent::Publish { conn, session, durable, receipt, inbound, message } => {
                 let inbound = inbound.filter(|_| durable);
                 self.on_publish(conn, session, receipt, inbound, message, gateway, out);
