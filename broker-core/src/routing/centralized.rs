@@ -28,7 +28,7 @@ use crate::replication::{Committed, LocalGroup, Receipt};
 use crate::session::confirm::Answer;
 use crate::session::{Gateway, Intent, Led};
 use crate::shard::machine::due::ALIVE_INTERVAL;
-use crate::shard::{Attachment, Effect, Entry, Machine, Op, Publish, QueueLimits, Verdict};
+use crate::shard::{Attachment, Effect, Entry, Machine, Op, Publish, QueueLimits, ReadRules, Step, Verdict};
 use crate::topic::TopicFilter;
 use attach::PendingWills;
 use room::NO_ROOM;
@@ -193,12 +193,19 @@ impl Centralized {
                 self.on_unsubscribe(session, durable, receipt, filters, gateway);
             }
             Intent::Progress { session, receipt, steps, .. } => {
-                let urgent = receipt.is_some();
+                let (urgent, steps) = (receipt.is_some(), Step::at_level(self.program, steps));
                 let ticket = Ticket::Progress { session: session.incarnation, receipt };
                 self.propose(gateway, Op::Progress { session, steps }, ticket, urgent);
             }
             Intent::Detach { receipt, detach } => {
                 self.end_connection(receipt, detach, gateway);
+            }
+            Intent::ReadRules { session, permissions, is_joining, .. } => {
+                let is_member = || is_joining || self.machine.is_group_member(session.incarnation);
+                if self.program >= Level::THIRD && is_member() {
+                    let op = Op::SetReadRules { session, rules: ReadRules::of(&permissions), is_joining };
+                    self.propose(gateway, op, Ticket::Silent, true);
+                }
             }
         }
     }

@@ -87,6 +87,7 @@ impl Gateway {
         if let Some(mut client) = self.client(id) {
             client.conn.state = ConnState::Open(Box::new(link));
             client.note_ready();
+            client.report_read_rules();
         }
         self.successors.note_changed(id);
         self.pause(id, Pause::Handshake, false);

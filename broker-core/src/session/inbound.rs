@@ -199,6 +199,9 @@ impl Client<'_> {
             {
                 self.watch(filter);
             }
+            if filter.as_ref().is_ok_and(|filter| filter.share().is_some()) {
+                self.join_group();
+            }
             filters.push(filter.map(|filter| (filter, options)));
         }
         let link = self.link();
@@ -226,8 +229,8 @@ impl Client<'_> {
             self.limit_reached(TOPIC_LIMITS);
             return Err(ReasonCode::TopicFilterInvalid);
         }
-        // What a client may not read is left out at delivery. Of a shared subscription that would
-        // take it from the other members.
+        // What a client may not read is left out at delivery. A shared subscription must not be
+        // wide: below level 3 that would take messages from the other members.
         let may_be_wide = self.shared.wide_subscriptions && filter.share().is_none();
         if !may_be_wide && !self.link().permissions.allows_filter(filter) {
             self.tell_denied(&format!("it may not subscribe to {:?}", &**text));

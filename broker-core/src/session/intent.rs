@@ -1,5 +1,6 @@
 //! What a client asks for. Routing decides about it.
 
+use crate::auth::Permissions;
 use crate::base::ids::{ConnId, Incarnation, PacketId, Position, ShardId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
@@ -8,6 +9,7 @@ use crate::replication::Receipt;
 use crate::shard::{Attach, Attachment, Claim, Detach, Step};
 use crate::topic::TopicFilter;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// A request of a client. Intents of a connection have the order of its packets.
 #[derive(Debug)]
@@ -98,5 +100,17 @@ pub enum Intent {
         receipt: Option<Receipt>,
         /// What becomes of the session.
         detach: Detach,
+    },
+    /// The rights of a session that may be a member of shared subscriptions.
+    #[non_exhaustive]
+    ReadRules {
+        /// The connection.
+        conn: ConnId,
+        /// The session.
+        session: Attachment,
+        /// Its rights.
+        permissions: Arc<Permissions>,
+        /// Whether this connection has asked for a shared subscription.
+        is_joining: bool,
     },
 }

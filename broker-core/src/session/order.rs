@@ -139,6 +139,9 @@ fn in_turn(intent: &Intent) -> Option<ConnId> {
         | Intent::Release { receipt, .. }
         | Intent::Subscribe { receipt, .. }
         | Intent::Unsubscribe { receipt, .. } => Some(receipt.conn()),
-        Intent::Attach { .. } | Intent::Progress { .. } | Intent::Detach { .. } => None,
+        Intent::Attach { .. }
+        | Intent::Progress { .. }
+        | Intent::Detach { .. }
+        | Intent::ReadRules { .. } => None,
     }
 }

@@ -272,7 +272,7 @@ impl Client<'_> {
                     let wish = Wish { qos: queued.qos, retain: queued.retain, ids: &queued.subscription_ids };
                     if let Err(reason) = self.write(message, wish, Some(packet), maybe_sent) {
                         self.record_drop(message, reason);
-                        let first = Step::of_drop(queued.qos, maybe_sent);
+                        let first = Step::of_unsendable(queued, reason, maybe_sent);
                         self.drop_from(shard, position, first, queue);
                         return Ok(());
                     }
@@ -289,11 +289,12 @@ impl Client<'_> {
     ///
     /// `first` says why the message at `position` is dropped. The others were never sent.
     fn drop_from(&mut self, shard: ShardId, position: Position, first: Step, queue: &impl Stretch) {
-        let mut next = position.next();
-        while let Some(Pending::Message { message, maybe_sent: false, .. }) = queue.pending(next)
+        let (mut next, mut dropped) = (position.next(), vec![(position, first)]);
+        while let Some(Pending::Message { queued, message, maybe_sent: false }) = queue.pending(next)
             && let Err(reason) = self.admit(message, false)
         {
             self.record_drop(message, reason);
+            dropped.push((next, Step::of_unsendable(queued, reason, false)));
             next = next.next();
         }
         let receipt = Some(Receipt::new(self.id, Owed::Next(shard)));
@@ -302,8 +303,7 @@ impl Client<'_> {
         let feed = link.feeds.get_mut(shard).expect("it was just read from");
         feed.dropped = next;
         let mut steps = std::mem::take(&mut feed.progress);
-        steps.push((position, first));
-        steps.extend((position.next().0..next.0).map(|dropped| (Position(dropped), Step::Done)));
+        steps.append(&mut dropped);
         self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
     }
 

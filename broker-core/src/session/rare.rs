@@ -22,6 +22,8 @@ pub(super) struct Rare {
     pub(super) paced: Seldom<Paced>,
     pub(super) behind: Seldom<Behind>,
     pub(super) refusals: Seldom<UnconfirmedRefusals>,
+    /// Whether the connection has asked for a shared subscription.
+    pub(super) has_joined_group: bool,
 }
 
 impl Nothing for Rare {
@@ -34,5 +36,6 @@ impl Nothing for Rare {
         paced: Seldom::nothing(),
         behind: Seldom::nothing(),
         refusals: Seldom::nothing(),
+        has_joined_group: false,
     };
 }

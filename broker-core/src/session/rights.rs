@@ -1,12 +1,15 @@
-//! Rights that change while clients are connected.
+//! Rights that change while clients are connected, and the rights that shards need to choose members
+//! of shared subscriptions.
 
+use super::client::Client;
 use super::conn::ConnState;
 use super::gateway::Gateway;
+use super::intent::Intent;
 use crate::auth::{Decision, Permissions};
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::face::Connected;
-use crate::shard::Owner;
+use crate::shard::{Owner, ReadRules};
 use std::sync::Arc;
 
 impl Gateway {
@@ -53,9 +56,44 @@ impl Gateway {
             *decision = Decision::Allowed(permissions.clone());
         }
         match self.conns.get_mut(&id).map(|conn| &mut conn.state) {
-            Some(ConnState::Open(link) | ConnState::Frozen(link)) => link.permissions = permissions,
+            Some(ConnState::Open(link) | ConnState::Frozen(link)) => {
+                let has_changed = ReadRules::of(&link.permissions) != ReadRules::of(&permissions);
+                link.permissions = permissions;
+                if has_changed && let Some(mut client) = self.client(id) {
+                    client.report_read_rules();
+                }
+            }
             Some(ConnState::Attaching(attaching)) => attaching.permissions = permissions,
             _ => {}
+        }
+    }
+
+    /// Reports the rights of all connections. The cluster has reached the level that records them.
+    pub(crate) fn report_all_read_rules(&mut self) {
+        for id in self.conns.keys().copied().collect::<Vec<_>>() {
+            self.client(id).into_iter().for_each(|mut client| client.report_read_rules());
+        }
+    }
+}
+
+impl Client<'_> {
+    /// The client asks for a shared subscription. Its rights reach the shards first.
+    pub(super) fn join_group(&mut self) {
+        let link = self.link();
+        let is_first = !std::mem::replace(&mut link.rare.has_joined_group, true);
+        // Shards assume that a new session may read everything.
+        if is_first && (link.is_resumed || ReadRules::of(&link.permissions).is_some()) {
+            self.report_read_rules();
+        }
+    }
+
+    /// Tells routing the rights of the client, if its session may have a shared subscription.
+    pub(super) fn report_read_rules(&mut self) {
+        let Some(link) = self.conn.link().filter(|_| !self.conn.is_node) else { return };
+        let is_joining = link.rare.has_joined_group;
+        if is_joining || link.is_resumed {
+            let (conn, session, permissions) = (self.id, link.session, link.permissions.clone());
+            self.shared.intents.push_back(Intent::ReadRules { conn, session, permissions, is_joining });
         }
     }
 }

@@ -82,7 +82,7 @@ impl Mirror {
             if let Pushed::Message { queued, .. } = item {
                 *item = match Step::of_drop(queued.qos, position < self.sent_before) {
                     Step::Received => Pushed::Release,
-                    Step::Done => Pushed::Done,
+                    Step::Done | Step::Declined => Pushed::Done,
                 };
             }
         }

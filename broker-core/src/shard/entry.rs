@@ -4,12 +4,15 @@ pub use super::attachment::Attachment;
 use super::moved::Moved;
 use super::owner::{Claim, Owner};
 use super::peer::PeerOp;
+use super::queue::Queued;
+use super::read_rules::ReadRules;
 use super::stream::{GatewayId, Passage, Stamp};
 use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::level::Level;
 use crate::base::limits::Limits;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::event::DropReason;
 use crate::message::Message;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
@@ -170,6 +173,16 @@ pub enum Op {
         /// The identifier.
         id: PacketId,
     },
+    /// Sets the topics that a session may read. They are kept only for members of shared
+    /// subscriptions.
+    SetReadRules {
+        /// The session.
+        session: Attachment,
+        /// The rules. `None` allows every topic.
+        rules: Option<Rc<ReadRules>>,
+        /// Whether the connection has asked for a shared subscription, which may follow this entry.
+        is_joining: bool,
+    },
 }
 
 impl Op {
@@ -185,6 +198,11 @@ impl Op {
     pub fn level(&self) -> Level {
         match self {
             Op::Level(level) => *level,
+            Op::Peer(op) => op.level(),
+            Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == Step::Declined) => {
+                Level::THIRD
+            }
+            Op::SetReadRules { .. } => Level::THIRD,
             Op::AttachAs { .. }
             | Op::Own { .. }
             | Op::Clock(_)
@@ -207,7 +225,6 @@ impl Op {
             | Op::Unhear { .. }
             | Op::Heard { .. }
             | Op::StreamConfirmed { .. }
-            | Op::Peer(_)
             | Op::Report(_) => Level::FIRST,
         }
     }
@@ -330,13 +347,34 @@ pub enum Step {
     Received,
     /// The message is delivered, or was dropped for a recorded reason.
     Done,
+    /// The client may not read this message of a shared subscription. It goes to another member.
+    Declined,
 }
 
 impl Step {
+    /// `steps` as a cluster of this level can apply them. Below level 3 a declined message is
+    /// dropped.
+    pub(crate) fn at_level(level: Level, mut steps: Vec<(Position, Step)>) -> Vec<(Position, Step)> {
+        if level < Level::THIRD {
+            let declined = steps.iter_mut().filter(|(_, step)| *step == Step::Declined);
+            declined.for_each(|(_, step)| *step = Step::Done);
+        }
+        steps
+    }
+
     /// The step for a dropped message. If it has QoS 2 and may have been sent, its client may have
     /// sent PUBREC: it is owed a PUBREL, and its PUBCOMP ends the exchange, even if it does not
     /// know the identifier. \[MQTT-4.3.3-7, -13, MQTT-4.4.0-1\]
     pub(crate) fn of_drop(qos: QoS, maybe_sent: bool) -> Self {
         if maybe_sent && qos == QoS::ExactlyOnce { Step::Received } else { Step::Done }
+    }
+
+    /// The step for a message that cannot be sent to its client. QoS 2 that may have been sent
+    /// cannot go to another member of a shared subscription. \[MQTT-4.8.2-4\]
+    pub(crate) fn of_unsendable(queued: &Queued, reason: DropReason, maybe_sent: bool) -> Self {
+        match Step::of_drop(queued.qos, maybe_sent) {
+            Step::Done if reason == DropReason::NotAuthorized && queued.group.is_some() => Step::Declined,
+            step => step,
+        }
     }
 }

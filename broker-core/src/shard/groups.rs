@@ -75,16 +75,17 @@ impl Groups {
 
     /// Chooses the member that gets the next message of QoS 1 or 2: the next connected one in turn,
     /// or else the next one that the message can wait for. It cannot wait for a member that takes
-    /// QoS 0 only.
+    /// QoS 0 only. Members that are not `eligible` are passed over.
     pub(super) fn pick(
         &mut self,
         filter: &TopicFilter,
+        eligible: impl Fn(Incarnation) -> bool,
         connected: impl Fn(Incarnation) -> bool,
     ) -> Option<GroupMember> {
         let group = self.groups.get_mut(filter)?;
         let count = group.members.len() as u64;
         let from_turn = |offset: u64| usize::try_from((group.turn + offset) % count).expect("below a length");
-        let in_turn = || (0..count).map(from_turn);
+        let in_turn = || (0..count).map(from_turn).filter(|&index| eligible(group.members[index].session));
         let chosen = in_turn().find(|&index| connected(group.members[index].session)).or_else(|| {
             in_turn().find(|&index| group.members[index].subscription.options.qos > QoS::AtMostOnce)
         })?;
@@ -130,12 +131,12 @@ mod tests {
         assert!(!groups.join(&filter, member(2)));
         groups.join(&filter, member(3));
         let mut picks = |absent: u64| {
-            let mut next = || groups.pick(&filter, |m| m.0 != absent).expect("a member").session.0;
+            let mut next = || groups.pick(&filter, |_| true, |m| m.0 != absent).expect("a member").session.0;
             [next(), next(), next()]
         };
         assert_eq!(picks(0), [1, 2, 3]);
         assert_eq!(picks(2), [1, 3, 1]);
-        let mut waits = || groups.pick(&filter, |_| false).map(|m| m.session.0);
+        let mut waits = || groups.pick(&filter, |_| true, |_| false).map(|m| m.session.0);
         assert_eq!([waits(), waits(), waits()], [Some(2), Some(1), Some(2)]);
         assert!(!groups.leave(&filter, Incarnation(1)));
         assert!(!groups.leave(&filter, Incarnation(2)));

@@ -1,9 +1,11 @@
 //! What a session's shard tells other shards that the session concerns.
 
 use super::attachment::Attachment;
+use super::read_rules::ReadRules;
 use super::stream::GatewayId;
 use super::subscription::Subscription;
 use crate::base::ids::{Incarnation, Position};
+use crate::base::level::Level;
 use crate::message::Message;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
@@ -63,6 +65,28 @@ pub enum PeerOp {
         /// Seconds until it expires, in the time of the receiving shard: clocks of shards differ.
         expiry_s: Option<u32>,
     },
+    /// The topics that a member of shared subscriptions may read.
+    ReadRules {
+        /// The session.
+        incarnation: Incarnation,
+        /// The rules. `None` allows every topic.
+        rules: Option<Rc<ReadRules>>,
+    },
+}
+
+impl PeerOp {
+    /// The level that a program needs to apply it.
+    pub(crate) fn level(&self) -> Level {
+        match self {
+            PeerOp::ReadRules { .. } => Level::THIRD,
+            PeerOp::Bind { .. }
+            | PeerOp::Unbind { .. }
+            | PeerOp::Route { .. }
+            | PeerOp::Unroute { .. }
+            | PeerOp::Retire { .. }
+            | PeerOp::Publish { .. } => Level::FIRST,
+        }
+    }
 }
 
 /// How much of a queue a lost connection has sent.

@@ -2,11 +2,12 @@ use super::moved::Moved;
 use super::peer::PeerOp;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
-use super::snapshot::{self, Added, OwnedState, WITH_REPEATED};
+use super::snapshot::{self, Added, OwnedState, WITH_READ_RULES, WITH_REPEATED};
 use super::{
     Answered, Attach, Attachment, Claim, Entry, Expected, GatewayId, Machine, OldConnection, Op, Owner,
-    Passage, Producer, Publish, Stamp, Verdict,
+    Passage, Producer, Publish, ReadRules, Stamp, Step, Verdict,
 };
+use crate::auth::{Action, Permissions, Rule};
 use crate::base::format::{
     self,
     tests::{hold, hold_part},
@@ -20,6 +21,7 @@ use crate::codec::packet::{PayloadFormat, PublishProperties, QoS, RetainHandling
 use crate::message::Message;
 use crate::topic::{TopicFilter, TopicName};
 use std::fmt;
+use std::rc::Rc;
 
 /// An attach as only programs from [`Level::OWNED_SESSIONS`] on know it.
 pub(crate) fn attach_as(user: &'static str) -> Op {
@@ -75,6 +77,13 @@ fn publish_again(session: Attachment) -> Op {
     Op::PublishAgain { publish, passage: Passage { gateway, number: 300 } }
 }
 
+/// Rules that deny one topic.
+fn read_rules() -> Option<Rc<ReadRules>> {
+    let filter = TopicFilter::parse(&"t".into()).expect("valid");
+    let rules = vec![Rule { allow: false, action: Action::Subscribe, filter }];
+    ReadRules::of(&Permissions { rules, otherwise: true })
+}
+
 fn adopt(moved: Moved) -> Op {
     let (client_id, user) = ("sensor 1".into(), Owner::User("alice".into()));
     Op::Adopt { client_id, user, expiry_s: 300, moved: Box::new(moved) }
@@ -118,9 +127,14 @@ fn what_entries_and_answers_hold_keeps_its_form() {
         ("Adopt", adopt(moved())),
         ("PublishAgain", publish_again(session)),
         ("AskTaken", Op::AskTaken { session, id: PacketId::new(7).expect("not zero") }),
+        ("SetReadRules", Op::SetReadRules { session, rules: read_rules(), is_joining: true }),
+        ("Declined", Op::Progress { session, steps: vec![(Position(7), Step::Declined)] }),
     ];
     hold_part("Op", &new);
-    hold_part::<PeerOp>("PeerOp", &[]);
+    hold_part(
+        "PeerOp",
+        &[("ReadRules", PeerOp::ReadRules { incarnation: session.incarnation, rules: read_rules() })],
+    );
     hold_part("Verdict", &[("NotOwner", Verdict::NotOwner { owner: Owner::Anonymous })]);
     hold_part::<Slot>("Slot", &[]);
     hold_part::<Answered>("Answered", &[]);
@@ -144,6 +158,9 @@ fn a_machine_of_any_level_is_read_and_written_as_it_was() {
         let written = match (chunks[0][0], added.level) {
             (version, Level::FIRST) => format::encode(version, &state),
             (WITH_REPEATED, _) => format::encode(WITH_REPEATED, &(&state, &added, &added.repeated)),
+            (WITH_READ_RULES, _) => {
+                format::encode(WITH_READ_RULES, &(&state, &added, &added.repeated, &added.read_rules))
+            }
             (version, _) => format::encode(version, &(&state, &added)),
         };
         assert_eq!(written, chunks.concat(), "piece by piece it is the same as at once");
@@ -161,8 +178,9 @@ fn a_machine_of_any_level_is_read_and_written_as_it_was() {
     let Verdict::Attached { session, .. } = ask(attach_as("alice")) else { panic!("it is new") };
     ask(Op::Hear { filter: TopicFilter::parse(&"t".into()).expect("valid"), retained: false, tag: 1 });
     assert_eq!(ask(publish_again(session)), Verdict::Accepted { matched: true });
-    let repeated = read(&repeated.snapshot()).expect("it was just written");
-    hold("ShardState", read, |SnapshotState(machine, ..)| machine.snapshot(), &[("repeated", repeated)]);
+    assert_eq!(ask(Op::SetReadRules { session, rules: read_rules(), is_joining: true }), Verdict::Applied);
+    let newest = read(&repeated.snapshot()).expect("it was just written");
+    hold("ShardState", read, |SnapshotState(machine, ..)| machine.snapshot(), &[("read_rules", newest)]);
 }
 
 #[test]

@@ -17,4 +17,5 @@ mod refusals;
 mod refused_wills;
 mod rights;
 mod sessions;
+mod shared_rights;
 mod views;

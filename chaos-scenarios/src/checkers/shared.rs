@@ -2,6 +2,7 @@
 
 use super::{Because, Checker, unless_forgetful};
 use crate::model::{Began, Delivery, Life, LifeNo, Model, Place, Published, Sub};
+use broker_core::auth::Action;
 use broker_core::topic::TopicFilter;
 use sim::history::{Packet, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const SHARED_ONCE: Checker = Checker {
     number: 34,
     name: "SharedOnce",
-    statement: "one member of a group gets each message; another only if the first left without having acknowledged it, and never with QoS 2",
+    statement: "one member of a group gets each message; another only if the first left, or lost the right to read it, without having acknowledged it, and never with QoS 2",
     clause: "MQTT-4.8.2-4, MQTT-4.8.2-5, MQTT-4.8.2-6",
     check: |model| {
         unless_forgetful(model, || {
@@ -80,8 +81,8 @@ fn is_perhaps_the_same(one: &Life<'_>, other: &Life<'_>) -> bool {
 }
 
 /// Whether a message that one member had may lawfully have gone to another. The first member's
-/// session may have ended, or it may have left the group, before it acknowledged a QoS 1 delivery.
-/// Only the broker knows when it noticed that.
+/// session may have ended, it may have left the group, or it may have reconnected without the right
+/// to the topic, before it acknowledged a QoS 1 delivery. Only the broker knows when it noticed that.
 fn may_give_back(
     model: &Model<'_>,
     life: &Life<'_>,
@@ -103,7 +104,14 @@ fn may_give_back(
             What::Sent { packet: Packet::PubAck(ack), .. } if ack.id == given.publish.id && !ack.is_error());
         acknowledges && *place > given.place && stays_processed(model, given, *place)
     });
-    (ended || left) && !acknowledged
+    let lost_right = || {
+        let mut later = life.conns.iter().filter(|conn| **conn != given.conn).map(|conn| &model.conns[conn]);
+        later.any(|conn| {
+            conn.opened > model.conns[&given.conn].opened
+                && model.allowed(conn, Action::Subscribe, &given.publish.topic) != Some(true)
+        })
+    };
+    (ended || left || lost_right()) && !acknowledged
 }
 
 /// Whether the broker surely processed what the client sent at `place`, and kept it. The broker

@@ -185,6 +185,15 @@ impl<'a> Model<'a> {
         self.allowed_on(conn.client, action, topic, (sent_at, until))
     }
 
+    /// Whether every client with this identifier was allowed to read `topic` during the whole run.
+    pub(crate) fn may_always_read(&self, client_id: &str, topic: &TopicName) -> bool {
+        let mut clients =
+            self.by_client_id.get(client_id).into_iter().flatten().map(|conn| self.conns[conn].client);
+        let run = (Instant::ZERO, self.ground.last_at);
+        self.scenario.acl.is_empty()
+            || clients.all(|client| self.allowed_on(client, Action::Subscribe, topic, run) == Some(true))
+    }
+
     fn allowed_on(
         &self,
         client: ClientNo,

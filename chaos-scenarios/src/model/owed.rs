@@ -9,6 +9,7 @@ use broker_core::event::DropReason;
 use broker_core::ids::ConnId;
 use broker_core::topic::TopicName;
 use sim::history::{Qos, Tag};
+use sim::scenario::FaultKind;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,6 +77,9 @@ struct Subscriber<'m, 'a> {
     /// Whether one of its connections may have lacked the right to the topic, or limited the size of
     /// packets.
     is_restricted: bool,
+    /// For a shared subscription: whether the session had the right to the topic during the whole
+    /// run.
+    may_always_read: bool,
 }
 
 /// The subscriptions that match `topic`, of the lives that came to rest.
@@ -91,7 +95,15 @@ fn subscribed<'m, 'a>(model: &'m Model<'a>, topic: &TopicName) -> Vec<Subscriber
         let restricted = LazyCell::new(|| life.conns.iter().any(restricts));
         for (place, sub) in subs.iter().enumerate().filter(|(_, sub)| sub.matches(topic)) {
             let no_local = subs.iter().any(|other| other.options.no_local && other.filter == sub.filter);
-            found.push(Subscriber { life, place, sub, no_local, is_restricted: *restricted });
+            let may_always_read = sub.is_shared() && model.may_always_read(life.client_id, topic);
+            found.push(Subscriber {
+                life,
+                place,
+                sub,
+                no_local,
+                is_restricted: *restricted,
+                may_always_read,
+            });
         }
     }
     found
@@ -117,7 +129,7 @@ fn debt(
     model: &Model<'_>,
     message: &Published<'_>,
     receivers: &BTreeSet<LifeNo>,
-    &Subscriber { life, place, sub, no_local, is_restricted }: &Subscriber<'_, '_>,
+    &Subscriber { life, place, sub, no_local, is_restricted, may_always_read }: &Subscriber<'_, '_>,
 ) -> Option<Owed> {
     let no = life.no;
     let acknowledged = message.acknowledged?;
@@ -133,6 +145,13 @@ fn debt(
     if sub.is_shared() && model.subs.iter().flatten().any(wants_less) {
         return None;
     }
+    // A message that this member may not read waits for another member, which may never come back.
+    let is_absent_member = |other: &Life<'_>| {
+        !other.at_rest && model.subs_of(other.no).iter().any(|theirs| theirs.filter == sub.filter)
+    };
+    if sub.is_shared() && !may_always_read && model.lives.iter().any(is_absent_member) {
+        return None;
+    }
     let excusable = message.expiry_s.is_some() || is_restricted;
     let arrived = if sub.is_shared() {
         receivers.iter().any(|other| model.subs_of(*other).iter().any(|theirs| theirs.filter == sub.filter))
@@ -142,7 +161,7 @@ fn debt(
     let excuse = || {
         let own = model.reasons(life.client_id, message.tag).next();
         // Another member of the group may have had the message and lost it for a reason of its own.
-        own.or_else(|| if sub.is_shared() { any_reason(model, message, sub) } else { None })
+        own.or_else(|| if sub.is_shared() { any_reason(model, message, sub, may_always_read) } else { None })
     };
     let missing = match arrived {
         true => Missing::No,
@@ -154,10 +173,32 @@ fn debt(
 
 /// A reason recorded for any client. The end of a session is a reason only for QoS 2, where the
 /// message stays with its member. A QoS 1 message goes to another member instead. \[MQTT-4.8.2-5\]
-fn any_reason(model: &Model<'_>, message: &Published<'_>, sub: &Sub<'_>) -> Option<(Place, DropReason)> {
+///
+/// Another member's lack of the right is no reason if this member `may_always_read` the topic. There
+/// are two exceptions: QoS 2 that an earlier connection of that member may have received, and runs
+/// with programs that cannot pass a message on.
+fn any_reason(
+    model: &Model<'_>,
+    message: &Published<'_>,
+    sub: &Sub<'_>,
+    may_always_read: bool,
+) -> Option<(Place, DropReason)> {
     let with_qos2 = |other: &Sub<'_>| other.filter == sub.filter && other.options.qos == Qos::ExactlyOnce;
     let stays = message.qos == Qos::ExactlyOnce && model.subs.iter().flatten().any(with_qos2);
-    let recorded = model.drops.iter().filter(|((_, dropped), _)| *dropped == message.tag);
-    let mut recorded = recorded.flat_map(|(_, list)| list.iter().copied());
-    recorded.find(|(_, reason)| *reason != DropReason::SessionEnded || stays)
+    let has_old_programs =
+        model.ground.windows.iter().any(|window| matches!(window.kind, FaultKind::Upgrade { .. }));
+    let has_reconnected = |client_id: Option<&str>| {
+        client_id.and_then(|client_id| model.by_client_id.get(client_id)).is_some_and(|conns| conns.len() > 1)
+    };
+    let counts = |client_id, reason| match reason {
+        DropReason::SessionEnded => stays,
+        DropReason::NotAuthorized => {
+            !may_always_read || has_old_programs || (stays && has_reconnected(client_id))
+        }
+        _ => true,
+    };
+    let mut recorded = model.drops.iter().filter(|((_, dropped), _)| *dropped == message.tag);
+    recorded.find_map(|((client_id, _), list)| {
+        list.iter().copied().find(|(_, reason)| counts(*client_id, *reason))
+    })
 }

@@ -251,6 +251,7 @@ impl Machine {
         self.forget_due(session);
         self.send_will(session, effects);
         let Some(record) = self.sessions.remove(&session) else { return };
+        self.store_read_rules(session, None);
         self.clients.remove(&record.client_id, session.0);
         self.added.owners.remove(&session);
         self.timed.remove(&session);

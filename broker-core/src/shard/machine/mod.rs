@@ -11,6 +11,7 @@ mod attach;
 mod check;
 pub(crate) mod due;
 mod hub;
+mod members;
 mod only_heard;
 mod outbox;
 mod passing;
@@ -206,7 +207,7 @@ impl Machine {
                 self.subscribe(*session, *subscription_id, filters, effects)
             }
             Op::Unsubscribe { session, filters } => self.unsubscribe(*session, filters, effects),
-            Op::Progress { session, steps } => self.progress(*session, steps),
+            Op::Progress { session, steps } => self.progress(*session, steps, effects),
             Op::Touch { shard, .. } if shard.0 >= self.placement.shards() => Verdict::Fenced,
             Op::Touch { session, shard } => match self.current(*session) {
                 Some(record) => {
@@ -235,6 +236,9 @@ impl Machine {
                 let session = held.unwrap_or_else(|| self.await_client(client_id, user, *expiry_s));
                 self.adopt(session, moved, effects)
             }
+            Op::SetReadRules { session, rules, is_joining } => {
+                self.set_read_rules(*session, rules.as_ref(), *is_joining, effects)
+            }
             Op::Clock(offset) => {
                 self.added.clock = *offset;
                 Verdict::Applied
@@ -259,17 +263,30 @@ impl Machine {
         admits
     }
 
-    fn progress(&mut self, session: Attachment, steps: &[(Position, Step)]) -> Verdict {
+    fn progress(
+        &mut self,
+        session: Attachment,
+        steps: &[(Position, Step)],
+        effects: &mut Vec<Effect>,
+    ) -> Verdict {
         if !self.admit(session) {
             return Verdict::Fenced;
         }
         let Some(held) = self.participants.get_mut(&session.incarnation) else { return Verdict::Applied };
+        let mut declined = Vec::new();
         for &(position, step) in steps {
             let log = &self.log;
             let size = |queued: &super::queue::Queued| log.get(queued.offset).size();
-            if let Some(queued) = held.queue.finish(position, step == Step::Received, size) {
-                self.log.release(queued.offset);
+            let Some(queued) = held.queue.finish(position, step == Step::Received, size) else { continue };
+            match queued.group.filter(|_| step == Step::Declined) {
+                Some(group) => declined.push((group, queued.offset)),
+                None => self.log.release(queued.offset),
             }
+        }
+        // If no other member takes a message, the gateway has recorded the drop.
+        for (group, offset) in declined {
+            self.pass_on(&group, offset, Some(session.incarnation), effects);
+            self.log.release(offset);
         }
         Verdict::Applied
     }
@@ -302,6 +319,7 @@ fn may_ask(producer: Option<Producer>, op: &Op) -> bool {
         | Op::Subscribe { .. }
         | Op::Unsubscribe { .. }
         | Op::Progress { .. }
+        | Op::SetReadRules { .. }
         | Op::Touch { .. } => !matches!(producer, Some(Producer::Shard(_))),
     }
 }

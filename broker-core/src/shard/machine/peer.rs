@@ -2,7 +2,7 @@
 
 use super::due::RETIRED_KEPT;
 use super::{Due, Machine, PeerOp};
-use crate::base::ids::{Incarnation, Offset};
+use crate::base::ids::Incarnation;
 use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::DropReason;
 use crate::message;
@@ -30,6 +30,8 @@ impl Machine {
             PeerOp::Unroute { attachment, filter } => self.unroute(attachment.incarnation, filter),
             PeerOp::Retire { incarnation } => self.retire(*incarnation, effects),
             PeerOp::Publish { message, expiry_s } => self.publish_will(message, *expiry_s, effects),
+            // The rules follow a `Bind`, so a `Retire` will remove them.
+            PeerOp::ReadRules { incarnation, rules } => self.store_read_rules(*incarnation, rules.as_ref()),
         }
     }
 
@@ -152,6 +154,7 @@ impl Machine {
             self.retired.insert(session, until);
             self.due.insert((until, Due::Forget(session)));
         }
+        self.store_read_rules(session, None);
         let Some(mut held) = self.participants.remove(&session) else { return };
         for filter in held.routes.keys() {
             self.remove_route(filter, session);
@@ -159,24 +162,12 @@ impl Machine {
         for (queued, maybe_sent) in held.queue.drain() {
             // QoS 2 that may have been sent is not sent to another member. [MQTT-4.8.2-5]
             let group = queued.group.clone().filter(|_| !(maybe_sent && queued.qos == QoS::ExactlyOnce));
-            let passed_on = group.is_some_and(|group| self.pass_on(&group, queued.offset, effects));
+            let passed_on = group.is_some_and(|group| self.pass_on(&group, queued.offset, None, effects));
             if !passed_on {
                 self.drop_queued(&held.client_id, &queued, effects);
             }
             self.log.release(queued.offset);
         }
-    }
-
-    /// Gives a message of a shared subscription to another member of the group.
-    fn pass_on(&mut self, group: &TopicFilter, offset: Offset, effects: &mut Vec<Effect>) -> bool {
-        let message = self.log.get(offset).clone();
-        let Some(member) = self.pick_member(group) else { return false };
-        let target = super::publish::Target::of_member(&message, group, &member);
-        if target.qos == QoS::AtMostOnce {
-            effects.push(target.volatile(&message));
-            return true;
-        }
-        self.enqueue(target, offset, effects)
     }
 
     fn drop_queued(&self, client_id: &ByteString, queued: &Queued, effects: &mut Vec<Effect>) {

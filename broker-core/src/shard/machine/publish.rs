@@ -185,7 +185,7 @@ impl Machine {
     fn targets(&mut self, message: &Message) -> Vec<Target> {
         let mut targets = self.ordinary_targets(message);
         for filter in self.matching_groups(&message.topic) {
-            if let Some(member) = self.pick_member(&filter) {
+            if let Some(member) = self.pick_member(&filter, &message.topic) {
                 targets.push(Target::of_member(message, &filter, &member));
             }
         }
@@ -224,12 +224,6 @@ impl Machine {
         let mut filters = Vec::new();
         self.group_routes.for_each_match(topic, |filter, ()| filters.push(filter.clone()));
         filters
-    }
-
-    pub(super) fn pick_member(&mut self, group: &TopicFilter) -> Option<GroupMember> {
-        let held = &self.participants;
-        let connected = |session: Incarnation| held.get(&session).is_some_and(|held| held.bound.is_some());
-        self.groups.pick(group, connected)
     }
 
     /// Queues a message for a session. If the queue is full, the message is dropped with a recorded

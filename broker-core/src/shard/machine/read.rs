@@ -187,11 +187,8 @@ impl Machine {
             }
         }
         if !self.group_routes.is_empty() {
-            let connected = |session: Incarnation| {
-                self.participants.get(&session).is_some_and(|held| held.bound.is_some())
-            };
             for filter in self.matching_groups(&message.topic) {
-                if let Some(member) = self.groups.pick_volatile(&filter, rotation, connected) {
+                if let Some(member) = self.pick_volatile(&filter, &message.topic, rotation) {
                     matched = true;
                     deliver(Target::of_member(message, &filter, &member).volatile(message));
                 }

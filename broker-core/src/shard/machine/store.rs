@@ -43,7 +43,9 @@ impl Machine {
     /// The state as it is now, to be encoded later. This takes no longer with a large state.
     pub fn freeze(&self) -> FrozenMachine {
         let has_repeated = !self.added.repeated.is_empty();
-        let version = if has_repeated { WITH_REPEATED } else { snapshot::VERSIONS.of(self.added.level) };
+        let is_third = self.added.level >= Level::THIRD;
+        let version =
+            if has_repeated && !is_third { WITH_REPEATED } else { snapshot::VERSIONS.of(self.added.level) };
         let mut frozen = FrozenMachine::new(version);
         frozen.now(&(self.shard, self.placement.shards(), self.limits, self.time));
         frozen.now(&(&self.streams, &self.outboxes, self.next_incarnation));
@@ -70,8 +72,11 @@ impl Machine {
             frozen.map(&self.added.owners);
             frozen.value(self.added.clock);
         }
-        if has_repeated {
+        if has_repeated || is_third {
             frozen.map(&self.added.repeated);
+        }
+        if is_third {
+            frozen.map(&self.added.read_rules);
         }
         frozen
     }

@@ -52,6 +52,7 @@ impl Machine {
         for shard in shards.iter() {
             if !known.contains(shard) {
                 self.tell(shard, bind.clone(), effects);
+                self.copy_read_rules(session, shard, effects);
             }
             let filter = filter.clone();
             self.tell(shard, PeerOp::Route { attachment, filter, subscription, existed }, effects);

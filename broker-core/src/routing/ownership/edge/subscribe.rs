@@ -5,16 +5,35 @@ use super::super::frame::Addressed;
 use super::Edge;
 use super::gather::{Gather, GatherPart};
 use super::stream::OnAnswer;
-use crate::base::ids::ShardId;
+use crate::auth::Permissions;
+use crate::base::ids::{ConnId, ShardId};
+use crate::base::level::Level;
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::replication::{Committed, Receipt};
 use crate::routing::effects;
 use crate::session::Gateway;
-use crate::shard::{Attachment, Op, ShardSet, Verdict};
+use crate::shard::{Attachment, Op, ReadRules, ShardSet, Verdict};
 use crate::topic::TopicFilter;
 
 impl Edge {
+    /// Tells the session's shard which topics the session may read.
+    pub(super) fn on_read_rules(
+        &mut self,
+        conn: ConnId,
+        session: Attachment,
+        permissions: &Permissions,
+        is_joining: bool,
+        gateway: &Gateway,
+    ) {
+        // A session without queues has no subscription.
+        let may_be_member = is_joining || self.placement.all().any(|shard| gateway.is_fed(conn, shard));
+        if self.level >= Level::THIRD && may_be_member {
+            let op = Op::SetReadRules { session, rules: ReadRules::of(permissions), is_joining };
+            self.request(session.incarnation.shard(), op, OnAnswer::Silent, gateway.now());
+        }
+    }
+
     pub(super) fn on_subscribe(
         &mut self,
         session: Attachment,
