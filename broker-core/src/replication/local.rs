@@ -13,7 +13,8 @@ use std::collections::VecDeque;
 use std::fmt;
 
 /// The versions of an [`Entry`]. None of them is a version of the records of a member of a cluster.
-pub(super) const VERSIONS: Versions = Versions(&[(5, Level::FIRST), (8, Level::OWNED_SESSIONS)]);
+pub(super) const VERSIONS: Versions =
+    Versions(&[(5, Level::FIRST), (8, Level::OWNED_SESSIONS), (16, Level::THIRD)]);
 
 /// A record that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

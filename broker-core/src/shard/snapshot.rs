@@ -13,6 +13,7 @@ use super::log::MessageLog;
 use super::outbox::Outboxes;
 use super::owner::Owner;
 use super::participant::Participant;
+use super::read_rules::ReadRules;
 use super::session::SessionRecord;
 use super::stream::{GatewayId, Passage};
 use super::streams::Streams;
@@ -27,13 +28,21 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::rc::Rc;
 
 /// The versions, each with the level that began it.
-pub(super) const VERSIONS: Versions =
-    Versions(&[(3, Level::FIRST), (10, Level::OWNED_SESSIONS), (WITH_REPEATED, Level::OWNED_SESSIONS)]);
+pub(super) const VERSIONS: Versions = Versions(&[
+    (3, Level::FIRST),
+    (10, Level::OWNED_SESSIONS),
+    (WITH_REPEATED, Level::OWNED_SESSIONS),
+    (WITH_READ_RULES, Level::THIRD),
+]);
 
 /// The version of a state with [`Added::repeated`].
 pub(super) const WITH_REPEATED: u8 = 11;
+
+/// The version of a state with [`Added::repeated`] and [`Added::read_rules`].
+pub(super) const WITH_READ_RULES: u8 = 17;
 
 /// What a snapshot holds.
 #[derive(Deserialize)]
@@ -69,6 +78,10 @@ pub(super) struct Added {
     /// rest, if there are any.
     #[serde(skip)]
     pub(super) repeated: Repeated,
+    /// From level 3 on, behind `repeated`: the rules of members of shared subscriptions that may not
+    /// read every topic.
+    #[serde(skip)]
+    pub(super) read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
 }
 
 /// Messages by the hub and the position in its queue.
@@ -120,6 +133,10 @@ pub(super) fn decode(chunks: &[Bytes]) -> Result<(OwnedState, Added), SnapshotEr
         Some((&WITH_REPEATED, state)) => format::exactly(state)
             .map_or((None, Added::default()), |(state, added, repeated)| {
                 (Some(state), Added { repeated, ..added })
+            }),
+        Some((&WITH_READ_RULES, state)) => format::exactly(state)
+            .map_or((None, Added::default()), |(state, added, repeated, read_rules)| {
+                (Some(state), Added { repeated, read_rules, ..added })
             }),
         Some((_, state)) => {
             format::exactly(state).map_or((None, Added::default()), |(state, added)| (Some(state), added))

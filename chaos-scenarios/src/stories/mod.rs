@@ -31,6 +31,7 @@ mod right_regained;
 mod room_again;
 mod session_expiry_crash;
 mod shared_redispatch;
+mod shared_rights;
 mod shutdown;
 mod slow_consumer;
 mod suback_route;
@@ -132,6 +133,7 @@ pub const ALL: &[Story] = &[
     parting::PEACE,
     backlog_fills_disk::STORY,
     unseen_refusal::STORY,
+    shared_rights::STORY,
 ];
 
 impl Story {

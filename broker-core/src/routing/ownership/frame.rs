@@ -297,6 +297,7 @@ impl Frame {
             Frame::Request { op, .. } => op.level(),
             Frame::Change { change, .. } => change.level(),
             Frame::Changed { result: Err(Refusal::ReplicaCount(_)), .. } => Level::THIRD,
+            Frame::Forward { op, .. } => op.level(),
             Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
             | Frame::Cluster(_)
             | Frame::OutOfLevel(_)

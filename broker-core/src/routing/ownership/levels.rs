@@ -70,6 +70,9 @@ impl Ownership {
                     self.edge.own(session, user, gateway.now());
                 }
             }
+            if began < Level::THIRD && level >= Level::THIRD {
+                gateway.report_all_read_rules();
+            }
         }
         if level >= Level::OWNED_SESSIONS {
             gateway.own_sessions();

@@ -29,7 +29,7 @@ use crate::message::Message;
 use crate::replication::{Committed, Receipt};
 use crate::session::hub::Way;
 use crate::session::{Gateway, Intent};
-use crate::shard::{Attachment, Detach, GatewayId, Op, ShardSet};
+use crate::shard::{Attachment, Detach, GatewayId, Op, ShardSet, Step};
 use crate::topic::TopicFilter;
 pub(super) use admission::Admission;
 use bytestring::ByteString;
@@ -134,12 +134,15 @@ impl Edge {
             Intent::Progress { session, shard, receipt, steps } => {
                 self.request(
                     shard,
-                    Op::Progress { session, steps },
+                    Op::Progress { session, steps: Step::at_level(self.level, steps) },
                     OnAnswer::Progress { session, receipt },
                     now,
                 );
             }
             Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, now),
+            Intent::ReadRules { conn, session, permissions, is_joining } => {
+                self.on_read_rules(conn, session, &permissions, is_joining, gateway);
+            }
         }
     }
 
