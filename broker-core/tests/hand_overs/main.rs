@@ -1,6 +1,7 @@
 //! Leadership moves to where it should be, and away from who stops.
 
 #[path = "../support/nodes.rs"]
+mod fencing;
 mod nodes;
 mod vouching;
 

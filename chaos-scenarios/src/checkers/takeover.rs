@@ -2,7 +2,9 @@
 
 use super::{Because, Checker, Verdict};
 use crate::model::{Conn, Model, Place, Published, TAKEN_OVER};
+use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Packet, What};
+use sim::scenario::{Architecture, FaultKind};
 
 pub(super) const ONE_CONNECTION: Checker = Checker {
     number: 16,
@@ -17,13 +19,24 @@ pub(super) const ONE_CONNECTION: Checker = Checker {
 pub(super) const FENCING: Checker = Checker {
     number: 17,
     name: "Fencing",
-    statement: "a connection whose session was taken over gets nothing acknowledged and no new message",
+    statement: "a connection whose session was taken over gets nothing acknowledged and no new message: on one node from the new CONNACK on, in a cluster at most 10.5 s later, when it is closed",
     clause: "MQTT-3.1.4-3",
-    check: |model| Verdict::first(pairs(model).into_iter().find_map(|(old, new)| fencing(model, old, new))),
+    check: |model| {
+        Verdict::first(
+            pairs(model)
+                .into_iter()
+                .find_map(|(old, new)| fencing(model, old, new).or_else(|| outlives_lease(model, old, new))),
+        )
+    },
 };
 
 /// Reason code 0x8D, Keep Alive timeout.
 const KEEP_ALIVE_TIMEOUT: u8 = 0x8d;
+
+/// How long after a takeover a gateway may still serve the old connection, whatever the network
+/// does. A deposed leader confirms renewals for up to 2 s, a confirmed renewal lasts 8 s, and the
+/// gateway needs up to 0.5 s to notice the end of its lease.
+const FENCING_BOUND: Duration = Duration::from_millis(10_500);
 
 /// Pairs of connections with the same client identifier. The first was accepted before the second
 /// sent its CONNECT, and was still open when the second was accepted.
@@ -92,11 +105,58 @@ fn behaved(model: &Model<'_>, conn: &Conn<'_>) -> bool {
         && !silent
 }
 
+/// From when on the old connection must be fenced, after a takeover at `taken_at`. At first only the
+/// session's shard knows of it. The old gateway is told, or its lease ends.
+fn fenced_at(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
+    let told_at = model.ground.caught_up_at(taken_at);
+    told_at.into_iter().chain(lease_end(model, taken_at)).min()
+}
+
+/// An old connection that is still open at the end of its gateway's lease. Simulated clients ignore
+/// a connection that was taken over, so its end is all that their histories show.
+fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because> {
+    let (ground, taken) = (&model.ground, new.accepted()?);
+    let due_at = lease_end(model, model.at(taken))? + ground.healthy_delay();
+    let open_until = old.closed.map_or(ground.last_at, |(_, at, _)| at);
+    let would_notice = || {
+        ground.is_up_throughout(old.node, model.at(old.accepted().unwrap_or(old.opened)), due_at)
+            && !ground.half_open(old.client, old.opened_at, due_at)
+            && ground.delayed_until(old.client, old.node, old.opened_at, due_at).is_none()
+    };
+    (open_until > due_at && would_notice()).then(|| {
+        let open_s = open_until.saturating_since(model.at(taken)).as_secs_f64();
+        let what = format!("a connection was still open {open_s:.1} s after its session had been taken over");
+        Because::at(model, taken, what).after(old.accepted())
+    })
+}
+
+/// [`FENCING_BOUND`] after `taken_at`, plus the time that a node could not count meanwhile: it was
+/// paused, or its clock was slow. `None` in architectures without leases.
+fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
+    if !matches!(model.scenario.architecture, Architecture::Ownership { .. }) {
+        return None;
+    }
+    let mut end = taken_at + FENCING_BOUND;
+    // The windows are in the order of their starts.
+    for window in model.ground.windows.iter().filter(|window| window.until > taken_at) {
+        if window.from > end {
+            break;
+        }
+        let lasted = window.until.saturating_since(window.from.max(taken_at));
+        match window.kind {
+            FaultKind::Pause { .. } => end = end + lasted,
+            FaultKind::ClockRate { ppm, .. } if *ppm < 0 => {
+                end = end + lasted * ppm.unsigned_abs() / 1_000_000
+            }
+            _ => {}
+        }
+    }
+    Some(end)
+}
+
 fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because> {
     let taken = new.accepted()?;
-    // At first only the session's own shard has to know of the takeover. The other shards learn of
-    // it from there.
-    let fenced_at = model.ground.caught_up_at(model.at(taken))?;
+    let fenced_at = fenced_at(model, model.at(taken))?;
     let later: Vec<Place> = old.places.iter().copied().filter(|place| *place > taken).collect();
     for &place in &later {
         let What::Received { packet, .. } = &model.record(place).what else { continue };

@@ -70,8 +70,42 @@ fn a_takeover_may_be_news_to_a_shard_for_a_moment_and_no_longer() {
         let message = tale.says(alice, "t", QOS1);
         let copy = tale.copy(message, 4);
         tale.got_on(bob, old, Packet::Publish(copy));
+        tale.closes_conn(bob, old, Closer::Broker);
         tale.ends();
         assert_eq!(tale.verdict(17).violation().is_some(), found, "{wait_ms} ms after the takeover");
+    }
+}
+
+#[test]
+fn no_partition_excuses_serving_an_old_connection_beyond_the_lease() {
+    let cut = FaultKind::PeerBlock { from: NodeId(1), to: ELSEWHERE };
+    let pause = FaultKind::Pause { node: ELSEWHERE };
+    for (kind, lasts_ms, found) in [(&cut, 10_400, false), (&cut, 10_600, true), (&pause, 10_600, false)] {
+        let mut tale = Tale::of_cluster();
+        let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));
+        tale.subscribes(bob, "t", QOS1);
+        let old = tale.conn(bob);
+        tale.join(bob);
+        tale.fault(kind.clone(), lasts_ms);
+        let message = tale.says(alice, "t", QOS1);
+        let copy = tale.copy(message, 4);
+        tale.got_on(bob, old, Packet::Publish(copy));
+        tale.closes_conn(bob, old, Closer::Broker);
+        tale.ends();
+        assert_eq!(tale.verdict(17).violation().is_some(), found, "after {lasts_ms} ms of {kind:?}");
+    }
+}
+
+#[test]
+fn an_old_connection_is_closed_within_the_lease() {
+    for (lasts_ms, found) in [(10_400, false), (11_500, true)] {
+        let mut tale = Tale::of_cluster();
+        let bob = tale.durable("bob");
+        let old = tale.conn(bob);
+        tale.join(bob);
+        tale.fault(FaultKind::Isolate { node: NodeId(1) }, lasts_ms);
+        tale.closes_conn(bob, old, Closer::Broker);
+        assert_eq!(tale.verdict(17).violation().is_some(), found, "closed after {lasts_ms} ms");
     }
 }
 

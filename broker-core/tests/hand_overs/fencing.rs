@@ -1,0 +1,39 @@
+//! A gateway that cannot be told of a takeover serves the old connection only until its lease ends.
+
+use crate::nodes::{Nodes, SHARDS};
+use crate::{STEADY, TICK, elected};
+use broker_core::cluster::Placement;
+use broker_core::ids::NodeId;
+use broker_core::time::Duration;
+
+/// The bound of invariant 17.
+const BOUND: Duration = Duration::from_millis(10_500);
+
+#[test]
+fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() {
+    let mut nodes: Nodes = elected(6);
+    nodes.pass(STEADY + Duration::from_secs(3));
+    let (leaders, placement) = (nodes.leaders(), Placement::new(SHARDS));
+    let leader = leaders[&placement.session_shard(&"c".into())];
+    let shard = placement.all().find(|shard| leaders[shard] != leader).expect("all nodes lead");
+    let old = leaders[&shard];
+    let new = NodeId(6 - leader.0 - old.0);
+    nodes.connect(old);
+    nodes.unlink(old, leader);
+    nodes.connect(new);
+    let taken_at = nodes.now;
+    let mut acknowledged_at = Vec::new();
+    while nodes.now < taken_at + BOUND + Duration::from_secs(2) {
+        let before = nodes.acknowledged;
+        nodes.publish(old, shard);
+        nodes.settle();
+        acknowledged_at.extend((nodes.acknowledged > before).then_some(nodes.now));
+        nodes.pass(TICK);
+    }
+    let last = acknowledged_at.last().expect("the old gateway does not know of the takeover at first");
+    assert!(
+        *last <= taken_at + BOUND,
+        "acknowledged {:?} after the takeover",
+        last.saturating_since(taken_at)
+    );
+}
