@@ -8,6 +8,7 @@ mod busy;
 mod clocks;
 mod clog;
 pub(crate) mod endurance;
+mod fencing;
 mod full_member;
 mod gateways;
 mod heard_by_one;
@@ -101,6 +102,7 @@ const OWN: [Story; 56] = [
     super::backlog_fills_disk::IN_CLUSTER,
     super::unseen_refusal::IN_CLUSTER,
     refused_will::STORY,
+    fencing::STORY,
 ];
 
 /// Single-node stories that say nothing, or take too long, in a cluster.
