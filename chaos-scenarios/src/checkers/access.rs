@@ -4,6 +4,11 @@ use super::{Because, Checker, Verdict};
 use crate::model::Model;
 use broker_core::auth::Action;
 
+/// Exemptions:
+/// - A subscriber that had the right at any time between the message's sending, or its own CONNECT
+///   if later, and the delivery.
+/// - A publisher that had the right at any time between one of its sendings, or the CONNECT for a
+///   will, and the delivery.
 pub(super) const ACL_ON_REPLAY: Checker = Checker {
     number: 36,
     name: "AclOnReplay",

@@ -5,6 +5,9 @@ use crate::model::{Conn, Life, Model, Place};
 use sim::history::{Packet, Qos, What};
 use std::collections::BTreeMap;
 
+/// Exemptions:
+/// - Only refusals by a client in PUBREC are judged. A later PUBLISH or accepting PUBREC with the
+///   identifier begins a new exchange.
 pub(super) const NACK_FINAL: Checker = Checker {
     number: 12,
     name: "NackFinal",
@@ -13,6 +16,9 @@ pub(super) const NACK_FINAL: Checker = Checker {
     check: |model| Verdict::first(model.lives.iter().find_map(|life| nack_final(model, life))),
 };
 
+/// Exemptions:
+/// - The number of reasons in an UNSUBACK of MQTT 3.1.1, which has none.
+/// - Missing answers, which checkers 38 and 46 judge.
 pub(super) const ACK_ID_MATCHES: Checker = Checker {
     number: 14,
     name: "AckIdMatches",
@@ -21,6 +27,9 @@ pub(super) const ACK_ID_MATCHES: Checker = Checker {
     check: |model| Verdict::first(model.conns.values().find_map(|conn| ack_id_matches(model, conn))),
 };
 
+/// Exemptions:
+/// - Packets that a simulated client ignores, on a connection that was taken over, need only be
+///   decodable.
 pub(super) const WELL_FORMED: Checker = Checker {
     number: 40,
     name: "WellFormed",

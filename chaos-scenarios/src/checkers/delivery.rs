@@ -11,6 +11,12 @@ use sim::history::{Qos, Tag};
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - Messages that are not owed, or that have a recorded reason. Checker 2 judges the reason.
+/// - Messages with an expiry interval.
+/// - Sessions with a connection that set a Maximum Packet Size, or may have lacked the right to the
+///   topic.
 pub(super) const ACK_OWNED: Checker = Checker {
     number: 1,
     name: "AckOwned",
@@ -19,6 +25,22 @@ pub(super) const ACK_OWNED: Checker = Checker {
     check: |model| unless_forgetful(model, || lost(model, |_| true)),
 };
 
+/// Exemptions:
+/// - Histories without the broker's events are not judged.
+/// - Non-durable runs, except that recorded reasons must still be true.
+/// - Messages that are not owed.
+/// - Reasons that name no client, or name another node, are believed.
+/// - `Expired` may be recorded 1 s plus the clock error early. `SessionEnded` is believed if any
+///   connection asked for a clean start, or the session may have expired within that margin.
+/// - `QueueFull` and `RetainedFull` are believed if everything sent so far could have filled the
+///   limit.
+/// - `SlowConsumer` is believed if the message or any matching subscription may have had QoS 0.
+/// - `NotAuthorized` is believed if the run has an access list, `PacketTooLarge` if any connection
+///   of the client set a size, and `Apart` if the nodes were disturbed before the message was sent.
+/// - For a shared subscription, a reason recorded for any client counts, with two limits.
+///   `SessionEnded` counts only for QoS 2 in a group with a QoS 2 member. `NotAuthorized` counts
+///   against a member that may always read only for such QoS 2 at a client that connected more than
+///   once, or in runs with older programs.
 pub(super) const NO_SILENT_DROP: Checker = Checker {
     number: 2,
     name: "NoSilentDrop",
@@ -27,6 +49,8 @@ pub(super) const NO_SILENT_DROP: Checker = Checker {
     check: no_silent_drop,
 };
 
+/// Exemptions:
+/// - Those of checker 1.
 pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
     number: 4,
     name: "Qos2NewAfterComp",
@@ -35,6 +59,8 @@ pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
     check: |model| unless_forgetful(model, || lost(model, |owed| reuses_id(model, owed, Qos::ExactlyOnce))),
 };
 
+/// Exemptions:
+/// - Those of checker 1.
 pub(super) const QOS1_NEW_AFTER_ACK: Checker = Checker {
     number: 5,
     name: "Qos1NewAfterAck",
@@ -43,6 +69,9 @@ pub(super) const QOS1_NEW_AFTER_ACK: Checker = Checker {
     check: |model| unless_forgetful(model, || lost(model, |owed| reuses_id(model, owed, Qos::AtLeastOnce))),
 };
 
+/// Exemptions:
+/// - Those of checker 1.
+/// - For QoS 0, those of checker 24.
 pub(super) const RESUMED_ROUTABLE: Checker = Checker {
     number: 21,
     name: "ResumedRoutable",
@@ -56,6 +85,15 @@ pub(super) const RESUMED_ROUTABLE: Checker = Checker {
     },
 };
 
+/// Exemptions:
+/// - Those of checker 1.
+/// - QoS 0 unless the run was calm from 2 s before to 2 s after the publish, and both connections
+///   stayed open for 2 s.
+/// - QoS 0 that was refused, sent twice, may expire, has a recorded reason, or whose publisher or
+///   subscriber may have lacked the right. Wills.
+/// - QoS 0 for shared subscriptions, subscriptions that were ever given up, a session's own
+///   messages if it has any No Local, and subscribers that are half-open, set a Maximum Packet Size
+///   or were still receiving in the last second.
 pub(super) const SUBACK_EFFECTIVE: Checker = Checker {
     number: 24,
     name: "SubackEffective",
@@ -69,6 +107,8 @@ pub(super) const SUBACK_EFFECTIVE: Checker = Checker {
     },
 };
 
+/// Exemptions:
+/// - Those of checker 1.
 pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
     number: 25,
     name: "ResubscribeNoLoss",
@@ -77,6 +117,12 @@ pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
     check: |model| unless_forgetful(model, || lost(model, |owed| while_resubscribing(model, owed))),
 };
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - Messages and connections that checker 24 exempts for QoS 0, here with any QoS. QoS 1 and 2
+///   without an acknowledgement.
+/// - Sessions with any No Local subscription. Subscriptions that are shared, not granted, or
+///   replaced later.
 pub(super) const PACKETS_IN_TURN: Checker = Checker {
     number: 45,
     name: "PacketsInTurn",
@@ -85,6 +131,11 @@ pub(super) const PACKETS_IN_TURN: Checker = Checker {
     check: |model| unless_forgetful(model, || out_of_turn(model)),
 };
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - Connections that were refused, or whose DISCONNECT may have been lost.
+/// - Messages and subscribers that checker 24 exempts for QoS 0, here with any QoS. The publisher
+///   need not stay connected.
 pub(super) const HEARD_OUT: Checker = Checker {
     number: 47,
     name: "HeardOut",

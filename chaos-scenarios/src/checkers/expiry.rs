@@ -5,6 +5,12 @@ use crate::model::{Conn, Copy, Delivery, Life, Model, Published};
 use broker_core::time::{Duration, Instant};
 use sim::history::Qos;
 
+/// Exemptions:
+/// - 1 s plus the clock error. The interval, for clients of MQTT 3.1.1.
+/// - Only the wait from the acknowledgement to the subscriber's CONNECT counts. Messages without an
+///   acknowledgement, and the wait of a connected subscriber, are not judged.
+/// - Copies after the first, topics that a shared subscription matches, and messages that another
+///   connection of the client may have been sent.
 pub(super) const MESSAGE_EXPIRY: Checker = Checker {
     number: 31,
     name: "MessageExpiry",
@@ -13,6 +19,8 @@ pub(super) const MESSAGE_EXPIRY: Checker = Checker {
     check: |model| Verdict::first(model.lives.iter().find_map(|life| message_expiry(model, life))),
 };
 
+/// Exemptions:
+/// - Those of checkers 7 and 8.
 pub(super) const NO_EXPIRY_INFLIGHT: Checker = Checker {
     number: 32,
     name: "NoExpiryInflight",

@@ -6,6 +6,9 @@ use bytestring::ByteString;
 use sim::history::{Packet, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - Two untagged messages on one topic count as the same message.
 pub(super) const ID_UNIQUE: Checker = Checker {
     number: 13,
     name: "IdUnique",
@@ -14,6 +17,8 @@ pub(super) const ID_UNIQUE: Checker = Checker {
     check: |model| unless_forgetful(model, || model.lives.iter().find_map(|life| id_unique(model, life))),
 };
 
+/// Exemptions:
+/// - A PUBREL that is sent again on a new connection does not count as a message in flight.
 pub(super) const RECEIVE_MAXIMUM: Checker = Checker {
     number: 33,
     name: "ReceiveMaximum",

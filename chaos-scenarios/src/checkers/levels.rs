@@ -9,6 +9,11 @@ use sim::history::{NodeDown, What};
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
 
+/// Exemptions:
+/// - A member that was not listed both before and after the level rose, and the first level that a
+///   node reports.
+/// - A lower level on a node whose disk was ever wiped or damaged, or after it went down other than
+///   by an orderly stop or by a kill after the write.
 pub(super) const LEVEL_OF_ALL: Checker = Checker {
     number: 42,
     name: "LevelOfAll",
@@ -17,6 +22,8 @@ pub(super) const LEVEL_OF_ALL: Checker = Checker {
     check: |model| Verdict::first(too_early(model).or_else(|| falls_back(model))),
 };
 
+/// Exemptions:
+/// - Frames that a node does not report as unreadable: the checker reads the broker's events.
 pub(super) const UNDERSTOOD: Checker = Checker {
     number: 44,
     name: "Understood",

@@ -10,6 +10,13 @@ use sim::history::{ClientNo, Closer, NodeDown, Packet, Qos, What};
 use sim::scenario::{Direction, FaultKind};
 use std::collections::BTreeMap;
 
+/// Exemptions:
+/// - 0.5 s plus the clock error plus the healthy delay, either way.
+/// - Connections that were ever half-open or delayed, except that a stalled client must not be
+///   answered after too long a silence. That too is exempt with latency, fragmentation, a half-open
+///   connection, or any paused node, wrong clock rate or slow sync.
+/// - Silence while the nodes were disturbed, or during which any node went down.
+/// - An early close is found only by its reason 0x8D, so not in MQTT 3.1.1.
 pub(super) const KEEP_ALIVE: Checker = Checker {
     number: 37,
     name: "KeepAlive",
@@ -18,6 +25,15 @@ pub(super) const KEEP_ALIVE: Checker = Checker {
     check: |model| Verdict::first(model.conns.values().find_map(|conn| keep_alive(model, conn))),
 };
 
+/// Exemptions:
+/// - Histories without an end, and a node that refuses its damaged disk, are not judged.
+/// - Nodes that left or were replaced. A node that panicked, which fails the run anyway.
+/// - A client that is not at rest in a non-durable run.
+/// - A client last refused with 0x87 that may have lacked the right to its will, or whose
+///   identifier another user has.
+/// - A client whose session was replaced by a CONNECT without an answer, so that its open exchanges
+///   never end.
+/// - Leaders, unless the scenario waits for them. The level of a node that is down.
 pub(super) const CONVERGES_CHECKER: Checker = Checker {
     number: CONVERGES,
     name: "Converges",

@@ -7,6 +7,13 @@ use broker_core::limits::Limits;
 use sim::history::{Packet, What};
 use std::collections::BTreeSet;
 
+/// Exemptions:
+/// - The limits of the first node stand for all nodes.
+/// - Packet size counts only topic and payload.
+/// - Subscriptions that were ever given up, or are inherited by an uncertain session.
+/// - The queue is judged only by live messages that were sent and acknowledged while the client was
+///   surely away, against the limit times the number of shards. Its bytes are not judged.
+/// - A connection counts only until its last answered request.
 pub(super) const BOUNDED: Checker = Checker {
     number: 39,
     name: "Bounded",

@@ -7,6 +7,11 @@ use sim::history::{ClientNo, What};
 use sim::scenario::{Architecture, CleanStart, ClientSpec};
 use std::collections::BTreeMap;
 
+/// Exemptions:
+/// - Sessions that may end: their client ever asks for a clean start, or their expiry is below an
+///   hour.
+/// - Sessions attached before every node reported level 2, or on a single node with an older
+///   program.
 pub(super) const OWNERS_ONLY: Checker = Checker {
     number: 43,
     name: "OwnersOnly",
@@ -22,7 +27,7 @@ fn taken_by_another(model: &Model<'_>) -> Option<Because> {
     let mut accepted: Vec<(Place, &Conn<'_>)> = accepted.collect();
     accepted.sort_by_key(|(place, _)| *place);
     for (place, conn) in accepted {
-        let client_id = conn.client_id()?;
+        let Some(client_id) = conn.client_id() else { continue };
         if let Some((earlier, owner)) =
             owners.get(client_id).filter(|(_, owner)| differ(model, *owner, conn.client))
         {

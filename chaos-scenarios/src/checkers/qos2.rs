@@ -6,6 +6,12 @@ use broker_core::ids::ConnId;
 use sim::history::{Packet, Qos, Tag, What};
 use std::collections::BTreeMap;
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - A message that its publisher sent in more than one session, or on a connection that was not
+///   accepted.
+/// - One further copy for each matching shared subscription. Copies with RETAIN, which checker 28
+///   counts.
 pub(super) const QOS2_NO_DUPLICATE: Checker = Checker {
     number: 3,
     name: "Qos2NoDuplicate",
@@ -14,6 +20,9 @@ pub(super) const QOS2_NO_DUPLICATE: Checker = Checker {
     check: |model| unless_forgetful(model, || no_duplicate(model)),
 };
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - A PUBLISH without DUP, which may be a new copy. Checker 3 counts those.
 pub(super) const NO_PUBLISH_AFTER_REL: Checker = Checker {
     number: 6,
     name: "NoPublishAfterRel",
@@ -22,6 +31,10 @@ pub(super) const NO_PUBLISH_AFTER_REL: Checker = Checker {
     check: |model| unless_forgetful(model, || no_publish_after_rel(model)),
 };
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - Sessions that are not at rest.
+/// - Exchanges that the client refused or completed, or whose identifier was used again.
 pub(super) const OWED_PUBREL: Checker = Checker {
     number: 7,
     name: "OwedPubrel",

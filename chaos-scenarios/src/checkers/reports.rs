@@ -6,6 +6,9 @@ use broker_core::ids::NodeId;
 use sim::history::{Packet, Publish, Qos, What};
 use std::collections::BTreeMap;
 
+/// Exemptions:
+/// - Values other than `uptime`. Under `$SYS/broker/` only its form is judged.
+/// - An uptime may fall once for each restart of its node.
 pub(super) const NODES_TELL: Checker = Checker {
     number: 41,
     name: "NodesTell",

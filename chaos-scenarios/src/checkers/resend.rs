@@ -6,6 +6,14 @@ use broker_core::ids::ConnId;
 use sim::history::{Packet, Publish, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - A missing resend is found only on the last connection of a session at rest.
+/// - A message that the client answered on the new connection before its resend, or that has a
+///   recorded reason.
+/// - A new identifier, if the session got the message more than once, has any shared subscription,
+///   or the publisher sent it again.
+/// - Order is compared only within one topic and QoS.
 pub(super) const RESEND_UNACKED: Checker = Checker {
     number: 8,
     name: "ResendUnacked",
@@ -14,6 +22,9 @@ pub(super) const RESEND_UNACKED: Checker = Checker {
     check: |model| unless_forgetful(model, || resend_unacked(model, |_| true)),
 };
 
+/// Exemptions:
+/// - A PUBLISH without DUP, after the client has answered that identifier.
+/// - A further PUBREL after a further PUBREC.
 pub(super) const NO_OTHER_RESEND: Checker = Checker {
     number: 9,
     name: "NoOtherResend",
@@ -22,6 +33,10 @@ pub(super) const NO_OTHER_RESEND: Checker = Checker {
     check: |model| Verdict::first(model.conns.values().find_map(|conn| no_other_resend(model, conn))),
 };
 
+/// Exemptions:
+/// - Messages sent before the subscriber's CONNACK or, in a cluster, before the nodes had caught up
+///   after it. An earlier connection may have been sent them.
+/// - Copies after the first.
 pub(super) const DUP_NOT_PROPAGATED: Checker = Checker {
     number: 10,
     name: "DupNotPropagated",
@@ -32,6 +47,8 @@ pub(super) const DUP_NOT_PROPAGATED: Checker = Checker {
     },
 };
 
+/// Exemptions:
+/// - Those of checker 10. None for QoS 0.
 pub(super) const FIRST_SEND_DUP0: Checker = Checker {
     number: 11,
     name: "FirstSendDup0",

@@ -8,6 +8,21 @@ use broker_core::topic::TopicName;
 use sim::history::{Qos, Tag};
 use std::collections::BTreeMap;
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - An old message, unless a newer write was acknowledged before every SUBSCRIBE that may have
+///   asked for it. QoS 0 writes and wills are never acknowledged, and a will is never known to be
+///   old.
+/// - An old message for a session with Retain As Published on the topic, and copies after the
+///   first.
+/// - A missing message for a subscription that is shared, was ever given up, is inherited by an
+///   uncertain session, or has Retain Handling 1 after any earlier request for the filter.
+/// - A missing message if the client set a Maximum Packet Size, may have lacked the right, or has
+///   No Local and wrote it, or if any write of the topic has a recorded reason.
+/// - A missing message that may have been deleted, or have expired by 1 s plus the clock error
+///   after SUBACK.
+/// - A missing message with QoS 0 or for a session not at rest, unless the run was calm and the
+///   connection open from SUBSCRIBE until 2 s after SUBACK.
 pub(super) const RETAINED_LATEST: Checker = Checker {
     number: 27,
     name: "RetainedLatest",
@@ -20,6 +35,15 @@ pub(super) const RETAINED_LATEST: Checker = Checker {
     },
 };
 
+/// Exemptions:
+/// - One copy with RETAIN for each SUBSCRIBE that may have asked for it. With Retain As Published
+///   also each live copy, for each sending and each group.
+/// - A message both live and retained, if it was sent again, several subscriptions match, or the
+///   subscription is shared, inherited or has Retain As Published.
+/// - A gap in non-durable runs, for sessions not at rest, and for the subscriptions and clients
+///   that checker 27 exempts.
+/// - A gap for a write with QoS 0, an expiry, no acknowledgement, a recorded reason, a publisher
+///   that may have lacked the right, or another write of the topic at the same time.
 pub(super) const RETAIN_HANDLING: Checker = Checker {
     number: 28,
     name: "RetainHandling",

@@ -8,6 +8,11 @@ use sim::history::{Packet, What};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+/// Exemptions:
+/// - Uncertain sessions.
+/// - Deliveries that a subscription of the new session may explain.
+/// - A PUBREL that the client caused with a PUBREC, and one PUBREL for each message recorded as
+///   `NotAuthorized` or `PacketTooLarge` for the client.
 pub(super) const CLEAN_START_DISCARDS: Checker = Checker {
     number: 18,
     name: "CleanStartDiscards",
@@ -16,6 +21,14 @@ pub(super) const CLEAN_START_DISCARDS: Checker = Checker {
     check: |model| Verdict::first(leftover(model, true).or_else(|| stray_pubrel(model))),
 };
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - Another CONNECT may have taken effect in between that has Clean Start or no expiry, or is
+///   unanswered and changed the expiry in DISCONNECT.
+/// - The session may have expired, counted from the last answered request plus the clock error,
+///   with the shorter expiry if a DISCONNECT may have been lost. A takeover with 0x8E proves that
+///   it had not.
+/// - No earlier connection had its CONNACK before this CONNECT.
 pub(super) const RESUME: Checker = Checker {
     number: 19,
     name: "Resume",
@@ -24,6 +37,12 @@ pub(super) const RESUME: Checker = Checker {
     check: |model| unless_forgetful(model, || not_resumed(model, |_, _| true)),
 };
 
+/// Exemptions:
+/// - Any earlier CONNECT with the identifier that may have created a session, also a refused or
+///   unanswered one.
+/// - A session without expiry may be resumed until its end was surely noticed: after the healthy
+///   delay in calm, otherwise once the nodes had settled, and never if the connection was
+///   half-open.
 pub(super) const SESSION_PRESENT_TRUE: Checker = Checker {
     number: 20,
     name: "SessionPresentTrue",
@@ -32,6 +51,9 @@ pub(super) const SESSION_PRESENT_TRUE: Checker = Checker {
     check: |model| Verdict::first(wrongly_resumed(model, |gone| gone != Gone::Expired)),
 };
 
+/// Exemptions:
+/// - Those of checker 19 for the session, and those of checker 1 for its messages.
+/// - Messages of shared subscriptions, which checker 1 judges.
 pub(super) const KEEP_UNTIL_EXPIRY: Checker = Checker {
     number: 22,
     name: "KeepUntilExpiry",
@@ -42,6 +64,14 @@ pub(super) const KEEP_UNTIL_EXPIRY: Checker = Checker {
     },
 };
 
+/// Exemptions:
+/// - 1 s plus the clock error after the expiry, with the longer expiry if a DISCONNECT may have
+///   been lost.
+/// - If the run was not calm, the expiry counts from when the nodes had settled, plus 10 s: a crash
+///   is dated only by the last entry on disk.
+/// - A session whose connection's end may not have been noticed, or that another CONNECT may have
+///   resumed in between.
+/// - For deliveries, those of checker 18.
 pub(super) const DISCARD_AT_EXPIRY: Checker = Checker {
     number: 23,
     name: "DiscardAtExpiry",

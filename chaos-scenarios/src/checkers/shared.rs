@@ -7,6 +7,14 @@ use broker_core::topic::TopicFilter;
 use sim::history::{Packet, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - Members that have another subscription matching the topic.
+/// - Messages sent in more than one session of their publisher, and QoS 1 that was sent again.
+/// - Two copies for one session, or for an uncertain session and the one before it.
+/// - A second member, if the first got QoS 1 (or QoS 2, and the second less) and may have ended its
+///   session, left the group or reconnected without the right. Its PUBACK rules this out only if a
+///   later request was answered, and no crash or disturbance followed.
 pub(super) const SHARED_ONCE: Checker = Checker {
     number: 34,
     name: "SharedOnce",

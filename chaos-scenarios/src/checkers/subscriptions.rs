@@ -6,6 +6,12 @@ use broker_core::topic::TopicName;
 use sim::history::{Qos, Tag};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Exemptions:
+/// - Messages first sent before UNSUBACK. Retained and untagged messages, whenever they come.
+/// - Subscriptions without SUBACK. In a cluster, those refused with 0x80 or 0x83, which may have
+///   been in force for a while.
+/// - An uncertain session may have the subscriptions of the session before it, or any if none is
+///   known.
 pub(super) const UNSUBSCRIBE_STOPS: Checker = Checker {
     number: 26,
     name: "UnsubscribeStops",
@@ -14,6 +20,11 @@ pub(super) const UNSUBSCRIBE_STOPS: Checker = Checker {
     check: |model| Verdict::first(model.lives.iter().find_map(|life| unasked(model, life))),
 };
 
+/// Exemptions:
+/// - Messages that were sent again, wills, and copies with RETAIN.
+/// - Messages for which a matching subscription is shared, inherited, refused with 0x80 or 0x83 in
+///   a cluster, or may have changed between sending and delivery.
+/// - Subscription identifiers, for clients of MQTT 3.1.1.
 pub(super) const OVERLAP_AND_IDS: Checker = Checker {
     number: 35,
     name: "OverlapAndIds",

@@ -6,6 +6,14 @@ use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Packet, What};
 use sim::scenario::{Architecture, FaultKind};
 
+/// Exemptions:
+/// - Two connections, unless the older one had its CONNACK before the newer one sent CONNECT.
+/// - Another reason than 0x8E, if a node went down or the nodes were disturbed meanwhile, or the
+///   client sent DISCONNECT, garbage or a second CONNECT, sent more publishes than the broker's
+///   Receive Maximum, or was closed for its silence.
+/// - The reason and the DISCONNECT packet, for MQTT 3.1.1 and for clients that sent DISCONNECT.
+/// - A half-open connection may stay open, and so may any connection in a run that did not heal and
+///   end. Checker 17 bounds the time of the close.
 pub(super) const ONE_CONNECTION: Checker = Checker {
     number: 16,
     name: "OneConnection",
@@ -16,6 +24,18 @@ pub(super) const ONE_CONNECTION: Checker = Checker {
     },
 };
 
+/// Exemptions:
+/// - Two connections, unless the older one had its CONNACK before the newer one sent CONNECT.
+/// - In `ownership`, requests and messages sent before the nodes had caught up after the new
+///   CONNACK, but **never more than 10.5 s after it**. Time in which any node is paused, or that a
+///   slow clock loses, adds to the 10.5 s.
+/// - In federated architectures, requests and messages sent before the nodes had caught up, without
+///   a bound.
+/// - An answer whose packet identifier also fits a request from before that time. PINGRESP.
+/// - The close is judged only in `ownership`, with the healthy delay as margin, and not if the old
+///   node went down or the connection was half-open or delayed.
+/// - Simulated clients ignore a connection that was taken over, except for its end. In their
+///   histories only the close is judged.
 pub(super) const FENCING: Checker = Checker {
     number: 17,
     name: "Fencing",

@@ -6,6 +6,14 @@ use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Packet, What};
 use std::collections::BTreeMap;
 
+/// Exemptions:
+/// - Any wait during which the run was not calm, the node was down, or the connection was half-open
+///   or delayed.
+/// - Connections on which the client sent garbage, requests sent before CONNACK, and waits after
+///   the client opened another connection.
+/// - A CONNECT gets the client's patience and longest backoff on top of the 3 s. Clients that do
+///   not wait, give up early or stop trying.
+/// - A refusal counts as an answer, unless it is 0x88, 0x89, 0x8B, 0x9C or 0x9D.
 pub(super) const ANSWERED_IN_TIME: Checker = Checker {
     number: 46,
     name: "AnsweredInTime",

@@ -6,6 +6,22 @@ use broker_core::auth::Action;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Disconnect, Qos};
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - Connections that got no accepting CONNACK, sent DISCONNECT with another reason than 0x04, may
+///   have lacked the right to the will's topic, or whose end may not have been noticed.
+/// - A delayed will, if another CONNECT of the client was sent before it was surely due.
+/// - A will is due 1 s plus the clock error after its delay. If the run was not calm, that counts
+///   from when the nodes had settled and the last node had restarted, and a delayed will gets 10 s
+///   more after a node went down or in a cluster.
+/// - A missing will with QoS 0, an expiry or a recorded reason, or that was not due before the run
+///   ended.
+/// - A missing will for a subscriber that is not at rest, set a Maximum Packet Size or may have
+///   lacked the right, or whose subscription is shared, has QoS 0 or No Local, came after the
+///   will's CONNECT, or was ever given up.
+/// - A will up to 2 s late. Later too if the run was not calm, or the subscriber connected late,
+///   was busy, half-open or delayed.
+/// - One further copy for each matching shared subscription. Copies with RETAIN.
 pub(super) const WILL_SENT: Checker = Checker {
     number: 29,
     name: "WillSent",
@@ -21,6 +37,13 @@ pub(super) const WILL_SENT: Checker = Checker {
     },
 };
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - A CONNECT without any CONNACK, which is indeterminate.
+/// - A DISCONNECT that may have been lost. A DISCONNECT on a connection without CONNACK.
+/// - A client that came back later than 1 s plus the clock error before the end of the delay or of
+///   the session, counted from its last answered request; an uncertain session; a will that came
+///   before the new CONNACK.
 pub(super) const WILL_SUPPRESSED: Checker = Checker {
     number: 30,
     name: "WillSuppressed",
