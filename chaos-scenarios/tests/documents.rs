@@ -1,6 +1,8 @@
 //! Checks that the generated parts of pages in `docs/` match the code.
 //! `UPDATE_DOCS=1 cargo test -p chaos-scenarios --test documents` writes them anew.
 
+#[path = "support/exemptions.rs"]
+mod exemptions;
 #[path = "support/figures.rs"]
 mod figures;
 #[path = "support/promised.rs"]
@@ -82,6 +84,7 @@ fn the_page_of_invariants_lists_every_checker() {
         );
     }
     hold("invariants.md", "checkers", &table);
+    hold("invariants.md", "exemptions", &exemptions::markdown());
 }
 
 #[test]

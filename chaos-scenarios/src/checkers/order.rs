@@ -6,6 +6,13 @@ use sim::history::{ClientNo, Qos};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
+/// Exemptions:
+/// - Non-durable runs.
+/// - Wills, copies after the first, and topics that a shared subscription of the session matches.
+/// - Messages that differ in the QoS of their publish or of their delivery.
+/// - A retained message is compared only with messages that were published with RETAIN.
+/// - A message that was sent again after the later one, or last sent on another connection that got
+///   no CONNACK.
 pub(super) const ORDER: Checker = Checker {
     number: 15,
     name: "Order",
