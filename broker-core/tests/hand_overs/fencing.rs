@@ -1,6 +1,6 @@
 //! A gateway that cannot be told of a takeover serves the old connection only until its lease ends.
 
-use crate::nodes::{Nodes, SHARDS};
+use crate::nodes::SHARDS;
 use crate::{STEADY, TICK, elected};
 use broker_core::cluster::Placement;
 use broker_core::ids::NodeId;
@@ -11,10 +11,10 @@ const BOUND: Duration = Duration::from_millis(10_500);
 
 #[test]
 fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() {
-    let mut nodes: Nodes = elected(6);
+    let mut nodes = elected(6);
     nodes.pass(STEADY + Duration::from_secs(3));
     let (leaders, placement) = (nodes.leaders(), Placement::new(SHARDS));
-    let leader = leaders[&placement.session_shard(&"c".into())];
+    let leader = leaders[&placement.session_shard("c")];
     let shard = placement.all().find(|shard| leaders[shard] != leader).expect("all nodes lead");
     let old = leaders[&shard];
     let new = NodeId(6 - leader.0 - old.0);
