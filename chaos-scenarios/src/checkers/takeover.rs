@@ -166,7 +166,7 @@ fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
         match window.kind {
             FaultKind::Pause { .. } => end = end + lasted,
             FaultKind::ClockRate { ppm, .. } if *ppm < 0 => {
-                end = end + lasted * ppm.unsigned_abs() / 1_000_000
+                end = end + lasted * ppm.unsigned_abs() / 1_000_000;
             }
             _ => {}
         }
