@@ -3,6 +3,7 @@
 //! Looking changes nothing. What a question costs grows with what the node holds, so a driver asks
 //! at most once a second, and only while somebody watches.
 
+pub mod health;
 mod latency;
 mod trace;
 mod wanted;
@@ -10,6 +11,7 @@ mod wanted;
 use crate::base::ids::{NodeId, ShardId};
 use crate::event::DropReason;
 use bytestring::ByteString;
+use health::Health;
 pub use latency::{LATENCY_BOUNDS_US, Latency};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -31,6 +33,16 @@ pub trait View {
     fn sessions(&self, wanted: &Wanted) -> Found<SessionView>;
     /// Retained messages and subscriptions.
     fn topics(&self, wanted: &Wanted) -> TopicsView;
+    /// The health of the cluster as this node observes it. The cost does not depend on the number
+    /// of sessions. `None` if the implementation does not observe it.
+    fn health(&self) -> Option<Health> {
+        None
+    }
+    /// The user who owns the session of `client`, if this node leads its `shard`.
+    fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString> {
+        let _ = (shard, client);
+        None
+    }
 }
 
 /// What a node has counted since its process began, without what other nodes sent to it.
@@ -109,7 +121,7 @@ pub struct ShardHeld {
     pub away: u64,
     /// What sessions have subscribed to.
     pub subscriptions: u64,
-    /// Retained messages.
+    /// Retained messages, without those under `$SYS`.
     pub retained: u64,
     /// Messages that are stored, in queues or retained.
     pub messages: u64,
@@ -211,7 +223,8 @@ pub struct SubscriptionView {
 /// What there is to see of topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TopicsView {
-    /// Retained messages of the shards that the node leads, by topic.
+    /// Retained messages of the shards that the node leads, by topic. Only a search finds those
+    /// under `$SYS`.
     pub retained: Found<RetainedView>,
     /// Subscriptions of sessions in these shards, and of clean sessions of the node's clients; the
     /// most popular first.

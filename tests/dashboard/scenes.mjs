@@ -46,8 +46,9 @@ export const SCENES = {
   drained: { drained: [3] },
   /** A node has just gone, and its shards have no new leader yet. */
   electing: { down: { 2: 1 }, electing: [2, 5, 7] },
-  /** The leaders have not noticed yet that they are alone. */
-  late: { down: { 2: 3, 3: 3 }, isLate: true },
+  /** A node runs, but the others refuse it. */
+  broken: { broken: [3] },
+  "missing-link": { missingLinks: [[1, 3]] },
   flooding: { shards: 3, copies: 1, architecture: "flooding", down: { 3: 42 } },
   token: { token: "correct horse" },
 };
@@ -67,6 +68,8 @@ export class Scene {
       led: [],
       drained: [],
       electing: [],
+      broken: [],
+      missingLinks: [],
       clients: 3000,
       ...scene,
     });
@@ -86,6 +89,9 @@ export class Scene {
 
   isUp(node) {
     return !(node in this.down);
+  }
+  works(node) {
+    return this.isUp(node) && !this.broken.includes(node);
   }
   up() {
     return [...this.counts.keys()].filter(node => this.isUp(node));
@@ -140,26 +146,28 @@ export class Scene {
   cluster() {
     const shards = Array.from({ length: this.shards }, (_, shard) => {
       const holders = this.replicas(shard);
-      const alive = holders.filter(node => this.isUp(node));
-      const hasQuorum = this.isLate || alive.length * 2 > holders.length;
+      const alive = holders.filter(node => this.works(node));
+      const hasQuorum = alive.length * 2 > holders.length;
       const able = alive.filter(node => !this.drained.includes(node));
       const leader = hasQuorum && !this.electing.includes(shard) ? (able[0] ?? alive[0]) : null;
       const behind = node =>
-        leader === null || !this.isUp(node)
+        leader === null || !this.works(node)
           ? null
           : node === leader
             ? 0
             : (this.behind[node] ?? Math.floor(this.random() * 6));
+      const known = number => (leader === null ? null : number);
       return {
         shard,
+        state: leader !== null ? "led" : hasQuorum ? "no_leader" : "no_quorum",
         leader,
         term: 7,
-        has_quorum: leader !== null,
+        has_quorum: hasQuorum,
         replicas: holders.map(node => ({ node, behind: behind(node) })),
-        sessions: Math.round((this.clients * 1.3) / this.shards),
-        messages: (shard * 13) % 50,
-        bytes: shard * 1300,
-        retained: (shard * 7) % 40,
+        sessions: known(Math.round((this.clients * 1.3) / this.shards)),
+        messages: known((shard * 13) % 50),
+        bytes: known(shard * 1300),
+        retained: known((shard * 7) % 40),
       };
     });
     const nodes = [...this.counts].map(([node, counts]) => {
@@ -168,7 +176,8 @@ export class Scene {
       const known = {
         node,
         address: `192.0.2.${node}:7001`,
-        state: up ? "up" : "down",
+        state: this.works(node) ? "up" : "down",
+        is_broken: this.broken.includes(node),
         standing,
         weight: 1,
         domain: "",
@@ -186,7 +195,25 @@ export class Scene {
       architecture: this.alone ? "centralized" : (this.architecture ?? "ownership"),
       nodes,
       shards,
+      health: this.health(shards),
       alerts: this.alerts(shards),
+    };
+  }
+
+  hasQuorums() {
+    return !this.alone && !this.architecture;
+  }
+
+  health(shards) {
+    const spare = (shard, works) => shard.replicas.filter(({ node }) => works(node)).length - (this.copies >> 1) - 1;
+    const least = works => Math.max(0, Math.min(...shards.map(shard => spare(shard, works))));
+    return {
+      has_quorums: this.hasQuorums(),
+      tolerated_failures: this.hasQuorums() ? { configured: least(() => true), now: least(node => this.works(node)) } : null,
+      meta_group: this.hasQuorums() ? shards[0].state : null,
+      problems: this.broken.map(node => ({ node, kind: "data_lost", text: `it has lost ${HOSTILE[0]}` })),
+      missing_links: this.missingLinks,
+      is_complete: shards.every(shard => shard.leader !== null),
     };
   }
 
@@ -237,7 +264,7 @@ export class Scene {
       node: 1,
     }));
     const lost = shards.filter(shard => !shard.has_quorum);
-    if (lost.length)
+    if (lost.length && this.hasQuorums())
       alerts.push({
         alert: "no_quorum",
         about: "shards",

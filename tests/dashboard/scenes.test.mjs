@@ -13,7 +13,6 @@ const EXPECTED = {
   "no-quorum": { down: "2,3", "no-quorum": "all" },
   "some-without-quorum": { down: "2,4", "no-quorum": "3,7,8,13" },
   "large-down": { down: "5,12" },
-  late: { down: "2,3", "no-quorum": "all" },
   electing: { down: "2" },
   flooding: { down: "3" },
   single: {},
@@ -31,6 +30,35 @@ for (const [name, expected] of Object.entries(EXPECTED)) {
     }
   });
 }
+
+test("it shows the health that the node reports, and unknown numbers as unknown", async () => {
+  const tab = await open();
+  try {
+    for (const [name, selector, wanted, unwanted] of [
+      ["healthy", "header", /Tolerates 1 node failure as configured, 1 right now/, /unknown|at least/],
+      ["no-quorum", "header", /0 right now[^]*sessions unknown/, /\b0 sessions/],
+      ["no-quorum", "#shards tbody", /unknown/, /\b0 B/],
+      ["some-without-quorum", "#totals", /at least [\d,]+ sessions/, /unknown/],
+      ["broken", "header", /Node 3 cannot serve[^]*<img src=x/, / down/],
+      ["missing-link", "header", /No link between nodes 1 and 3/, /All 3 nodes serve/],
+      ["flooding", "body", /Node 3 is down/, /quorum|Tolerates/i],
+      ["single", "body", /The node serves/, /quorum|Tolerates/i],
+    ]) {
+      const server = await serve(name);
+      try {
+        await tab.go(server.url);
+        await tab.until(`location.href === "${server.url}" && !document.querySelector("#picture").hidden`);
+        const text = await tab.value(`document.querySelector("${selector}").innerText`);
+        assert.match(text, wanted, name);
+        assert.doesNotMatch(text, unwanted, name);
+      } finally {
+        server.close();
+      }
+    }
+  } finally {
+    await tab.close();
+  }
+});
 
 test("texts of clients stay texts", async () => {
   const server = await serve("hostile");

@@ -4,6 +4,7 @@ use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::event::{DropReason, Event};
 use crate::shard::Machine;
+use crate::view::health::HealthLog;
 use std::collections::BTreeMap;
 
 /// What a node has counted since its process began.
@@ -22,11 +23,14 @@ pub(super) struct Counts {
     pub(super) connects: u64,
     /// Clients that were refused, by reason code.
     pub(super) refused: BTreeMap<u8, u64>,
+    /// Events that concern the node's health.
+    pub(super) health: HealthLog,
 }
 
 impl Counts {
     /// Counts an event that is among the above.
     pub(super) fn note(&mut self, event: &Event) {
+        self.health.note(event);
         match event {
             Event::Dropped { reason, .. } => {
                 self.publishes_dropped += 1;
@@ -63,7 +67,7 @@ pub struct Led {
     pub subscriptions: usize,
     /// Messages in queues, and retained ones.
     pub messages: usize,
-    /// Retained messages.
+    /// Retained messages, without those under `$SYS`.
     pub retained: usize,
 }
 
@@ -71,7 +75,8 @@ impl Led {
     /// Counts what one shard holds.
     pub fn of(machine: &Machine) -> Self {
         let (sessions, messages) = machine.counts();
-        let (away, subscriptions, retained) = machine.totals();
+        let (away, subscriptions, _) = machine.totals();
+        let retained = machine.retained_of_clients();
         Led { shards: 1, sessions, away, subscriptions, messages, retained }
     }
 

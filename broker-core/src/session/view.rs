@@ -4,10 +4,12 @@ use super::conn::Conn;
 use super::counters::Tally;
 use super::gateway::Gateway;
 use super::link::Link;
+use crate::base::ids::NodeId;
 use crate::base::time::Instant;
 use crate::codec::packet::Version;
 use crate::shard::Owner;
 use crate::topic::TopicFilter;
+use crate::view::health::Health;
 use crate::view::{ClientOrder, ClientView, Counters, Found, NodeView, Wanted};
 use std::cmp::Ordering;
 
@@ -43,6 +45,21 @@ impl Gateway {
             latency: self.shared.latency.clone(),
             shards: Vec::new(),
         }
+    }
+
+    /// Completes the architecture's observation with this node's problems and dropped messages.
+    pub(crate) fn health(&self, observed: Health) -> Health {
+        let mut health = observed.with_log(&self.shared.counts.health);
+        health.queue_drops.add(self.shared.node_counts.health.queue_drops());
+        if self.stopping {
+            health.closed = Some("the node stops".to_owned());
+        }
+        health
+    }
+
+    /// Forgets the refusals on the link to `peer`, which has ended.
+    pub(crate) fn forget_refusals(&mut self, peer: NodeId) {
+        self.shared.counts.health.on_peer_down(peer);
     }
 
     /// An entry that was proposed at this time is committed.

@@ -176,3 +176,45 @@ tests:
             exp_annotations:
               summary: "Starts of quorate-1:9883 within half an hour: 3"
               description: "The end of its log before each start says why."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_tolerated_failures{instance="quorate-1:9883", job="quorate"}', values: "1 0x10" }
+      - { series: 'quorate_tolerated_failures_configured{instance="quorate-1:9883", job="quorate"}', values: "1x11" }
+      - { series: 'quorate_tolerated_failures{instance="sole:9883", job="quorate-sole"}', values: "0x11" }
+      - { series: 'quorate_tolerated_failures_configured{instance="sole:9883", job="quorate-sole"}', values: "0x11" }
+    alert_rule_test:
+      - { alertname: QuorateNoFailureTolerated, eval_time: 5m }
+      - alertname: QuorateNoFailureTolerated
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { job: "quorate", severity: "warning" }
+            exp_annotations:
+              summary: "The cluster tolerates no further node failure"
+              description: "`quorate members` says which nodes are unreachable or broken."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_node_problem{instance="quorate-1:9883", job="quorate", member="3", kind="data_lost"}', values: "_ 1x10" }
+    alert_rule_test:
+      - { alertname: QuorateNodeProblem, eval_time: 0m }
+      - alertname: QuorateNodeProblem
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { job: "quorate", member: "3", kind: "data_lost", severity: "critical" }
+            exp_annotations:
+              summary: "Member 3 cannot serve: data_lost"
+              description: "`quorate members` names the cause and the remedy."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_alert_active{instance="quorate-1:9883", job="quorate", alert="messages_dropped"}', values: "_ 1" }
+    alert_rule_test:
+      - { alertname: QuorateAcknowledgedMessagesDropped, eval_time: 0m }
+      - alertname: QuorateAcknowledgedMessagesDropped
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { instance: "quorate-1:9883", job: "quorate", alert: "messages_dropped", severity: "critical" }
+            exp_annotations:
+              summary: "quorate-1:9883 dropped acknowledged messages at a full queue"
+              description: "`quorate top` names the client. Let it catch up, or raise the queue limits."

@@ -26,6 +26,28 @@ groups:
           summary: "Members that others cannot reach: {{ $value }}"
           description: "The next failure may stop part of the cluster. If the node itself runs, look at the network between members."
 
+      - alert: QuorateNoFailureTolerated
+        expr: min by (job) (quorate_tolerated_failures == 0 and quorate_tolerated_failures_configured > 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster tolerates no further node failure"
+          description: "`quorate members` says which nodes are unreachable or broken."
+
+      - alert: QuorateNodeProblem
+        expr: max by (job, member, kind) (quorate_node_problem) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Member {{ $labels.member }} cannot serve: {{ $labels.kind }}"
+          description: "`quorate members` names the cause and the remedy."
+
+      - alert: QuorateAcknowledgedMessagesDropped
+        expr: quorate_alert_active{alert="messages_dropped"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} dropped acknowledged messages at a full queue"
+          description: "`quorate top` names the client. Let it catch up, or raise the queue limits."
+
       - alert: QuorateReplicaBehind
         expr: quorate_replication_lag_entries > 10000
         for: 5m

@@ -6,7 +6,8 @@ use broker_core::ids::NodeId;
 use broker_core::message::node_of;
 use broker_core::time::Duration;
 use broker_core::view::NodeView;
-use std::collections::BTreeMap;
+use broker_core::view::health::{GroupHealth, Health};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Something that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,10 +27,9 @@ pub(super) struct Condition {
 /// What a node knows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
-    /// Members that are not connected, and for how many seconds.
-    pub(super) lost: BTreeMap<NodeId, Option<u64>>,
-    /// Whether the node knows its cluster. One that joins does not yet.
-    pub(super) knows_cluster: bool,
+    pub(super) health: Health,
+    /// Messages dropped at full queues in the last minute.
+    pub(super) queue_drops: u64,
     pub(super) view: NodeView,
     pub(super) machine: Machine,
     /// For how long the certificate is still valid.
@@ -53,19 +53,36 @@ pub(super) fn judge(own: NodeId, facts: &Facts, options: &AlertOptions) -> Vec<C
     let mut add = |alert, about: String, text: String, patience, is_shared| {
         wrong.push(Condition { alert, about, text, patience, is_shared });
     };
-    for node in facts.lost.keys().filter(|_| facts.knows_cluster) {
-        let text = format!("node {node} cannot be reached; see to its machine and its network");
-        add("node_down", format!("node {node}"), text, OUTAGE, true);
+    let health = &facts.health;
+    let broken: BTreeSet<NodeId> = health.problems.iter().map(|problem| problem.node).collect();
+    for node in &broken {
+        let problems: Vec<String> = health.problems_of(*node).map(ToString::to_string).collect();
+        add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, false);
+    }
+    // A node that has not joined yet, or has left, misses nobody.
+    if health.is_member() {
+        for node in health.unreachable().filter(|node| !broken.contains(node) && !broken.contains(&own)) {
+            let text = format!("node {node} cannot be reached; see to its machine and its network");
+            add("node_down", format!("node {node}"), text, OUTAGE, true);
+        }
+        if let Some(text) = leaderless_groups(health) {
+            add("no_quorum", String::new(), text, OUTAGE, true);
+        }
+    }
+    if facts.queue_drops > 0 {
+        let queue = health
+            .queue_drops
+            .last_client
+            .as_deref()
+            .map_or_else(|| "a node's clean sessions".to_owned(), queue_owner);
+        let text = format!(
+            "acknowledged messages were dropped at full queues, {} in the last minute, most recently for {queue}; let the subscriber \
+             catch up, or raise `limits.queue_messages_max` and `limits.queue_bytes_max`",
+            facts.queue_drops
+        );
+        add("messages_dropped", here(), text, Duration::ZERO, false);
     }
     let shards = &facts.view.shards;
-    let leaderless = shards.iter().filter(|shard| shard.leader.is_none()).count();
-    if leaderless > 0 && facts.knows_cluster {
-        let text = format!(
-            "{leaderless} of {} shards have no quorum, and their clients cannot go on; start the nodes that are down",
-            shards.len()
-        );
-        add("no_quorum", String::new(), text, OUTAGE, true);
-    }
     let held = || shards.iter().filter_map(|shard| shard.held.as_ref());
     let mut behind: BTreeMap<NodeId, u64> = BTreeMap::new();
     for (node, entries) in held().flat_map(|held| &held.behind) {
@@ -122,6 +139,29 @@ pub(super) fn judge(own: NodeId, facts: &Facts, options: &AlertOptions) -> Vec<C
     wrong
 }
 
+/// Describes the Raft groups without a leader, if there are any.
+fn leaderless_groups(health: &Health) -> Option<String> {
+    let (leaderless, all) = (health.shards_without_leader(), health.shards().count());
+    if leaderless == 0 {
+        let text =
+            "the meta group has no leader, so the membership cannot change; start the nodes that are down";
+        return health.meta().is_some_and(GroupHealth::is_leaderless).then(|| text.to_owned());
+    }
+    Some(match health.shards_without_quorum() == leaderless {
+        true => format!(
+            "{leaderless} of {all} shards have no quorum, and their clients cannot go on; start the nodes that are down"
+        ),
+        false => format!(
+            "{leaderless} of {all} shards have no leader, and their clients cannot go on; `quorate members` shows which nodes and links are missing"
+        ),
+    })
+}
+
+/// The client or node that a queue belongs to.
+fn queue_owner(client: &str) -> String {
+    node_of(client).map_or_else(|| format!("client {}", quoted(client)), |node| format!("node {node}"))
+}
+
 /// A client identifier in quotes. Chat programs make links and calls for attention of what they
 /// find in a text, and refuse long ones, so only plain characters stay as they are.
 fn quoted(client: &str) -> String {
@@ -140,9 +180,19 @@ fn quoted(client: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{AlertOptions, DAY, Duration, Facts, Machine, NodeId, NodeView, judge, quoted};
+    use super::{AlertOptions, DAY, Duration, Facts, Health, Machine, NodeId, NodeView, judge, quoted};
     use broker_core::ids::ShardId;
     use broker_core::view::{FullestQueue, ShardHeld, ShardView};
+    use serde_json::{Value, json};
+
+    /// The health of node 1 of two, with these fields changed.
+    fn health(changes: &Value) -> Health {
+        let mut health = json!({ "node": 1, "members": [1, 2], "reachable": [1, 2] });
+        for (name, value) in changes.as_object().expect("an object") {
+            health[name] = value.clone();
+        }
+        serde_json::from_value(health).expect("a health")
+    }
 
     fn alerts(facts: &Facts) -> Vec<&'static str> {
         judge(NodeId(1), facts, &AlertOptions::default()).iter().map(|condition| condition.alert).collect()
@@ -158,7 +208,7 @@ mod tests {
         };
         let with = |shard| NodeView { shards: vec![shard], ..NodeView::default() };
         let well = || Facts {
-            knows_cluster: true,
+            health: health(&json!({})),
             view: with(shard(
                 Some(1),
                 Some(ShardHeld { behind: [(NodeId(2), Some(10_000))].into(), ..ShardHeld::default() }),
@@ -172,9 +222,15 @@ mod tests {
         let behind = ShardHeld { behind: [(NodeId(2), Some(10_001))].into(), ..ShardHeld::default() };
         let full = FullestQueue { client: "a".into(), percent: 81 };
         let full = ShardHeld { fullest: Some(full), ..ShardHeld::default() };
+        let observing = |changes: Value| Facts { health: health(&changes), ..well() };
         let cases = [
-            ("node_down", Facts { lost: [(NodeId(2), None)].into(), ..well() }),
-            ("no_quorum", Facts { view: with(shard(None, None)), ..well() }),
+            ("node_down", observing(json!({ "reachable": [1] }))),
+            ("no_quorum", observing(json!({ "groups": [{ "group": 0, "state": "no_quorum" }] }))),
+            ("no_quorum", observing(json!({ "groups": [{ "group": 0, "state": "no_leader" }] }))),
+            ("no_quorum", observing(json!({ "groups": [{ "group": u16::MAX, "state": "no_quorum" }] }))),
+            ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 2 }] }))),
+            ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 1 }] }))),
+            ("messages_dropped", Facts { queue_drops: 1, ..well() }),
             ("replica_behind", Facts { view: with(shard(Some(1), Some(behind))), ..well() }),
             ("queue_nearly_full", Facts { view: with(shard(Some(1), Some(full))), ..well() }),
             (
@@ -187,12 +243,7 @@ mod tests {
         for (alert, facts) in cases {
             assert_eq!(alerts(&facts), [alert]);
         }
-        let joining = Facts {
-            knows_cluster: false,
-            lost: [(NodeId(2), None)].into(),
-            view: with(shard(None, None)),
-            ..well()
-        };
+        let joining = observing(json!({ "members": [], "groups": [{ "group": 0, "state": "no_quorum" }] }));
         assert_eq!(alerts(&joining), [""; 0], "it waits to be taken in");
     }
 

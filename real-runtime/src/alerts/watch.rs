@@ -10,7 +10,6 @@ use crate::monitoring::machine::Machine;
 use crate::net::Stream;
 use crate::node::SharedNode;
 use crate::tls::Keys;
-use broker_core::cluster::Directory;
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -31,7 +30,6 @@ pub(crate) fn watch<S: Stream>(
     keys: Keys,
 ) -> Result<impl AsyncFnOnce(SharedNode<S>) + use<S>, String> {
     let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
-    let is_divided = config.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_none());
     let sender = match &config.cluster {
         Some(cluster) => format!("quorate {}, node {own}", cluster.name),
         None => "quorate".to_owned(),
@@ -39,26 +37,25 @@ pub(crate) fn watch<S: Stream>(
     let (options, data) = (config.alerts.clone(), config.data.clone());
     let webhook = options.webhook.as_deref().map(|url| Webhook::new(url, sender)).transpose()?;
     Ok(async move |node: SharedNode<S>| {
-        let mut refusals = Refusals::default();
+        let (mut refusals, mut drops) = (RecentCount::new(), RecentCount::new());
         loop {
             sleep(LOOK_EVERY).await;
             let mut node = node.borrow_mut();
-            let view = node.concerns();
+            let (view, health) = (node.concerns(), node.health());
             let now = node.now();
             let codes = [ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized];
             let refused = codes.iter().filter_map(|code| view.counters.refused.get(&code.code()));
             let facts = Facts {
-                lost: node.lost_members(),
-                knows_cluster: !is_divided
-                    || node.directory().is_some_and(|known| Directory::version(known) > 0),
+                queue_drops: drops.in_last_minute(health.queue_drops.count, now),
                 machine: Machine::disk_of(&data),
                 certificate: keys.time_left(),
                 failed_logins: refusals.in_last_minute(refused.sum(), now),
                 view,
+                health,
             };
-            let up = node.members_up(own);
+            let up = &facts.health.reachable;
             let times = (now, clock::wall().as_millis());
-            let news = node.ledger().judge(judge(own, &facts, &options), own, &up, times);
+            let news = node.ledger().judge(judge(own, &facts, &options), own, up, times);
             for notice in &news {
                 tell(notice);
                 node.announce(&format!("$SYS/alerts/{}", notice.alert), json!(notice).to_string());
@@ -76,11 +73,16 @@ fn tell(notice: &Notice) {
     }
 }
 
-/// How many clients were refused in total, at several times of the last minute.
-#[derive(Debug, Default)]
-struct Refusals(VecDeque<(Instant, u64)>);
+/// The values of a counter during the last minute.
+#[derive(Debug)]
+struct RecentCount(VecDeque<(Instant, u64)>);
 
-impl Refusals {
+impl RecentCount {
+    /// Counters start at zero, so events before the first sample count too.
+    fn new() -> Self {
+        RecentCount([(Instant::ZERO, 0)].into())
+    }
+
     fn in_last_minute(&mut self, total: u64, now: Instant) -> u64 {
         self.0.push_back((now, total));
         // The last one that is older is where the minute begins.
@@ -93,13 +95,16 @@ impl Refusals {
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, Refusals};
+    use super::{Instant, RecentCount};
 
     #[test]
-    fn refusals_count_for_a_minute() {
-        let mut refusals = Refusals::default();
+    fn events_count_for_a_minute_from_the_first_one() {
+        let mut recent = RecentCount::new();
         let mut at =
-            |seconds: u64, total| refusals.in_last_minute(total, Instant::from_millis(seconds * 1_000));
-        assert_eq!([at(0, 5), at(2, 9), at(40, 10), at(61, 10), at(62, 10), at(100, 10)], [0, 4, 5, 5, 1, 0]);
+            |seconds: u64, total| recent.in_last_minute(total, Instant::from_millis(seconds * 1_000));
+        assert_eq!(
+            [at(5, 1), at(7, 9), at(45, 10), at(66, 10), at(67, 10), at(105, 10)],
+            [1, 9, 10, 9, 1, 0]
+        );
     }
 }

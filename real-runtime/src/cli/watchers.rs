@@ -1,14 +1,21 @@
 //! The commands that ask a running node by HTTP: `health` and `top`.
 
 use crate::address::Address;
+use crate::cli::DevArgs;
 use crate::config::{MONITORING_PORT, MonitoringOptions, Source};
+use crate::dev;
 use crate::failure::Failure;
 use crate::health;
 use crate::monitoring::client::Client;
 use crate::top;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// A closed loopback port refuses at once, so a longer wait means that a busy process listens.
+const PROBE_MAX: Duration = Duration::from_millis(100);
 
 pub(super) fn commands() -> [Command; 2] {
     [
@@ -35,10 +42,10 @@ pub(super) fn commands() -> [Command; 2] {
 pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
     match matches.subcommand()? {
         ("health", options) => {
-            Some(client(options).map_err(Failure::run).and_then(|client| health::run(&client)))
+            Some(find(options).map_err(Failure::run).and_then(|client| health::run(&client)))
         }
         ("top", options) => Some(
-            client(options)
+            find(options)
                 .map_err(Failure::usage)
                 .and_then(|client| top::run(client, options.get_flag("once"))),
         ),
@@ -57,13 +64,35 @@ fn node_args() -> [Arg; 3] {
         Arg::new("url")
             .long("url")
             .value_name("URL")
-            .help(format!("Where the node answers [default: http://127.0.0.1:{MONITORING_PORT}]")),
+            .help(format!("Where the node answers [default: http://127.0.0.1:{MONITORING_PORT}, or else a node of `quorate dev`]")),
         Arg::new("token-file")
             .long("token-file")
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf))
             .help("The file with the token, if the node wants one and the configuration does not name it"),
     ]
+}
+
+/// The client for the node that the options name. Without any option, that is the node at the
+/// default address or, if nothing listens there, a node of `quorate dev`.
+fn find(options: &ArgMatches) -> Result<Client, String> {
+    if node_args().iter().any(|arg| options.contains_id(arg.get_id().as_str())) {
+        return client(options);
+    }
+    let default = SocketAddr::from((Ipv4Addr::LOCALHOST, MONITORING_PORT));
+    match first_listening([default].into_iter().chain(dev::dashboards(&DevArgs::default()))) {
+        Some(address) => Client::new(&address.to_string()),
+        None => client(options),
+    }
+}
+
+/// The first address that does not refuse a connection. A node that hangs is not passed over.
+fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<SocketAddr> {
+    addresses.into_iter().find(|address| {
+        TcpStream::connect_timeout(address, PROBE_MAX)
+            .err()
+            .is_none_or(|error| error.kind() == ErrorKind::TimedOut)
+    })
 }
 
 /// # Errors
@@ -115,13 +144,25 @@ fn address_of(listen: &[Address]) -> Result<Address, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Client, client};
+    use super::{Client, Ipv4Addr, client, first_listening};
     use crate::cli::command;
     use std::fs;
+    use std::net::{TcpListener, TcpStream};
 
     fn asked(line: &str) -> Result<Client, String> {
         let matches = command().try_get_matches_from(line.split(' ')).expect("a valid line");
         client(matches.subcommand().expect("a command").1)
+    }
+
+    #[test]
+    fn the_first_address_that_listens_is_chosen() {
+        let listeners = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"));
+        let [first, second] = listeners.each_ref().map(|listener| listener.local_addr().expect("bound"));
+        // The local port of a connection is taken, and nothing listens on it.
+        let connection = TcpStream::connect(first).expect("it listens");
+        let closed = connection.local_addr().expect("bound");
+        assert_eq!(first_listening([closed, first, second]), Some(first));
+        assert_eq!(first_listening([closed]), None);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The members as a table for people.
 
-use super::health::Health;
+use super::health::Survey;
 use broker_core::cluster::{Directory, Member, Standing};
 use broker_core::ids::NodeId;
 
@@ -8,10 +8,10 @@ const TITLES: [&str; 7] = ["node", "address", "standing", "weight", "domain", "r
 
 /// One line per member, below a line of titles. The share is what a member would hold if replicas
 /// could be divided.
-pub(super) fn table(directory: &Directory, health: &Health) -> String {
+pub(super) fn table(directory: &Directory, survey: &Survey) -> String {
     let members = directory.members().iter();
     let rows: Vec<[String; 7]> =
-        members.map(|(node, member)| row(directory, health, *node, member)).collect();
+        members.map(|(node, member)| row(directory, survey, *node, member)).collect();
     let titles = TITLES.map(str::to_owned);
     let lines = || std::iter::once(&titles).chain(&rows);
     let mut widths = [0; 7];
@@ -27,12 +27,12 @@ pub(super) fn table(directory: &Directory, health: &Health) -> String {
     lines().map(padded).collect::<Vec<_>>().join("\n")
 }
 
-fn row(directory: &Directory, health: &Health, node: NodeId, member: &Member) -> [String; 7] {
+fn row(directory: &Directory, survey: &Survey, node: NodeId, member: &Member) -> [String; 7] {
     let domain = if member.domain.is_empty() { "-" } else { &member.domain };
     [
         node.to_string(),
-        member.address.clone(),
-        health.standing(node, member.standing).to_owned(),
+        survey.address(node, member),
+        survey.standing(node, member.standing).to_owned(),
         member.weight.0.to_string(),
         domain.to_owned(),
         directory.held(node).to_string(),
@@ -53,7 +53,7 @@ fn share(directory: &Directory, member: &Member) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Directory, Health, Member, NodeId, table};
+    use super::{Directory, Member, NodeId, Survey, table};
     use broker_core::cluster::Weight;
     use std::collections::BTreeMap;
 
@@ -63,7 +63,7 @@ mod tests {
         let mut members: BTreeMap<_, _> = [member(1), member(2), member(10)].into();
         let heavy = members.get_mut(&NodeId(10)).expect("a member");
         (heavy.weight, heavy.domain) = (Weight(2), "cellar".to_owned());
-        let text = table(&Directory::found(16, 1, members), &Health::default());
+        let text = table(&Directory::found(16, 1, members), &Survey::default());
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "node  address          standing  weight  domain  replicas  share");
         assert!(lines[1].starts_with("1     192.0.2.1:7001   serves    1       -       "), "{text}");

@@ -1,7 +1,8 @@
 //! Asks all members that can be reached, so that any node can answer for the whole cluster.
 
 use super::inquiry::{Inquiry, Query};
-use super::merge::{self, Answers, Known};
+use super::merge::{self, Answers};
+use super::overview::{self, Known};
 use crate::address::Address;
 use crate::clock;
 use crate::config::ClusterOptions;
@@ -51,13 +52,6 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         &self.node
     }
 
-    /// How many members can be reached, and how many cannot.
-    pub(super) fn members(&self) -> (usize, usize) {
-        let known = self.known();
-        let up = known.values().filter(|known| known.is_up).count();
-        (up, known.len() - up)
-    }
-
     /// Answers a question for the whole cluster.
     ///
     /// # Errors
@@ -71,8 +65,14 @@ impl<N: Net + Clone + 'static> Cluster<N> {
                 let answers = self.ask(|_| format!("/clients?{query}")).await?;
                 Ok(merge::clients(&answers, fields.get("sort").unwrap_or_default(), limit))
             }
-            "/sessions" => Ok(merge::sessions(&self.ask(|_| format!("/sessions?{query}")).await?, limit)),
-            "/topics" => Ok(merge::topics(&self.ask(|_| format!("/topics?{query}")).await?, limit)),
+            "/sessions" => {
+                let answers = self.ask(|_| format!("/sessions?{query}")).await?;
+                Ok(self.with_completeness(merge::sessions(&answers, limit), &answers))
+            }
+            "/topics" => {
+                let answers = self.ask(|_| format!("/topics?{query}")).await?;
+                Ok(self.with_completeness(merge::topics(&answers, limit), &answers))
+            }
             "/events" => {
                 let after = after_each(fields.get("after").unwrap_or_default());
                 let path = |node: NodeId| format!("/events?after={}", after.get(&node).unwrap_or(&0));
@@ -84,24 +84,27 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         }
     }
 
+    /// Adds to a merged list whether it covers all shards.
+    fn with_completeness(&self, mut list: Value, answers: &Answers) -> Value {
+        list["is_complete"] = json!(overview::is_complete(&self.node.borrow().health(), answers));
+        list
+    }
+
     async fn picture(&self) -> Result<Value, String> {
         let answers = self.ask(|_| "/node".to_owned()).await?;
         let known = self.known();
         let node = self.node.borrow();
         let directory = node.directory();
         let cluster = self.membership.as_ref().map(|(cluster, _)| cluster);
-        let is_divided = cluster.is_some_and(|cluster| cluster.federation().is_none());
-        let shards = match is_divided {
-            true => merge::shards(&known, directory, &answers),
-            false => merge::homes(&known, &answers),
-        };
+        let health = overview::merged_health(node.health(), &answers);
         Ok(json!({
             "asked": self.own.0,
             "time_ms": clock::wall().as_millis(),
             "cluster": cluster.map(|cluster| &cluster.name),
             "architecture": cluster.map_or("centralized", |cluster| cluster.architecture.name()),
-            "nodes": merge::nodes(&known, directory, &answers),
-            "shards": shards,
+            "nodes": overview::nodes(&known, &health, directory, &answers),
+            "shards": overview::shards(&health, &answers),
+            "health": overview::summary(&health, &answers),
             "alerts": merge::alerts(&answers),
         }))
     }
@@ -125,7 +128,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         };
         let known = |(node, address): (NodeId, String)| {
             let silence = lost.get(&node).filter(|_| node != self.own);
-            (node, Known { address, is_up: silence.is_none(), silent_s: silence.copied().flatten() })
+            (node, Known { address, is_connected: silence.is_none(), silent_s: silence.copied().flatten() })
         };
         addresses.into_iter().map(known).collect()
     }
@@ -140,7 +143,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         let mut answers = Answers::from([(self.own, own)]);
         let Some((_, client)) = &self.membership else { return Ok(answers) };
         let mut asked = JoinSet::new();
-        let others = self.known().into_iter().filter(|(node, known)| known.is_up && *node != self.own);
+        let others = self.known().into_iter().filter(|(node, known)| known.is_connected && *node != self.own);
         for (node, known) in others {
             let Ok(address) = known.address.parse::<Address>() else { continue };
             let free = self.connections.borrow_mut().remove(&node);

@@ -17,6 +17,8 @@ const SEARCH_BYTES_MAX: usize = 256;
 pub(crate) enum Inquiry {
     /// The node as a whole.
     Node,
+    /// The health of the cluster as the node observes it.
+    Health,
     /// Connected clients.
     Clients(Wanted, ClientOrder),
     /// Sessions and their queues.
@@ -39,13 +41,14 @@ impl Inquiry {
         let query = Query::parse(query);
         match path {
             "/node" => Ok(Inquiry::Node),
+            "/health" => Ok(Inquiry::Health),
             "/clients" => Ok(Inquiry::Clients(query.wanted()?, query.order()?)),
             "/sessions" => Ok(Inquiry::Sessions(query.wanted()?)),
             "/topics" => Ok(Inquiry::Topics(query.wanted()?)),
             "/events" => Ok(Inquiry::Events(query.number("after")?.unwrap_or(0))),
             "/trace" => Ok(Inquiry::Trace(query.trace_of()?, query.number("after")?.unwrap_or(0))),
             _ => Err(format!(
-                "there is no {path:?}; there are /node, /clients, /sessions, /topics, /events and /trace"
+                "there is no {path:?}; there are /node, /health, /clients, /sessions, /topics, /events and /trace"
             )),
         }
     }

@@ -1,7 +1,6 @@
 //! Puts the answers of several nodes together. An answer may come from another version: unknown
 //! fields pass through, and missing ones count as nothing.
 
-use broker_core::cluster::{Directory, Standing};
 use broker_core::ids::NodeId;
 use serde_json::{Map, Value, json};
 use std::cmp::Reverse;
@@ -9,114 +8,6 @@ use std::collections::BTreeMap;
 
 /// What each node has answered.
 pub(super) type Answers = BTreeMap<NodeId, Value>;
-
-/// A member, as the node that is asked knows it.
-#[derive(Clone, Debug)]
-pub(super) struct Known {
-    pub(super) address: String,
-    /// Whether there is a link to it, or it is the node itself.
-    pub(super) is_up: bool,
-    /// For how many seconds there was none, if there ever was one.
-    pub(super) silent_s: Option<u64>,
-}
-
-/// The nodes of a cluster with what they report.
-pub(super) fn nodes(
-    known: &BTreeMap<NodeId, Known>,
-    directory: Option<&Directory>,
-    answers: &Answers,
-) -> Vec<Value> {
-    let row = |(node, known): (&NodeId, &Known)| {
-        let member = directory.and_then(|directory| directory.members().get(node));
-        let standing = member.map_or(Standing::Serving, |member| member.standing);
-        json!({
-            "node": node.0,
-            "address": known.address,
-            "state": if known.is_up { "up" } else { "down" },
-            "standing": match standing {
-                Standing::Serving => "serves",
-                Standing::Draining => "drained",
-                Standing::Leaving => "leaving",
-            },
-            "weight": member.map_or(1, |member| member.weight.0),
-            "domain": member.map_or("", |member| &*member.domain),
-            "silent_s": known.silent_s,
-            "report": answers.get(node).map(|answer| &answer["report"]),
-        })
-    };
-    known.iter().map(row).collect()
-}
-
-/// The shards of a cluster in which each has a leader.
-pub(super) fn shards(
-    known: &BTreeMap<NodeId, Known>,
-    directory: Option<&Directory>,
-    answers: &Answers,
-) -> Vec<Value> {
-    let mut views: BTreeMap<u64, Vec<(NodeId, &Value)>> = BTreeMap::new();
-    for (node, answer) in answers {
-        for view in answer["shards"].as_array().into_iter().flatten() {
-            views.entry(view["shard"].as_u64().unwrap_or_default()).or_default().push((*node, view));
-        }
-    }
-    let is_up = |node: u64| known.iter().any(|(other, known)| u64::from(other.0) == node && known.is_up);
-    let row = |(shard, views): (u64, Vec<(NodeId, &Value)>)| {
-        let term = |view: &Value| view["term"].as_u64().unwrap_or_default();
-        // A leader that was replaced may not know it yet.
-        let led =
-            views.iter().filter(|(_, view)| view["held"].is_object()).max_by_key(|(_, view)| term(view));
-        let heard = views.iter().filter(|(_, view)| view["leader"].as_u64().is_some_and(is_up));
-        let heard = heard.max_by_key(|(_, view)| term(view)).and_then(|(_, view)| view["leader"].as_u64());
-        let leader = led.map(|(node, _)| u64::from(node.0)).or(heard);
-        let held = led.map(|(_, view)| &view["held"]);
-        let number = |name: &str| held.and_then(|held| held[name].as_u64()).unwrap_or_default();
-        let replicas: Vec<Value> = match held.and_then(|held| held["behind"].as_object()) {
-            Some(behind) => behind
-                .iter()
-                .map(|(node, entries)| json!({ "node": node.parse::<u64>().unwrap_or_default(), "behind": entries }))
-                .collect(),
-            None => assigned(directory, shard).map(|node| json!({ "node": node.0, "behind": null })).collect(),
-        };
-        json!({
-            "shard": shard,
-            "leader": leader,
-            "term": views.iter().map(|(_, view)| term(view)).max(),
-            "has_quorum": leader.is_some(),
-            "replicas": replicas,
-            "sessions": number("sessions"),
-            "messages": number("queued_messages"),
-            "bytes": number("queued_bytes"),
-            "retained": number("retained"),
-        })
-    };
-    views.into_iter().map(row).collect()
-}
-
-fn assigned(directory: Option<&Directory>, shard: u64) -> impl Iterator<Item = NodeId> {
-    let assignments = directory.into_iter().flat_map(|directory| directory.assignments());
-    let of_shard = assignments.filter(move |(group, _)| u64::from(group.0) == shard);
-    of_shard.flat_map(|(_, assignment)| assignment.replicas.iter().copied())
-}
-
-/// The shards of nodes that hold everything themselves: each node is one.
-pub(super) fn homes(known: &BTreeMap<NodeId, Known>, answers: &Answers) -> Vec<Value> {
-    let row = |(node, known): (&NodeId, &Known)| {
-        let held = answers.get(node).map(|answer| &answer["shards"][0]["held"]);
-        let number = |name: &str| held.and_then(|held| held[name].as_u64()).unwrap_or_default();
-        json!({
-            "shard": node.0,
-            "leader": known.is_up.then_some(node.0),
-            "term": 0,
-            "has_quorum": known.is_up,
-            "replicas": [{ "node": node.0, "behind": known.is_up.then_some(0) }],
-            "sessions": number("sessions"),
-            "messages": number("queued_messages"),
-            "bytes": number("queued_bytes"),
-            "retained": number("retained"),
-        })
-    };
-    known.iter().map(row).collect()
-}
 
 /// Active alerts of all nodes. What several have noticed is there once, since the first of them has.
 pub(super) fn alerts(answers: &Answers) -> Vec<Value> {
@@ -173,6 +64,7 @@ pub(super) fn sessions(answers: &Answers, limit: usize) -> Value {
             "client": client,
             "messages": messages,
             "bytes": bytes,
+            "user": of_home("user"),
             "shard": of_home("shard"),
             "connected_to": of_home("connected_to"),
             "subscriptions": of_home("subscriptions"),
@@ -240,33 +132,11 @@ fn total(answers: &Answers) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Answers, Known, NodeId, clients, sessions, shards, topics};
+    use super::{Answers, NodeId, clients, sessions, topics};
     use serde_json::{Value, json};
-    use std::collections::BTreeMap;
 
     fn answers(answers: [Value; 2]) -> Answers {
         [NodeId(1), NodeId(2)].into_iter().zip(answers).collect()
-    }
-
-    fn known(up: &[u32]) -> BTreeMap<NodeId, Known> {
-        let known = |node: u32| Known { address: String::new(), is_up: up.contains(&node), silent_s: None };
-        (1..=3).map(|node| (NodeId(node), known(node))).collect()
-    }
-
-    #[test]
-    fn a_shard_has_the_leader_of_the_latest_term_that_is_there() {
-        let view = |leader: Option<u32>, term: u64, held: Value| json!({ "shards": [{ "shard": 0, "leader": leader, "term": term, "held": held }] });
-        let held = json!({ "behind": { "1": 0, "3": null }, "queued_messages": 5 });
-        let both = answers([view(Some(1), 4, held.clone()), view(Some(2), 5, held)]);
-        let shard = &shards(&known(&[1, 2]), None, &both)[0];
-        assert_eq!(
-            (&shard["leader"], &shard["messages"], &shard["replicas"][1]["behind"]),
-            (&json!(2), &json!(5), &Value::Null)
-        );
-        // Everybody still takes the node that is gone for the leader.
-        let late = answers([view(Some(3), 4, Value::Null), view(Some(3), 4, Value::Null)]);
-        assert_eq!(shards(&known(&[1, 2]), None, &late)[0]["has_quorum"], false);
-        assert_eq!(shards(&known(&[1, 2, 3]), None, &late)[0]["leader"], 3);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::node::NodeNumbers;
 use broker_core::event::DropReason;
+use broker_core::view::health::Health;
 use broker_core::view::{LATENCY_BOUNDS_US, Latency, ShardHeld};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{
@@ -24,11 +25,10 @@ pub(super) struct Concerns {
     pub(super) certificate: Option<(String, u64)>,
 }
 
-/// The numbers in Prometheus' text format. `members` are those that can be reached, and those that
-/// cannot.
-pub(super) fn text(numbers: NodeNumbers, members: (usize, usize), concerns: Concerns) -> String {
+/// The numbers in Prometheus' text format.
+pub(super) fn text(numbers: NodeNumbers, health: Health, concerns: Concerns) -> String {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Scrape { numbers, members, concerns }));
+    registry.register_collector(Box::new(Scrape { numbers, health, concerns }));
     let mut text = String::new();
     prometheus_text::encode(&mut text, &registry).expect("a String takes everything");
     text
@@ -37,7 +37,7 @@ pub(super) fn text(numbers: NodeNumbers, members: (usize, usize), concerns: Conc
 #[derive(Debug)]
 struct Scrape {
     numbers: NodeNumbers,
-    members: (usize, usize),
+    health: Health,
     concerns: Concerns,
 }
 
@@ -70,7 +70,7 @@ impl Collector for Scrape {
         )?;
         out.gauge(
             "quorate_retained_messages",
-            "Retained messages in these shards",
+            "Retained messages in these shards, without $SYS",
             sum(|held| held.retained),
         )?;
         out.gauge(
@@ -113,16 +113,8 @@ impl Collector for Scrape {
         )?;
         out.histogram("quorate_sync_seconds", "One sync of the log to disk", synced)?;
 
-        let (up, down) = (self.members.0 as u64, self.members.1 as u64);
-        let members = [([("state", "up".to_owned())], up), ([("state", "down".to_owned())], down)];
-        out.gauges("quorate_members", "Members of the cluster, as this node sees them", members)?;
+        encode_health(&mut out, &self.health)?;
         out.gauge("quorate_shards_led", "Shards that this node leads", led().count() as u64)?;
-        let leaderless = view.shards.iter().filter(|shard| shard.leader.is_none()).count() as u64;
-        out.gauge(
-            "quorate_shards_without_leader",
-            "Shards without a leader that this node knows",
-            leaderless,
-        )?;
         let by_shard = |number: fn(&ShardHeld) -> u64| {
             led().map(move |(shard, held)| ([("shard", shard.0.to_string())], number(held)))
         };
@@ -161,6 +153,40 @@ impl Collector for Scrape {
         }
         out.counter("process_cpu_seconds", "Processor time used", machine.cpu_ms as f64 / 1_000.0)
     }
+}
+
+/// Writes the metrics of the health model.
+fn encode_health(out: &mut Out<'_, '_>, health: &Health) -> fmt::Result {
+    out.gauge("quorate_ready", "1 if this node can serve clients", health.why_unready().is_none().into())?;
+    let members = [("up", health.reachable.len()), ("down", health.unreachable().count())];
+    let members = members.map(|(state, count)| ([("state", state.to_owned())], count as u64));
+    out.gauges("quorate_members", "Members of the cluster, as this node sees them", members)?;
+    out.gauge(
+        "quorate_shards_without_leader",
+        "Shards without a leader that this node can reach",
+        health.shards_without_leader() as u64,
+    )?;
+    let problems = health
+        .problems
+        .iter()
+        .map(|problem| ([("member", problem.node.to_string()), ("kind", problem.kind.clone())], 1));
+    out.gauges("quorate_node_problem", "1 for each problem that keeps a member from serving", problems)?;
+    let Some(tolerance) = health.tolerance() else { return Ok(()) };
+    out.gauge(
+        "quorate_shards_without_quorum",
+        "Shards with too few reachable voters to elect a leader",
+        health.shards_without_quorum() as u64,
+    )?;
+    out.gauge(
+        "quorate_tolerated_failures_configured",
+        "Node failures that every Raft group survives while all members work",
+        tolerance.configured as u64,
+    )?;
+    out.gauge(
+        "quorate_tolerated_failures",
+        "Further node failures that every Raft group survives right now",
+        tolerance.now as u64,
+    )
 }
 
 /// Writes one metric after the other.

@@ -22,6 +22,8 @@ mod merge;
 #[cfg(not(madsim))]
 mod metrics;
 #[cfg(not(madsim))]
+mod overview;
+#[cfg(not(madsim))]
 mod page;
 #[cfg(not(madsim))]
 mod server;

@@ -142,7 +142,7 @@ impl<N: Net + Clone + 'static> Server<N> {
     }
 
     fn ready(&self) -> Response<Body> {
-        match self.cluster.node().borrow().why_unready() {
+        match self.cluster.node().borrow().health().why_unready() {
             None => text(StatusCode::OK, "ready"),
             Some(why) => text(StatusCode::SERVICE_UNAVAILABLE, &why),
         }
@@ -152,9 +152,7 @@ impl<N: Net + Clone + 'static> Server<N> {
         let mut node = self.cluster.node().borrow_mut();
         let alerts = node.ledger().active().map(|notice| notice.alert).collect();
         let concerns = Concerns { alerts, certificate: self.certificate() };
-        let numbers = node.numbers();
-        drop(node);
-        let text = metrics::text(numbers, self.cluster.members(), concerns);
+        let text = metrics::text(node.numbers(), node.health(), concerns);
         respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.into())
     }
 

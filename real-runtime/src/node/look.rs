@@ -9,11 +9,10 @@ use crate::monitoring::inquiry::Inquiry;
 use crate::monitoring::machine::Machine;
 use crate::monitoring::traces::Traces;
 use crate::net::Stream;
-use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use broker_core::view::{LATENCY_BOUNDS_US, Latency, NodeView, TraceOf, View};
+use broker_core::view::health::Health;
+use broker_core::view::{LATENCY_BOUNDS_US, Latency, NodeView, SessionView, TraceOf, View, Wanted};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// What the node needs to answer.
@@ -60,16 +59,9 @@ impl<S: Stream> Node<S> {
         self.broker.view().map(View::concerns).unwrap_or_default()
     }
 
-    /// Why the node cannot serve clients now; `None` if it can.
-    pub(crate) fn why_unready(&self) -> Option<String> {
-        if self.stopping {
-            return Some("the node stops".to_owned());
-        }
-        let shards = self.broker.view()?.shards();
-        match shards.iter().filter(|shard| shard.leader.is_none()).count() {
-            0 => None,
-            count => Some(format!("{count} of {} shards have no leader", shards.len())),
-        }
+    /// The health of the cluster as this node observes it.
+    pub(crate) fn health(&self) -> Health {
+        self.broker.view().and_then(View::health).unwrap_or_default()
     }
 
     /// Answers a question.
@@ -83,8 +75,9 @@ impl<S: Stream> Node<S> {
         let Some(view) = self.broker.view() else { return Err("this node shows nothing".to_owned()) };
         Ok(match inquiry {
             Inquiry::Node => self.report(),
+            Inquiry::Health => json!(self.health()),
             Inquiry::Clients(wanted, order) => json!(view.clients(wanted, *order)),
-            Inquiry::Sessions(wanted) => json!(view.sessions(wanted)),
+            Inquiry::Sessions(wanted) => sessions(view, wanted),
             Inquiry::Topics(wanted) => json!(view.topics(wanted)),
             Inquiry::Events(after) => events(*after),
             Inquiry::Trace(..) => unreachable!("it was answered above"),
@@ -130,7 +123,7 @@ impl<S: Stream> Node<S> {
             "disk_total_bytes": machine.disk_total_bytes,
             "disk_used_bytes": machine.disk_used_bytes,
         });
-        json!({ "report": report, "shards": view.shards, "alerts": self.active_alerts() })
+        json!({ "report": report, "shards": view.shards, "health": self.health(), "alerts": self.active_alerts() })
     }
 
     #[cfg(not(madsim))]
@@ -152,13 +145,6 @@ impl<S: Stream> Node<S> {
     /// The time by the clock of the core.
     pub(crate) fn now(&self) -> Instant {
         self.clock.now()
-    }
-
-    /// This node `own`, and the members that are connected to it.
-    pub(crate) fn members_up(&self, own: NodeId) -> BTreeSet<NodeId> {
-        let lost = self.lost_members();
-        let others = self.peers.known().copied().filter(|node| !lost.contains_key(node));
-        others.chain([own]).collect()
     }
 
     /// Publishes a message of the node itself.
@@ -183,6 +169,18 @@ impl<S: Stream> Node<S> {
             self.broker.trace(traces.wanted());
         }
     }
+}
+
+/// Sessions, each with its user if this node leads the session's shard.
+fn sessions(view: &dyn View, wanted: &Wanted) -> Value {
+    let with_user = |session: SessionView| {
+        let mut row = json!(session);
+        if let Some(home) = &session.home {
+            row["home"]["user"] = json!(view.session_user(home.shard, &session.client));
+        }
+        row
+    };
+    json!(view.sessions(wanted).map(with_user))
 }
 
 fn events(after: u64) -> Value {

@@ -36,7 +36,7 @@ const KEY_WAIT: Duration = Duration::from_millis(100);
 /// What the other threads bring.
 #[derive(Debug)]
 enum News {
-    Answer(Answer),
+    Answer(Box<Answer>),
     /// A signal wants the program to end.
     Stop,
 }
@@ -67,7 +67,9 @@ pub(crate) fn run(client: Client, is_once: bool) -> Result<(), Failure> {
     let (ask, questions) = channel();
     let first = state.question();
     thread::spawn(move || {
-        ask::ask_on(&runtime, &client, first, &questions, |answer| news.send(News::Answer(answer)).is_ok());
+        ask::ask_on(&runtime, &client, first, &questions, |answer| {
+            news.send(News::Answer(Box::new(answer))).is_ok()
+        });
     });
     // It sets the terminal back if the program panics.
     let shown = ratatui::try_init().and_then(|mut terminal| show(&mut terminal, state, &comes, &ask));
@@ -102,7 +104,7 @@ fn show(
         }
         for news in news.try_iter() {
             match news {
-                News::Answer(answer) => state.take(answer),
+                News::Answer(answer) => state.take(*answer),
                 News::Stop => return Ok(()),
             }
         }

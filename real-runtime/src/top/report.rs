@@ -1,6 +1,7 @@
 //! What a node answers: the parts that are shown. A node of another version may leave out any
 //! field, or add some.
 
+use broker_core::view::health::{GroupState, Problem, Tolerance};
 use serde::Deserialize;
 
 /// `/api/cluster`.
@@ -13,6 +14,27 @@ pub(super) struct Cluster {
     pub(super) nodes: Vec<Node>,
     pub(super) shards: Vec<Shard>,
     pub(super) alerts: Vec<Alert>,
+    pub(super) architecture: Option<String>,
+    pub(super) health: HealthSummary,
+}
+
+impl Cluster {
+    /// Whether the architecture has quorums. Older versions only name the architecture.
+    pub(super) fn has_quorums(&self) -> bool {
+        let by_name =
+            || self.architecture.as_deref().is_none_or(|name| matches!(name, "ownership" | "single-log"));
+        self.health.has_quorums.unwrap_or_else(by_name)
+    }
+}
+
+/// The judgements of the health model that concern the whole cluster.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct HealthSummary {
+    pub(super) has_quorums: Option<bool>,
+    pub(super) tolerated_failures: Option<Tolerance>,
+    pub(super) problems: Vec<Problem>,
+    pub(super) missing_links: Vec<(u32, u32)>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -21,11 +43,20 @@ pub(super) struct Node {
     pub(super) node: u32,
     /// `up` or `down`.
     pub(super) state: String,
+    /// Whether it has a problem that keeps it from serving.
+    pub(super) is_broken: bool,
     /// `serves`, `drained` or `leaving`.
     pub(super) standing: String,
     /// How long it has been away, if anybody knows.
     pub(super) silent_s: Option<u64>,
     pub(super) report: Option<Report>,
+}
+
+impl Node {
+    /// Whether it is reachable and has no problem.
+    pub(super) fn is_working(&self) -> bool {
+        self.state == "up" && !self.is_broken
+    }
 }
 
 /// What a node counts.
@@ -69,11 +100,14 @@ pub(super) struct Histogram {
 #[serde(default)]
 pub(super) struct Shard {
     pub(super) has_quorum: bool,
+    pub(super) state: GroupState,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Alert {
+    /// Its name.
+    pub(super) alert: String,
     pub(super) text: String,
     pub(super) since_ms: u64,
 }
@@ -107,6 +141,8 @@ pub(super) struct Sessions {
     /// How many match the search, also those that are not listed.
     pub(super) total: u64,
     pub(super) sessions: Vec<Session>,
+    /// False if some shards did not answer, so that totals and queues are lower bounds.
+    pub(super) is_complete: Option<bool>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

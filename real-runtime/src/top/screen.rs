@@ -51,7 +51,12 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &State, theme: Theme) {
     let asking = || format!("asking {}", plain(&state.address));
     frame.render_widget(Line::styled(summary::standing(state).unwrap_or_else(asking), style), standing);
     frame.render_widget(Line::raw(summary::load(state).unwrap_or_default()), load);
-    frame.render_widget(Line::styled(summary::trouble(state).unwrap_or_default(), theme.bad()), trouble);
+    // An old tolerance would mislead, so the reason for old data takes its line.
+    let tolerance = || Line::raw(summary::tolerance(state).unwrap_or_default());
+    frame.render_widget(
+        summary::trouble(state).map_or_else(tolerance, |why| Line::styled(why, theme.bad())),
+        trouble,
+    );
     if state.history.newest().is_some() {
         draw_tables(frame, rest, state, theme);
     }
@@ -85,13 +90,13 @@ fn node_rows(state: &State, theme: Theme, room: usize) -> Vec<(Style, Vec<Value>
     let mut nodes: Vec<_> = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes).collect();
     let mut more = None;
     if nodes.len() > room {
-        nodes.sort_by_key(|node| node.state == "up");
+        nodes.sort_by_key(|node| node.is_working());
         let hidden = nodes.len() - (room - 1);
         nodes.truncate(room - 1);
         more = Some((Style::new(), vec![Value::text("..."), Value::text(&format!("{hidden} more"))]));
     }
     let row = |node: &Node| {
-        let style = if node.state == "up" { Style::new() } else { theme.bad() };
+        let style = if node.is_working() { Style::new() } else { theme.bad() };
         (style, table::node(state, node))
     };
     nodes.into_iter().map(row).chain(more).collect()
@@ -112,10 +117,12 @@ pub(super) fn list_title(state: &State) -> String {
     let (name, sorting) = (state.view.name(), state.sorting());
     let total = Value::Count(state.total);
     let listed = state.rows.len() as u64;
-    let count = match listed < state.total {
-        true => format!("{} of {total}", Value::Count(listed)),
-        false => total.to_string(),
+    let total = match (state.is_complete, state.total) {
+        (true, _) => total.to_string(),
+        (false, 0) => "unknown".to_owned(),
+        (false, _) => format!("at least {total}"),
     };
+    let count = if listed < state.total { format!("{} of {total}", Value::Count(listed)) } else { total };
     let by = state.view.columns()[sorting.column].title;
     let reversed = if sorting.is_reversed { ", reversed" } else { "" };
     let search = match &*state.search {

@@ -33,6 +33,8 @@ pub(super) struct State {
     pub(super) skipped: usize,
     /// How many rows there are, with those that the node has left out.
     pub(super) total: u64,
+    /// False if some shards did not answer, so that the total is a lower bound.
+    pub(super) is_complete: bool,
     /// Clients or sessions, sorted.
     pub(super) rows: Vec<Vec<Value>>,
 }
@@ -118,6 +120,7 @@ impl State {
             is_typing: false,
             skipped: 0,
             total: 0,
+            is_complete: true,
             rows: Vec::new(),
         }
     }
@@ -146,12 +149,12 @@ impl State {
         match (self.view, list) {
             (View::Clients, List::Clients(list)) => {
                 self.clients.add_clients(answer.at_ms, &list);
-                self.total = list.total;
+                (self.total, self.is_complete) = (list.total, true);
                 let row = |client| table::client(client, self.clients.rates(client));
                 self.rows = list.clients.iter().map(row).collect();
             }
             (View::Sessions, List::Sessions(list)) => {
-                self.total = list.total;
+                (self.total, self.is_complete) = (list.total, list.is_complete.unwrap_or(true));
                 self.rows = list.sessions.iter().map(table::session).collect();
             }
             // The user has changed the view since the question.

@@ -1,33 +1,50 @@
 //! The lines above the tables: how the whole cluster is.
 
 use super::history::Latency;
-use super::report::Report;
+use super::report::{Cluster, Node, Report};
 use super::state::State;
 use super::value::Value;
 use crate::plain_text::plain;
+use broker_core::view::health::GroupState;
 
 /// Who is there, and which shards cannot be used.
 pub(super) fn standing(state: &State) -> Option<String> {
     let cluster = state.history.newest()?;
-    let up = cluster.nodes.iter().filter(|node| node.state == "up").count();
-    let without_quorum = cluster.shards.iter().filter(|shard| !shard.has_quorum).count();
+    let up = cluster.nodes.iter().filter(|node| node.is_working()).count();
     let name = cluster.cluster.as_deref().map_or_else(String::new, |name| format!("{}: ", plain(name)));
-    let shards = match (cluster.shards.len(), without_quorum) {
-        (all, 0) => format!("{all} {}, all with a quorum", plural(all, "shard")),
-        (all, some) => format!("{some} of {all} {} WITHOUT QUORUM", plural(all, "shard")),
-    };
-    Some(format!(
-        "{name}{up} of {} {} up, {shards}",
-        cluster.nodes.len(),
-        plural(cluster.nodes.len(), "node")
-    ))
+    let nodes = format!("{name}{up} of {} {} up", cluster.nodes.len(), plural(cluster.nodes.len(), "node"));
+    let all = cluster.shards.len();
+    let shards = plural(all, "shard");
+    Some(match unusable_shards(cluster) {
+        None => nodes,
+        Some((0, 0)) => format!("{nodes}, {all} {shards}, all with a quorum"),
+        Some((0, electing)) => format!("{nodes}, {electing} of {all} {shards} WITHOUT LEADER"),
+        Some((lost, 0)) => format!("{nodes}, {lost} of {all} {shards} WITHOUT QUORUM"),
+        Some((lost, electing)) => {
+            format!("{nodes}, {lost} of {all} {shards} WITHOUT QUORUM, {electing} more without leader")
+        }
+    })
 }
 
-/// Whether nodes or shards are missing.
+/// The numbers of shards without a quorum, and with a quorum but without a leader. `None` if the
+/// architecture has no quorums.
+fn unusable_shards(cluster: &Cluster) -> Option<(usize, usize)> {
+    let shards = || cluster.shards.iter();
+    let electing = shards().filter(|shard| shard.state == GroupState::NoLeader).count();
+    cluster.has_quorums().then(|| (shards().filter(|shard| !shard.has_quorum).count(), electing))
+}
+
+/// How many node failures the cluster tolerates.
+pub(super) fn tolerance(state: &State) -> Option<String> {
+    state.history.newest()?.health.tolerated_failures.as_ref().map(ToString::to_string)
+}
+
+/// Whether nodes, links or shards are missing.
 pub(super) fn is_degraded(state: &State) -> bool {
     state.history.newest().is_some_and(|cluster| {
-        cluster.nodes.iter().any(|node| node.state != "up")
-            || cluster.shards.iter().any(|shard| !shard.has_quorum)
+        !cluster.nodes.iter().all(Node::is_working)
+            || !cluster.health.missing_links.is_empty()
+            || unusable_shards(cluster).is_some_and(|counts| counts != (0, 0))
     })
 }
 
@@ -53,18 +70,23 @@ pub(super) fn load(state: &State) -> Option<String> {
     ))
 }
 
-/// What is wrong, by the rules of the nodes, one line each; the newest first.
+/// Problems of nodes, missing links, and the active alerts, newest first; one line each.
 pub(super) fn alerts(state: &State) -> Vec<String> {
     let Some(cluster) = state.history.newest() else { return Vec::new() };
-    let mut alerts: Vec<_> = cluster.alerts.iter().collect();
-    alerts.sort_by_key(|alert| std::cmp::Reverse(alert.since_ms));
-    alerts
+    let problems = cluster.health.problems.iter().map(|problem| format!("! {}", plain(&problem.to_string())));
+    let links = cluster
+        .health
+        .missing_links
         .iter()
-        .map(|alert| {
-            let for_s = cluster.time_ms.saturating_sub(alert.since_ms) / 1_000;
-            format!("! for {}: {}", Value::Seconds(for_s), Value::text(&alert.text))
-        })
-        .collect()
+        .map(|(one, other)| format!("! nodes {one} and {other} have no link"));
+    // The alert about a problem repeats its text.
+    let mut alerts: Vec<_> = cluster.alerts.iter().filter(|alert| alert.alert != "node_problem").collect();
+    alerts.sort_by_key(|alert| std::cmp::Reverse(alert.since_ms));
+    let alerts = alerts.iter().map(|alert| {
+        let for_s = cluster.time_ms.saturating_sub(alert.since_ms) / 1_000;
+        format!("! for {}: {}", Value::Seconds(for_s), plain(&alert.text))
+    });
+    problems.chain(links).chain(alerts).collect()
 }
 
 /// Why nothing new is shown. `None` if the node answers.

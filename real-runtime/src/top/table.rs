@@ -96,6 +96,7 @@ pub(super) fn node(state: &State, node: &Node) -> Vec<Value> {
 /// The state of a node in a word, and for how long it has been away.
 fn standing(node: &Node) -> String {
     match (&*node.state, &*node.standing) {
+        _ if node.is_broken => "broken".to_owned(),
         ("up", "serves" | "") => "up".to_owned(),
         ("up", standing) => standing.to_owned(),
         (state, _) => match node.silent_s {

@@ -80,6 +80,42 @@ fn what_a_node_does_not_know_is_no_error() {
     );
 }
 
+/// The text for one answer, with the list of sessions.
+fn text_of(cluster: &str, sessions: &str) -> String {
+    let mut state = State::new("127.0.0.1:9883".to_owned());
+    state.press(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));
+    let sessions = List::Sessions(serde_json::from_str(sessions).expect("sessions"));
+    state.take(Answer { at_ms: 0, said: Ok((serde_json::from_str(cluster).expect("a cluster"), sessions)) });
+    text(&state)
+}
+
+#[test]
+fn architectures_without_quorums_lack_none() {
+    for said in [r#""health": {"has_quorums": false}"#, r#""architecture": "flooding""#] {
+        let nodes = r#""nodes": [{"node": 1, "state": "up"}, {"node": 2, "state": "down"}]"#;
+        let text = text_of(&format!(r#"{{{said}, {nodes}, "shards": [{{"has_quorum": false}}]}}"#), "{}");
+        assert!(text.starts_with("1 of 2 nodes up\n") && !text.to_lowercase().contains("quorum"), "{text}");
+    }
+}
+
+#[test]
+fn tolerance_problems_and_unknown_totals_are_shown() {
+    let cluster = r#"{"nodes": [{"node": 1, "state": "up", "is_broken": true}],
+        "shards": [{"has_quorum": true, "state": "no_leader"}],
+        "health": {"tolerated_failures": {"configured": 2, "now": 0},
+                   "problems": [{"node": 1, "text": "why"}], "missing_links": [[2, 3]]}}"#;
+    let text = text_of(cluster, r#"{"total": 0, "is_complete": false}"#);
+    for expected in [
+        "0 of 1 node up, 1 of 1 shard WITHOUT LEADER\n",
+        "\ntolerates 2 node failures as configured, 0 right now\n",
+        "   1  broken",
+        "\n! node 1 cannot serve: why\n! nodes 2 and 3 have no link\n",
+        "\nsessions: unknown,",
+    ] {
+        assert!(text.contains(expected), "{expected:?} in {text}");
+    }
+}
+
 #[test]
 fn no_size_is_too_small_and_nothing_is_drawn_that_no_colour_forbids() {
     let state = after(&[]);

@@ -11,7 +11,8 @@ use ratatui::text::Span;
 pub(super) fn text(state: &State) -> String {
     let nodes = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes);
     let nodes: Vec<_> = nodes.map(|node| table::node(state, node)).collect();
-    let lines = [summary::standing(state), summary::load(state)].into_iter().flatten();
+    let lines =
+        [summary::standing(state), summary::load(state), summary::tolerance(state)].into_iter().flatten();
     let mut parts: Vec<String> = lines.collect();
     parts.push(String::new());
     parts.push(columns_of(&table::NODES, &nodes));

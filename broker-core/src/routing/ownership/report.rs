@@ -5,6 +5,7 @@ use crate::base::ids::{NodeId, ShardId};
 use crate::message::Message;
 use crate::session::{Gateway, Led};
 use crate::shard::Machine;
+use crate::view::health::GroupHealth;
 use crate::view::{ShardHeld, ShardView};
 
 impl Ownership {
@@ -22,16 +23,10 @@ impl Ownership {
     /// All shards, as this node knows them. `held` says what there is to see of the machines of those
     /// that it leads.
     pub fn shards(&self, held: fn(&Machine) -> ShardHeld) -> Vec<ShardView> {
-        let known = self.placement.all().zip(&self.leaders);
-        known.map(|(shard, known)| self.shard_view(shard, *known, held)).collect()
+        self.placement.all().map(|shard| self.shard_view(shard, held)).collect()
     }
 
-    fn shard_view(
-        &self,
-        shard: ShardId,
-        (leader, term): (Option<NodeId>, u64),
-        held: fn(&Machine) -> ShardHeld,
-    ) -> ShardView {
+    fn shard_view(&self, shard: ShardId, held: fn(&Machine) -> ShardHeld) -> ShardView {
         let led = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some());
         let held = led.map(|replica| {
             let connected = |node: &NodeId| *node == self.node || self.up.contains(node);
@@ -39,9 +34,8 @@ impl Ownership {
             let behind = behind.map(|(node, entries)| (node, connected(&node).then_some(entries)));
             ShardHeld { behind: behind.collect(), ..held(&replica.machine) }
         });
-        // It may have stopped leading without having heard of another leader.
-        let other = leader.filter(|leader| *leader != self.node);
-        ShardView { shard, leader: if held.is_some() { Some(self.node) } else { other }, term, held }
+        let GroupHealth { leader, term, .. } = self.group_health(shard);
+        ShardView { shard, leader: if held.is_some() { Some(self.node) } else { leader }, term, held }
     }
 
     /// Whether a shard has not answered yet to an earlier report.

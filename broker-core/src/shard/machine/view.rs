@@ -2,9 +2,16 @@
 
 use super::Machine;
 use crate::message::is_node;
+use crate::shard::Owner;
 use crate::shard::session::SessionRecord;
 use crate::topic::TopicFilter;
 use crate::view::{FullestQueue, RetainedView, SessionHome, SessionView, ShardHeld, Wanted, beginning};
+use bytestring::ByteString;
+
+/// The topics that nodes publish about themselves.
+fn system_topics() -> TopicFilter {
+    TopicFilter::parse(&ByteString::from_static("$SYS/#")).expect("a valid filter")
+}
 
 impl Machine {
     /// Totals. How far the replicas are behind, only the leader's replica knows.
@@ -22,12 +29,27 @@ impl Machine {
             sessions,
             away,
             subscriptions,
-            retained: self.retained.len() as u64,
+            retained: self.retained_of_clients() as u64,
             messages: self.log.len() as u64,
             queued_messages,
             queued_bytes,
             fullest: self.fullest(),
             ..ShardHeld::default()
+        }
+    }
+
+    /// The number of retained messages outside `$SYS`.
+    pub(crate) fn retained_of_clients(&self) -> usize {
+        let mut system = 0;
+        self.retained.for_each_match(&system_topics(), |_, _| system += 1);
+        self.retained.len() - system
+    }
+
+    /// The user who owns the session of `client`.
+    pub(crate) fn user_of(&self, client: &str) -> Option<ByteString> {
+        match self.owner(self.incarnation_of(client)?)? {
+            Owner::User(name) => Some(name.clone()),
+            Owner::Anonymous => None,
         }
     }
 
@@ -63,9 +85,15 @@ impl Machine {
         own.chain(others)
     }
 
-    /// The retained messages whose topic or publisher is looked for.
+    /// The retained messages whose topic or publisher is looked for. Only a search finds those
+    /// under `$SYS`, so that the unfiltered list agrees with the count of retained messages.
     pub fn retained_view<'m>(&'m self, wanted: &'m Wanted) -> impl Iterator<Item = RetainedView> + 'm {
-        let messages = self.retained.iter().map(|(_, offset)| self.log.get(*offset));
+        let hidden = wanted.search.is_empty().then(system_topics);
+        let shown = self
+            .retained
+            .iter()
+            .filter(move |(topic, _)| !hidden.as_ref().is_some_and(|hidden| hidden.matches(topic)));
+        let messages = shown.map(|(_, offset)| self.log.get(*offset));
         let found = messages.filter(|message| wanted.includes([message.topic.as_str(), &*message.publisher]));
         found.map(|message| RetainedView {
             topic: message.topic.as_str().into(),

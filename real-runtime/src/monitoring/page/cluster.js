@@ -1,38 +1,27 @@
-// What an answer of `api/cluster` means. An older node may leave fields out.
+// Prepares an answer of `api/cluster` for display. The node has made all judgements.
 
 const CLOSE_MS = 5000;
 const began = new Map(); // node to when it went down
 
-/**
- * The answer with these fields in any case, whatever the node's version:
- * - nodes have `isUp`, `standing`, `weight`, and if they are down `since`, where it is known;
- * - shards have `replicas`, and a `state`: `led`, `electing` (nobody leads for a moment) or `lost`
- *   (there is no quorum). Only those that are led have a `leader`.
- */
-export function understood(answer) {
-  const nodes = (answer.nodes ?? []).map(node => {
-    const { state, standing = "serves", weight = 1 } = node;
-    return { ...node, isUp: state !== "down", standing, weight, since: downSince(node, answer.time_ms) };
-  });
-  const up = new Set(nodes.filter(node => node.isUp).map(node => node.node));
-  const shards = (answer.shards ?? []).map(shard => {
-    const state = stateOf(shard, up);
-    return { ...shard, replicas: shard.replicas ?? [], state, leader: state === "led" ? shard.leader : null };
-  });
-  // Nodes that share nothing have a shard each.
-  const isShared = nodes.length === 1 || shards.some(shard => shard.replicas.length !== 1);
-  return { ...answer, nodes, shards: isShared ? shards : [], alerts: answer.alerts ?? [] };
-}
+const SHARD_STATES = { led: "led", no_quorum: "lost" };
 
 /**
- * Nodes learn only after a while that others are gone, or that there is a new leader. So what counts
- * is whether most replicas are at nodes that are up.
+ * The answer with these additional fields:
+ * - nodes have `isUp`, and if they are down `since`, where it is known. A node with a problem counts
+ *   as up, because it runs, and has the `standing` "broken";
+ * - shards have a `state`: `led`, `electing` (a quorum, but no leader) or `lost` (no quorum).
  */
-function stateOf({ leader = null, has_quorum = leader !== null, replicas = [] }, up) {
-  const reached = replicas.filter(replica => up.has(replica.node)).length;
-  const hasQuorum = replicas.length ? reached * 2 > replicas.length : has_quorum;
-  if (!hasQuorum) return "lost";
-  return up.has(leader) ? "led" : "electing";
+export function understood(answer) {
+  const nodes = answer.nodes.map(node => ({
+    ...node,
+    isUp: node.state !== "down" || node.is_broken,
+    standing: node.is_broken ? "broken" : node.standing,
+    since: downSince(node, answer.time_ms),
+  }));
+  const shards = answer.shards.map(shard => ({ ...shard, state: SHARD_STATES[shard.state] ?? "electing" }));
+  // Nodes that share nothing have a shard each.
+  const isShared = answer.health.has_quorums || nodes.length === 1;
+  return { ...answer, nodes, shards: isShared ? shards : [] };
 }
 
 /** Successive answers differ by their rounding, so the first one counts. */

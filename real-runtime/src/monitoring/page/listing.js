@@ -79,9 +79,11 @@ export class Listing {
       const rows = answer[table.rows] ?? [];
       const total = answer[table.total] ?? rows.length;
       this.fill(table, rows);
+      const isPartial = answer.is_complete === false;
+      const all = isPartial ? (total ? `at least ${count(total)}` : "unknown number of") : count(total);
       return {
         isAll: rows.length >= total,
-        text: `${rows.length < total ? `${count(rows.length)} of ` : ""}${count(total)} ${table.what}`,
+        text: `${rows.length < total ? `${count(rows.length)} of ` : ""}${all} ${table.what}`,
       };
     });
     const isAll = found.every(({ isAll }) => isAll);

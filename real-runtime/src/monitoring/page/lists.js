@@ -88,7 +88,7 @@ export const lists = trace => ({
   },
   topics: {
     path: "topics",
-    hint: "Search topics",
+    hint: "Search topics, also $SYS",
     tables: [
       {
         rows: "retained",

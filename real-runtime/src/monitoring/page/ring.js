@@ -143,7 +143,7 @@ function label(arc, answer, compact) {
   const side = Math.sin(angle);
   const leads = answer.shards.length ? `leads ${arc.shards.length}` : "";
   const [name, ...more] = !arc.node
-    ? [arc.kind === "lost" ? "no quorum" : "electing", many(arc.shards.length, "shard")]
+    ? [arc.kind === "lost" ? "no quorum" : "no leader", many(arc.shards.length, "shard")]
     : arc.kind === "down"
       ? [`node ${arc.node.node}`, "is down", ...(arc.node.since ? [`since ${since(arc.node.since)}`] : [])]
       : [`node ${arc.node.node}`, arc.kind === "aside" ? arc.node.standing : leads];
@@ -172,8 +172,8 @@ function frame(label) {
 }
 
 /** The sum of it all. */
-function middle({ shards, nodes }) {
-  const lines = [...summary(shards, nodes), ...furthestBehind(shards)];
+function middle({ shards, nodes, health }) {
+  const lines = [...summary(health.has_quorums ? shards : [], nodes), ...furthestBehind(shards)];
   return lines.map(([kind, said], i) => {
     const y = (i ? 10 + i * 18 : 0) - lines.length * 6;
     return draw("text", { x: 0, y, class: `middle ${kind}` }, `${said}`);

@@ -5,13 +5,15 @@ import { bytes, count } from "./numbers.js";
 import { BEHIND } from "./ring.js";
 
 const NUMBER = { class: "number" };
+/** Reads a number that only the leader of a shard reports. */
+const known = (name, show) => shard => (shard[name] === null ? "unknown" : show(shard[name]));
 const COLUMNS = [
   { name: "Shard", read: shard => `${shard.shard}` },
   { name: "Leader", read: leader },
   { name: "Replicas on nodes", read: replicas },
-  { name: "Sessions", look: NUMBER, read: shard => count(shard.sessions) },
-  { name: "Queued", look: NUMBER, title: "messages in queues", read: shard => count(shard.messages) },
-  { name: "Size", look: NUMBER, title: "of these messages", read: shard => bytes(shard.bytes) },
+  { name: "Sessions", look: NUMBER, read: known("sessions", count) },
+  { name: "Queued", look: NUMBER, title: "messages in queues", read: known("messages", count) },
+  { name: "Size", look: NUMBER, title: "of these messages", read: known("bytes", bytes) },
 ];
 
 /** Every shard of an answer, those without a quorum or a leader first. */
@@ -51,13 +53,13 @@ export function pointOut(table, number) {
 }
 
 function leader(shard) {
-  return { led: `node ${shard.leader}`, electing: "electing", lost: "no quorum" }[shard.state];
+  return { led: `node ${shard.leader}`, electing: "no leader", lost: "no quorum" }[shard.state];
 }
 
 /** "2, 3 (unreachable)": those that follow the leader, by their nodes. */
 function replicas(shard) {
   const state = ({ behind }) => {
-    if (shard.state !== "led") return "";
+    if (shard.sessions === null) return ""; // no leader has reported
     if (behind === null) return " (unreachable)";
     return behind >= BEHIND ? ` (${count(behind)} behind)` : "";
   };

@@ -7,32 +7,46 @@ import { listed, many, since } from "./numbers.js";
  * follows from it.
  */
 export function judge(answer) {
-  const { nodes, shards } = answer;
+  const { nodes, health } = answer;
+  const shards = health.has_quorums ? answer.shards : [];
   const down = nodes.filter(node => !node.isUp);
-  const aside = nodes.filter(node => node.isUp && node.standing !== "serves");
+  const aside = nodes.filter(node => node.isUp && !node.is_broken && node.standing !== "serves");
   const lost = shards.filter(shard => shard.state === "lost").length;
   const electing = shards.filter(shard => shard.state === "electing").length;
   const isDown = down.length ? `${downs(down)}.` : "";
   const isAside = aside.map(node => `Node ${node.node} is ${node.standing}.`).join(" ");
-  const elects = electing ? `${many(electing, "shard")} ${electing === 1 ? "elects" : "elect"} a leader` : "";
-  const judged = (grave, headline, ...rest) => ({ grave, headline, rest: rest.filter(Boolean).join(" ") });
+  const elects = electing ? `${many(electing, "shard")} ${electing === 1 ? "has" : "have"} no leader` : "";
+  const problems = health.problems.map(({ node, text }) => `Node ${node}: ${text}.`).join(" ");
+  const links = health.missing_links.map(([one, other]) => `${one} and ${other}`).join(", ");
+  const noLinks = links && `No link between nodes ${links}`;
+  const meta = health.meta_group === "no_quorum" ? "The meta group has no quorum: the membership cannot change." : "";
+  const judged = (grave, headline, ...rest) => ({
+    grave,
+    headline,
+    rest: [...rest, isAside !== `${headline}.` && isAside, tolerance(health)].filter(Boolean).join(" "),
+  });
+  const others = [problems, noLinks && `${noLinks}.`, !lost && meta];
 
-  if (lost)
-    return judged(
-      "bad",
-      `${withoutQuorum(lost, shards)} clients cannot publish or subscribe`,
-      isDown,
-      isAside,
-    );
-  if (down.length) {
-    const left = shards.length ? allHaveQuorum(shards, "still ") : "The others serve.";
-    return judged("bad", downs(down), left, elects && `${elects}.`, isAside);
+  if (lost) return judged("bad", `${withoutQuorum(lost, shards)} clients cannot publish or subscribe`, isDown, ...others);
+  if (problems) {
+    const broken = [...new Set(health.problems.map(({ node }) => node))];
+    const headline = `${broken.length > 1 ? "Nodes" : "Node"} ${listed(broken)} cannot serve`;
+    return judged("bad", headline, ...others, isDown, elects && `${elects}.`);
   }
-  if (electing) return judged("warn", elects, "Their clients wait until it is there.", isAside);
+  if (down.length) {
+    const left = shards.length ? allHaveQuorum(shards, "still ") : `${down.length > 1 ? "Their" : "Its"} sessions are unavailable.`;
+    return judged("bad", downs(down), left, elects && `${elects}.`, ...others);
+  }
+  if (noLinks) return judged("bad", noLinks, elects && `${elects}.`, meta);
+  if (electing) return judged("warn", elects, "Their clients wait until one is elected.", meta);
   if (aside.length) return judged("warn", isAside.replace(/\.$/, ""), shards.length && allHaveQuorum(shards));
   if (nodes.length === 1)
     return judged("good", "The node serves", "It stands alone: nobody takes over if it fails.");
   return judged("good", `All ${nodes.length} nodes serve`, shards.length && allHaveQuorum(shards));
+}
+
+function tolerance({ tolerated_failures: tolerated }) {
+  return tolerated && `Tolerates ${many(tolerated.configured, "node failure")} as configured, ${tolerated.now} right now.`;
 }
 
 function allHaveQuorum({ length }, still = "") {
@@ -45,11 +59,17 @@ function withoutQuorum(lost, shards) {
   return lost === 1 ? "1 shard has no quorum: its" : `${lost} shards have no quorum: their`;
 }
 
-/** How much there is of everything, in a line. */
+/** How much there is of everything, in a line. Only leaders report sessions and their subscriptions. */
 export function totals(answer) {
   const sum = name => answer.nodes.reduce((sum, { report }) => sum + (report?.[name] ?? 0), 0);
-  const names = ["connection", "session", "subscription"];
-  return names.map(name => many(sum(`${name}s`), name)).join(" · ");
+  const total = (name, isComplete) => {
+    const count = sum(`${name}s`);
+    if (isComplete) return many(count, name);
+    return count ? `at least ${many(count, name)}` : `${name}s unknown`;
+  };
+  const allAnswer = answer.nodes.every(node => node.report || !node.isUp);
+  const { is_complete } = answer.health;
+  return [total("connection", allAnswer), total("session", is_complete), total("subscription", is_complete)].join(" · ");
 }
 
 /**

@@ -1,0 +1,100 @@
+//! The health of one Raft group.
+
+use crate::base::ids::{NodeId, ShardId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Whether a Raft group can commit entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum GroupState {
+    /// A leader serves.
+    Led,
+    /// A majority of the voters is reachable, but no leader is. An election usually ends this.
+    NoLeader,
+    /// No majority of the voters is reachable.
+    NoQuorum,
+    /// A majority of the voters is reachable, and the observer's version does not report leaders.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// A shard, or the meta group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct GroupHealth {
+    /// The shard, or [`META`](crate::cluster::META).
+    pub group: ShardId,
+    /// Whether it can commit entries.
+    pub state: GroupState,
+    /// The leader, if the state is [`GroupState::Led`].
+    pub leader: Option<NodeId>,
+    /// The latest term in which a leader is known to have served.
+    pub term: u64,
+    /// The voters. Empty until the observer has joined its cluster.
+    pub voters: Vec<NodeId>,
+    /// In a joint configuration, the old voters, of which a majority is needed too.
+    pub outgoing: Vec<NodeId>,
+    /// The voters that the leader reaches; without a leader, those that the observer reaches.
+    pub reachable: BTreeSet<NodeId>,
+}
+
+impl GroupHealth {
+    /// A group without a leader.
+    pub(crate) fn new(
+        group: ShardId,
+        voters: &[NodeId],
+        outgoing: &[NodeId],
+        is_reachable: impl Fn(NodeId) -> bool,
+    ) -> Self {
+        let reachable = voters.iter().chain(outgoing).copied().filter(|voter| is_reachable(*voter)).collect();
+        let (voters, outgoing) = (voters.to_vec(), outgoing.to_vec());
+        let mut health = GroupHealth { group, voters, outgoing, reachable, ..GroupHealth::default() };
+        health.set_leader(None);
+        health
+    }
+
+    /// Sets the leader, and the state that follows.
+    pub(crate) fn set_leader(&mut self, leader: Option<NodeId>) {
+        self.leader = leader;
+        self.state = match leader {
+            Some(_) => GroupState::Led,
+            None if self.reachable_spare().is_some() => GroupState::NoLeader,
+            None => GroupState::NoQuorum,
+        };
+    }
+
+    /// The observer cannot reach `peer` after all.
+    pub(super) fn lose(&mut self, peer: NodeId) {
+        if self.leader.is_none_or(|leader| leader == peer) {
+            self.reachable.remove(&peer);
+            self.set_leader(None);
+        }
+    }
+
+    /// Whether the group is known to have no leader.
+    pub fn is_leaderless(&self) -> bool {
+        matches!(self.state, GroupState::NoLeader | GroupState::NoQuorum)
+    }
+
+    /// [`GroupHealth::spare_voters`] among the reachable voters.
+    pub(super) fn reachable_spare(&self) -> Option<usize> {
+        self.spare_voters(|voter| self.reachable.contains(&voter))
+    }
+
+    /// How many working voters exceed a majority. `None` if they are no majority.
+    pub(super) fn spare_voters(&self, works: impl Fn(NodeId) -> bool) -> Option<usize> {
+        let spare = |voters: &[NodeId]| {
+            voters.iter().filter(|voter| works(**voter)).count().checked_sub(voters.len() / 2 + 1)
+        };
+        // `None` is the minimum.
+        if self.outgoing.is_empty() {
+            spare(&self.voters)
+        } else {
+            spare(&self.voters).min(spare(&self.outgoing))
+        }
+    }
+}

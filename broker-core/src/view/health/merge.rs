@@ -1,0 +1,67 @@
+//! Merges the observations of several nodes into the health of the cluster.
+
+use super::{GroupHealth, GroupState, Health, Problem};
+use crate::base::ids::NodeId;
+
+impl Health {
+    /// The health of the cluster, from the observations of all nodes that answered. The first
+    /// observation supplies the observer, its own state, and the list of members and groups.
+    ///
+    /// A member is reachable if another member has a link to it, whether or not it answered itself.
+    /// Nodes with a problem may hold a wrong picture of the cluster, so only their problems count.
+    pub fn merge(observations: &[Health]) -> Health {
+        let mut merged = observations.first().cloned().unwrap_or_default();
+        merged.problems = problems(observations);
+        let mut trusted: Vec<&Health> =
+            observations.iter().filter(|one| !merged.is_broken(one.node)).collect();
+        if trusted.is_empty() {
+            trusted = observations.iter().collect();
+        }
+        let is_reachable = |member: &NodeId| {
+            let mut others = trusted.iter().filter(|other| other.node != *member).peekable();
+            others.peek().is_none() || others.any(|other| other.reachable.contains(member))
+        };
+        merged.reachable = merged.members.iter().copied().filter(is_reachable).collect();
+        let works = |node: &NodeId| merged.reachable.contains(node) && !merged.is_broken(*node);
+        let missing = trusted.iter().filter(|one| works(&one.node)).flat_map(|one| {
+            one.unreachable().filter(works).map(|peer| (one.node.min(peer), one.node.max(peer)))
+        });
+        merged.missing_links = missing.collect();
+        for group in &mut merged.groups {
+            if let Some(best) = best_informed(group, &trusted) {
+                group.clone_from(best);
+            }
+        }
+        merged
+    }
+}
+
+/// Each kind of problem once for each node, preferably in the words of that node.
+fn problems(observations: &[Health]) -> Vec<Problem> {
+    let mut all: Vec<(&Problem, bool)> = observations
+        .iter()
+        .flat_map(|one| one.problems.iter().map(|problem| (problem, problem.node != one.node)))
+        .collect();
+    all.sort_by_key(|&(problem, is_second_hand)| (problem.node, &problem.kind, is_second_hand));
+    all.dedup_by_key(|&mut (problem, _)| (problem.node, &problem.kind));
+    all.into_iter().map(|(problem, _)| problem.clone()).collect()
+}
+
+/// The observation of a group by its latest leader, or else by the voter that reaches most others.
+fn best_informed<'h>(group: &GroupHealth, observations: &[&'h Health]) -> Option<&'h GroupHealth> {
+    let seen: Vec<(NodeId, &GroupHealth)> = observations
+        .iter()
+        .filter_map(|one| Some((one.node, one.groups.iter().find(|other| other.group == group.group)?)))
+        .collect();
+    let is_denied = |leader: NodeId| {
+        seen.iter().any(|(node, own)| {
+            *node == leader && own.state != GroupState::Unknown && own.leader != Some(leader)
+        })
+    };
+    let credible = seen.iter().filter(|(_, seen)| !seen.leader.is_some_and(is_denied));
+    let best = credible.max_by_key(|(node, seen)| {
+        let led = seen.leader.map(|leader| (seen.term, leader == *node));
+        (led, seen.voters.contains(node), seen.reachable_spare(), seen.state != GroupState::Unknown)
+    });
+    best.map(|(_, seen)| *seen)
+}

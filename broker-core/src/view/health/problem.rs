@@ -1,0 +1,144 @@
+//! The part of a node's health that follows from events: problems, and dropped messages.
+//!
+//! To add a kind of problem, add an arm to [`HealthLog::note`]. Every consumer of the health model
+//! handles all kinds alike.
+
+use crate::base::ids::NodeId;
+use crate::event::{DropReason, Event};
+use bytestring::ByteString;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// A fault that keeps a running node from serving until an operator acts. The node is not ready,
+/// does not count towards the failure tolerance, and raises the alert `node_problem`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Problem {
+    /// The node that cannot serve.
+    pub node: NodeId,
+    /// A stable name for programs, such as `data_lost`.
+    pub kind: String,
+    /// The cause and the remedy, in one line.
+    pub text: String,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {} cannot serve: {}", self.node, self.text)
+    }
+}
+
+/// Messages of clients that a node has dropped at full queues since its process started.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct QueueDrops {
+    /// Their number.
+    pub count: u64,
+    /// The client identifier of the latest queue. `None` for the queue of a node's clean sessions.
+    pub last_client: Option<ByteString>,
+}
+
+impl QueueDrops {
+    /// Adds the drops of another log.
+    pub(crate) fn add(&mut self, other: &QueueDrops) {
+        self.count += other.count;
+        self.last_client = self.last_client.take().or_else(|| other.last_client.clone());
+    }
+}
+
+/// The node that has a problem, which also determines how long the problem stays in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    /// This node, until its process ends.
+    Own,
+    /// This node, according to a peer that refuses it. The peer judges each new link again.
+    RefusedBy(NodeId),
+    /// A peer that this node refuses, until the link ends.
+    Peer(NodeId),
+}
+
+/// Collects the events that concern a node's health.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct HealthLog {
+    /// The text of each current problem, by subject and kind.
+    problems: BTreeMap<(Subject, &'static str), String>,
+    queue_drops: QueueDrops,
+}
+
+impl HealthLog {
+    /// Records an event, if it concerns the node's health.
+    pub(crate) fn note(&mut self, event: &Event) {
+        const REPLACE: &str =
+            "restore its current data directory, or replace it with `quorate members replace`";
+        const UPGRADE: &str = "start the newer program that the other members run";
+        let (subject, kind, text) = match event {
+            // The node's own reports and alerts were never acknowledged to a client. Counting them
+            // would let the end of an alert raise it again.
+            Event::Dropped { reason: DropReason::QueueFull, client_id, topic, .. }
+                if !topic.starts_with("$SYS/") =>
+            {
+                self.queue_drops =
+                    QueueDrops { count: self.queue_drops.count + 1, last_client: client_id.clone() };
+                return;
+            }
+            Event::StrangerRefused { peer, why } => {
+                (Subject::Peer(*peer), "data_lost", format!("{why}; {REPLACE}"))
+            }
+            Event::TakenForStranger { peer, why } => {
+                (Subject::RefusedBy(*peer), "data_lost", format!("{why}; {REPLACE}"))
+            }
+            Event::PeerProgramTooOld { peer, level, newest } => (
+                Subject::Peer(*peer),
+                "program_too_old",
+                format!(
+                    "its program knows levels up to {newest}, but the cluster uses level {level}; {UPGRADE}"
+                ),
+            ),
+            Event::ProgramTooOld { level, newest } => (
+                Subject::Own,
+                "program_too_old",
+                format!(
+                    "its program knows levels up to {newest}, but the cluster uses level {level}; {UPGRADE}"
+                ),
+            ),
+            _ => return,
+        };
+        self.problems.insert((subject, kind), text);
+    }
+
+    /// Forgets the refusals on the link to `peer`, which has ended.
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
+        self.problems
+            .retain(|(subject, _), _| ![Subject::Peer(peer), Subject::RefusedBy(peer)].contains(subject));
+    }
+
+    /// The current problems, each kind once for each node. `own` is this node.
+    pub(super) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
+        let by_node = self.problems.iter().map(|((subject, kind), text)| match subject {
+            Subject::Own | Subject::RefusedBy(_) => ((own, *kind), text),
+            Subject::Peer(peer) => ((*peer, *kind), text),
+        });
+        let distinct: BTreeMap<_, _> = by_node.collect();
+        distinct.into_iter().map(|((node, kind), text)| Problem {
+            node,
+            kind: kind.to_owned(),
+            text: text.clone(),
+        })
+    }
+
+    /// The peers that refuse this node.
+    pub(super) fn refusing_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.problems.keys().filter_map(|(subject, _)| match subject {
+            Subject::RefusedBy(peer) => Some(*peer),
+            Subject::Own | Subject::Peer(_) => None,
+        })
+    }
+
+    /// The messages dropped at full queues.
+    pub(crate) fn queue_drops(&self) -> &QueueDrops {
+        &self.queue_drops
+    }
+}

@@ -1,0 +1,33 @@
+//! Records the health that a member reports, so that a checker can compare it with the truth.
+//!
+//! Sampling schedules nothing and draws no random numbers, so it does not change a run.
+
+use crate::history::{HEALTH_SAMPLE_PERIOD, What};
+use crate::stage::Stage;
+use broker_core::face::Broker;
+use broker_core::time::Instant;
+use broker_core::view::View;
+use broker_core::view::health::Health;
+
+/// Samples the health of one process.
+#[derive(Debug, Default)]
+pub(super) struct HealthSampler {
+    next_at: Instant,
+    recorded: Option<Health>,
+}
+
+impl HealthSampler {
+    /// Takes a sample if one is due. Called after each turn. Only members of clusters with quorums
+    /// are sampled: their heartbeats guarantee several turns a second.
+    pub(super) fn sample(&mut self, broker: &dyn Broker, stage: &mut Stage) {
+        if stage.now() < self.next_at || broker.directory().is_none() {
+            return;
+        }
+        self.next_at = stage.now() + HEALTH_SAMPLE_PERIOD;
+        let health = broker.view().and_then(View::health);
+        if let Some(health) = health.filter(|health| self.recorded.as_ref() != Some(health)) {
+            stage.record(What::Health(Box::new(health.clone())));
+            self.recorded = Some(health);
+        }
+    }
+}
