@@ -20,6 +20,7 @@ use crate::session::outbound::drop_event;
 use crate::session::{Gateway, Parts};
 use crate::shard::{Effect, Machine, QueueLimits, SnapshotError};
 use crate::topic::TopicName;
+use crate::view::health::Health;
 use crate::view::{
     ClientOrder, ClientView, Found, NodeView, SessionView, ShardHeld, ShardView, TopicsView, TraceOf, Traced,
     View, Wanted,
@@ -335,7 +336,10 @@ impl Broker for Node {
             Input::SnapshotStored { .. } => self.routing.on_snapshot(true),
             Input::PeerUp { peer } => self.routing.on_peer_up(peer, &mut self.gateway),
             Input::PeerFrame { peer, frame } => self.routing.on_peer_frame(peer, &frame, &mut self.gateway),
-            Input::PeerDown { peer } => self.routing.on_peer_down(peer, &mut self.gateway),
+            Input::PeerDown { peer } => {
+                self.gateway.forget_refusals(peer);
+                self.routing.on_peer_down(peer, &mut self.gateway);
+            }
             Input::ChangeMembers { request, change } => {
                 self.routing.on_change(request, change, &mut self.gateway);
             }
@@ -469,5 +473,13 @@ impl View for Node {
 
     fn topics(&self, wanted: &Wanted) -> TopicsView {
         routing::topics(&self.routing.led_machines(), self.gateway.clean_filters(), wanted)
+    }
+
+    fn health(&self) -> Option<Health> {
+        Some(self.gateway.health(self.routing.health(self.id)))
+    }
+
+    fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString> {
+        self.routing.led_machines().into_iter().find(|machine| machine.shard() == shard)?.user_of(client)
     }
 }

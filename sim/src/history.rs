@@ -17,9 +17,13 @@ pub use packet::{
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::level::Level;
-use broker_core::time::Instant;
+use broker_core::time::{Duration, Instant};
+use broker_core::view::health::Health;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+/// How often the simulator asks a running node for its health.
+pub const HEALTH_SAMPLE_PERIOD: Duration = Duration::from_millis(500);
 
 /// A client of the scenario, identified by its position in `Scenario::clients`. Several clients may
 /// share one MQTT client identifier.
@@ -213,6 +217,9 @@ pub enum What {
         /// The members, in the order of their names.
         members: Vec<NodeId>,
     },
+    /// The health that a node of a cluster reports from now on. The simulator samples it every
+    /// [`HEALTH_SAMPLE_PERIOD`], and records changes.
+    Health(Box<Health>),
 }
 
 /// Who ended a connection.

@@ -1,6 +1,7 @@
 //! A node: a machine with a disk and clocks. While the node is up, a process runs on the machine.
 
 mod flush;
+mod health;
 mod process;
 mod rights;
 

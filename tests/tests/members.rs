@@ -230,7 +230,7 @@ fn row(cluster: &Cluster, node: u8, standing: &str, replicas: usize, share: &str
 /// What `quorate members` prints, where everything is where it should be.
 fn table(printed: &Finished) -> BTreeMap<u8, Row> {
     let (title, rows, last) = match &printed.lines[..] {
-        [title, rows @ .., last] => (title, rows, last),
+        [title, rows @ .., tolerance, last] if tolerance.starts_with("tolerates ") => (title, rows, last),
         other => panic!("{other:?}"),
     };
     assert!(title.starts_with("node  address ") && last == SETTLED, "{printed:?}");

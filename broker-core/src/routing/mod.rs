@@ -23,6 +23,7 @@ use crate::face::{Output, Room};
 use crate::message::Message;
 use crate::session::{Gateway, Intent, Led};
 use crate::shard::Machine;
+use crate::view::health::Health;
 use crate::view::{ShardHeld, ShardView};
 use bytes::Bytes;
 
@@ -119,6 +120,11 @@ pub trait Architecture {
             held: Some(ShardHeld { behind: [(own, Some(0))].into(), ..held(machine) }),
         };
         self.led_machines().into_iter().map(view).collect()
+    }
+
+    /// The members and Raft groups, as this node `own` observes them.
+    fn health(&self, own: NodeId) -> Health {
+        Health::unreplicated(own, [])
     }
 
     /// Whether an earlier report is not complete yet.

@@ -11,6 +11,7 @@ mod acknowledgements;
 mod delivery;
 mod expiry;
 mod flow;
+mod health;
 mod levels;
 mod liveness;
 mod memory;
@@ -134,6 +135,7 @@ pub const ALL: &[Checker] = &[
     delivery::PACKETS_IN_TURN,
     waiting::ANSWERED_IN_TIME,
     delivery::HEARD_OUT,
+    health::TRUE_HEALTH,
 ];
 
 /// Judges a run by all checkers, in the order of their numbers.

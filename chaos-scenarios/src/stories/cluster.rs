@@ -23,6 +23,7 @@ mod many;
 mod members;
 mod passing;
 mod queued;
+mod quorum_loss;
 mod recovered;
 mod refused_will;
 mod restarts;
@@ -103,6 +104,7 @@ const OWN: [Story; 56] = [
     super::unseen_refusal::IN_CLUSTER,
     refused_will::STORY,
     fencing::STORY,
+    quorum_loss::STORY,
 ];
 
 /// Single-node stories that say nothing, or take too long, in a cluster.

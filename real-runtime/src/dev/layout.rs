@@ -31,7 +31,7 @@ use toml::{Table, Value};
 /// The distance from a node's port for clients to its port for members.
 const MEMBER_PORTS_ABOVE: u16 = 100;
 /// The distance from a node's port for clients to that of its dashboard.
-const DASHBOARD_PORTS_ABOVE: u16 = 200;
+pub(super) const DASHBOARD_PORTS_ABOVE: u16 = 200;
 /// A node that is asked to stop closes its clients within this time, in milliseconds.
 const SHUTDOWN_TIMEOUT_MS: i64 = 3_000;
 /// The most clients of one node. A process can open this many connections even on a machine that is
@@ -128,7 +128,7 @@ fn data_of(folder: &Path, number: u16) -> PathBuf {
 }
 
 /// The configuration that was last written for a node, if there is one.
-fn written(folder: &Path, number: u16) -> Result<Option<Config>, Failure> {
+pub(super) fn written(folder: &Path, number: u16) -> Result<Option<Config>, Failure> {
     let path = folder.join(format!("{NODE_PREFIX}{number}")).join(CONFIGURATION);
     if path.try_exists().is_ok_and(|exists| exists) {
         Source::read(&path)?.parse().map(Some)

@@ -1,6 +1,7 @@
 //! `quorate dev`: runs a whole cluster on this machine, with a process for each node. Use it to try
 //! the cluster, to kill parts of it, and to add to it.
 
+mod dashboards;
 mod join;
 mod layout;
 mod leftover;
@@ -9,6 +10,7 @@ mod supervise;
 use crate::cli::DevArgs;
 use crate::failure::Failure;
 use crate::signals::StopSignals;
+pub(crate) use dashboards::dashboards;
 use layout::Prepared;
 use std::io::{self, Write as _};
 use std::path::PathBuf;

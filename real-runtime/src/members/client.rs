@@ -43,6 +43,7 @@ pub(crate) struct OperatorClient<N: Net> {
     members: Vec<(NodeId, Address)>,
     at: usize,
     connection: Option<N::Stream>,
+    configured: BTreeMap<NodeId, Address>,
 }
 
 /// Why a member gave no useful answer.
@@ -93,7 +94,13 @@ impl<N: Net> OperatorClient<N> {
         let identity = Identity { cluster: cluster.known_as(), node: OPERATOR, life: 0, secret };
         let mut members = cluster.reached_at();
         members.entry(NodeId(cluster.node)).or_insert_with(|| cluster.listens_on());
-        OperatorClient { net, identity, members: members.into_iter().collect(), at: 0, connection: None }
+        let (members, configured) = (members.into_iter().collect(), cluster.reached_at());
+        OperatorClient { net, identity, members, at: 0, connection: None, configured }
+    }
+
+    /// The members' addresses in the configuration, which override those in the directory.
+    pub(super) fn configured(&self) -> &BTreeMap<NodeId, Address> {
+        &self.configured
     }
 
     /// Stops asking this member, if there is another one to ask.
@@ -110,7 +117,8 @@ impl<N: Net> OperatorClient<N> {
         N: Clone,
     {
         let (net, identity) = (self.net.clone(), self.identity.clone());
-        OperatorClient { net, identity, members: vec![(node, address)], at: 0, connection: None }
+        let (members, configured) = (vec![(node, address)], BTreeMap::new());
+        OperatorClient { net, identity, members, at: 0, connection: None, configured }
     }
 
     /// The members that this member has no links with. `None` if its version does not tell.

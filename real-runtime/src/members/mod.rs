@@ -12,7 +12,7 @@ use crate::replica_count;
 use crate::tls::{Keys, SecureNet};
 use broker_core::cluster::{Change, Directory};
 pub(crate) use client::{OperatorClient, ask_anybody};
-use health::Health;
+use health::Survey;
 use std::io::{self, Write as _};
 use std::path::Path;
 use table::table;
@@ -95,9 +95,10 @@ async fn operate<N: Net + Clone + 'static>(
     if args.change.is_some() {
         return say(&progress(&now));
     }
-    let health = Health::of(&client, &now).await;
-    say(&table(&now, &health))?;
-    let complaints = health.complaints();
+    let survey = Survey::of(&client, &now).await;
+    say(&table(&now, &survey))?;
+    survey.tolerance().iter().try_for_each(|line| say(line))?;
+    let complaints = survey.complaints();
     complaints.iter().try_for_each(|line| say(line))?;
     if complaints.is_empty() || !now.is_at_rest() { say(&progress(&now)) } else { Ok(()) }
 }

@@ -84,6 +84,11 @@ impl fmt::Display for What {
                 let members: Vec<String> = members.iter().map(ToString::to_string).collect();
                 write!(f, "node {node} knows a cluster of level {level}, of nodes {}", members.join(", "))
             }
+            What::Health(health) => {
+                let ready = health.why_unready().unwrap_or_else(|| "ready".to_owned());
+                write!(f, "node {} reports its health: {ready}", health.node)?;
+                health.tolerance().iter().try_for_each(|tolerance| write!(f, "; {tolerance}"))
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Node;
 use super::flush::{Flush, Next};
+use super::health::HealthSampler;
 use super::rights::Rights;
 use crate::disk::SimDisk;
 use crate::history::What;
@@ -57,6 +58,7 @@ pub(super) struct Process {
     rights: Rights,
     /// The version of the cluster's directory that was last looked at.
     directory: u64,
+    health: HealthSampler,
     wake_at: Option<Instant>,
     outputs: Vec<Output>,
 }
@@ -117,6 +119,7 @@ impl Process {
             checks: BTreeMap::new(),
             rights: Rights::default(),
             directory: 0,
+            health: HealthSampler::default(),
             wake_at: None,
             outputs: Vec::new(),
         })
@@ -207,6 +210,7 @@ impl Process {
         }
         self.outputs = outputs;
         self.tell_cluster(node, stage);
+        guarded(|| self.health.sample(&*self.broker, stage))?;
         self.tell_room(now)?;
         self.plan_sync(node, stage);
         guarded(|| self.plan_wake(&node.host.clock, node.ix, stage))

@@ -5,11 +5,12 @@ use super::road::RoadStage;
 use super::{Federated, is_stand_in};
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
-use crate::face::{Forward, Output, Room};
+use crate::face::{Forward, Output, Room, Service};
 use crate::message::Message;
 use crate::routing::Architecture;
 use crate::session::{Gateway, Intent, Led};
 use crate::shard::Machine;
+use crate::view::health::Health;
 use bytes::Bytes;
 
 impl Architecture for Federated {
@@ -112,6 +113,16 @@ impl Architecture for Federated {
                 led.away.saturating_sub(self.roads.values().filter(|road| road.conn().is_none()).count());
         }
         led
+    }
+
+    fn health(&self, own: NodeId) -> Health {
+        let health = Health::unreplicated(own, self.roads.iter().map(|(peer, road)| (*peer, road.is_linked)));
+        let apart = self.federation.apart;
+        let refuses = [apart.register, apart.publish, apart.subscribe].contains(&Service::Refuse);
+        let missing = health.unreachable().next().filter(|_| refuses);
+        let closed = missing
+            .map(|peer| format!("the node is configured to refuse clients while node {peer} is unreachable"));
+        Health { closed, ..health }
     }
 
     fn is_reporting(&self) -> bool {

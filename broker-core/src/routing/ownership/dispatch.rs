@@ -196,6 +196,7 @@ impl Ownership {
             Frame::Settled { group, epoch } => {
                 self.meta_mut().into_iter().for_each(|meta| meta.on_settled(group, epoch));
             }
+            Frame::Status(status) => self.on_status(from, status),
             Frame::StillLeads { shards, meta } => self.on_still_leads(from, shards, meta),
             frame => self.on_leader_frame(from, frame, (now, wall), &mut out),
         }

@@ -186,6 +186,8 @@ pub(super) enum Frame {
     Identity(Option<ClusterId>),
     /// The state of the sender's disk has changed.
     Disk(DiskStatus),
+    /// The sender's links, and the groups that it leads.
+    Status(super::health::Status),
 }
 
 /// A message that needs no entry.
@@ -314,6 +316,7 @@ impl Frame {
             | Frame::StillLeads { .. } => Level::OWNED_SESSIONS,
             Frame::Identity(_) => Level::THIRD,
             Frame::Disk(_) => Level::THIRD,
+            Frame::Status(_) => Level::THIRD,
             _ => Level::FIRST,
         }
     }

@@ -17,6 +17,7 @@ mod dispatch;
 mod edge;
 mod frame;
 mod handover;
+mod health;
 mod heartbeats;
 mod identity;
 mod lead;
@@ -51,6 +52,7 @@ use edge::Edge;
 pub use frame::told;
 use frame::{Addressed, Frame};
 use handover::HandOvers;
+use health::Statuses;
 use heartbeats::Heartbeats;
 use identity::FoundingGrace;
 use meeting::Meeting;
@@ -99,6 +101,8 @@ pub struct Ownership {
     changes: BTreeMap<u64, (Instant, Change)>,
     /// The leader of each shard, as far as known, and the latest term in which anybody led it.
     leaders: Vec<(Option<NodeId>, u64)>,
+    /// The status frames that were sent and received.
+    statuses: Statuses,
     /// Up to which message this node has answered for which leaders, which do not know it yet.
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
     /// What waits to be sent with something else.
@@ -206,6 +210,7 @@ impl Ownership {
         self.up.remove(&peer);
         self.note_links();
         self.unhurried.on_peer_down(peer);
+        self.statuses.on_peer_down(peer);
         self.hand_overs.on_peer_down(peer);
         self.edge.on_peer_down(peer);
         self.disks.on_peer_down(peer);
@@ -267,6 +272,7 @@ impl Ownership {
             if elapsed.beats {
                 self.unhurried.send_all(gateway);
                 self.tell_vouched(&mut out);
+                self.share_status(&mut out);
                 if self.next_renewal <= now {
                     self.next_renewal = now + RENEWAL;
                     self.edge.renew(gateway, &mut out);

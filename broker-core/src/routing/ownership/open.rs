@@ -4,6 +4,7 @@ use super::copies::Copies;
 use super::edge::Edge;
 use super::handover::HandOvers;
 use super::identity::FoundingGrace;
+use super::health::Statuses;
 use super::replicas::Replicas;
 use super::ticks::Ticks;
 use super::unhurried::Unhurried;
@@ -160,6 +161,7 @@ impl Ownership {
             meta_stirred: true,
             meta_leader: (None, 0),
             changes: BTreeMap::new(),
+            statuses: Statuses::default(),
             vouched: BTreeMap::new(),
             unhurried: Unhurried::default(),
             leaders: vec![(None, 0); usize::from(cluster.shards)],

@@ -21,6 +21,7 @@ impl Frame {
             Frame::Raft { shard: group, .. }
             | Frame::Leads { shard: group, .. }
             | Frame::Settled { group, .. } => is_group(*group),
+            Frame::Status(status) => status.led.keys().copied().all(is_group),
             Frame::Request { shard, gateway, op, .. } => {
                 let touched = if let Op::Touch { shard, .. } = op { *shard } else { *shard };
                 is_shard(*shard) && is_shard(touched) && is_own(gateway)

@@ -9,6 +9,7 @@ use crate::message::Message;
 use crate::routing::Architecture;
 use crate::session::{Gateway, Intent, Led};
 use crate::shard::Machine;
+use crate::view::health::Health;
 use crate::view::{ShardHeld, ShardView};
 use bytes::Bytes;
 
@@ -89,6 +90,10 @@ impl Architecture for Ownership {
 
     fn shards(&self, _: NodeId, held: fn(&Machine) -> ShardHeld) -> Vec<ShardView> {
         Ownership::shards(self, held)
+    }
+
+    fn health(&self, _: NodeId) -> Health {
+        Ownership::health(self)
     }
 
     fn is_reporting(&self) -> bool {

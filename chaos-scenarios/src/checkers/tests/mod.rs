@@ -6,6 +6,7 @@ mod cluster;
 mod delivery;
 mod expiry;
 mod flow;
+mod health;
 mod levels;
 mod liveness;
 mod qos2;

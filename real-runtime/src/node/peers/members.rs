@@ -32,10 +32,6 @@ impl<S> Peers<S> {
         }
     }
 
-    /// All other members.
-    pub(in crate::node) fn known(&self) -> impl Iterator<Item = &NodeId> {
-        self.members.keys()
-    }
 
     /// Where to dial the members that the core has named. An address in the configuration takes
     /// precedence, because an operator has corrected it since.

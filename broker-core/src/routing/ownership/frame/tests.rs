@@ -7,6 +7,8 @@ use crate::base::ids::{Epoch, Incarnation};
 use crate::base::time::WallTime;
 use crate::cluster::{Change, Refusal, ReplicaCountError};
 use crate::codec::packet::{PublishProperties, QoS};
+use crate::replication::configuration::Configuration;
+use crate::routing::ownership::health::Status;
 use crate::shard::tests::attach_as;
 use crate::topic::TopicName;
 
@@ -44,6 +46,7 @@ fn frames_keep_their_form() {
     let position = Position(7);
     let provided = Some(Provided { term: 2, votes: true });
     let publishes = vec![Passing { session, message: message.clone() }];
+    let voters = Configuration::of(&[NodeId(1), NodeId(2), NodeId(3)]);
     let new = [
         ("Request", request(attach_as("alice"))),
         ("Answer", Frame::Answer { shard: SHARD, gateway: GATEWAY, sequence: 7, verdict: answer }),
@@ -80,6 +83,10 @@ fn frames_keep_their_form() {
             Frame::Changed { request: 902, result: Err(Refusal::ReplicaCount(ReplicaCountError::Zero)) },
         ),
         ("Disk", Frame::Disk(DiskStatus { is_full: true, credit_bytes: 300, stalled: [(SHARD, 7)].into() })),
+        (
+            "Status",
+            Frame::Status(Status { linked: vec![NodeId(1), NodeId(2)], led: [(SHARD, voters)].into() }),
+        ),
     ];
     hold_bytes("Frame", |bytes| Frame::decode(Level::NEWEST, bytes).ok(), Frame::encode, &new);
     hold_part::<Pushed>("Pushed", &[]);
