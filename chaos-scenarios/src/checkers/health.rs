@@ -8,7 +8,7 @@
 //! - while a fault delays frames, disks or timers, because the lag has no bound then;
 //! - while a node reports a problem, because a refused link is up but unused. Then it only checks
 //!   that a refused node reports its problem, and is not ready;
-//! - below the newest level, where nodes infer leaders from their own links.
+//! - in a partial partition below the newest level, where nodes infer leaders from their own links.
 
 use super::{Because, Checker, Verdict};
 use crate::model::{Model, Place};
@@ -18,7 +18,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::level::Level;
 use broker_core::time::Duration;
 use broker_core::view::health::{GroupHealth, Health};
-use sim::history::What;
+use sim::history::{HEALTH_SAMPLE_PERIOD, What};
 use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub(super) const TRUE_HEALTH: Checker = Checker {
     name: "TrueHealth",
     statement: "within 4 s of a change, each member reports the true links, leaders, readiness and failure tolerance",
     clause: "ours",
-    check: |model| Verdict::first(lasting_error(model)),
+    check: |model| Verdict::first(lasting_error(model).or_else(|| unreported_refusal(model))),
 };
 
 /// A silent link is given up after 3 s, and the simulator's sample may be 0.7 s old.
@@ -53,6 +53,34 @@ fn lasting_error(model: &Model<'_>) -> Option<Because> {
                 let since = wrong.map_or(place, |(since, _)| since);
                 wrong = truth.first_error().map(|what| (since, what));
             }
+        }
+    }
+    None
+}
+
+/// A node that a peer refuses, and that does not report a problem by its next sample.
+fn unreported_refusal(model: &Model<'_>) -> Option<Because> {
+    let mut refused: BTreeMap<(NodeId, NodeId), Place> = BTreeMap::new();
+    let mut reporting: BTreeSet<NodeId> = BTreeSet::new();
+    for (place, record) in model.history.records.iter().enumerate() {
+        for (&(node, peer), &since) in &refused {
+            let is_due = record.at.saturating_since(model.at(since)) > 2 * HEALTH_SAMPLE_PERIOD;
+            if is_due && !reporting.contains(&node) && !is_delayed(model, since, place) {
+                let what = format!("node {node} reported no problem, although node {peer} refused it");
+                return Some(Because::at(model, since, what));
+            }
+        }
+        match &record.what {
+            What::Broker { node, event: Event::TakenForStranger { peer, .. } } => {
+                refused.insert((*node, *peer), place);
+            }
+            What::PeerDown { node, peer } => drop(refused.remove(&(*node, *peer))),
+            What::NodeDown { node, .. } => refused.retain(|(end, _), _| end != node),
+            What::Health(health) if health.is_broken(health.node) && health.why_unready().is_some() => {
+                reporting.insert(health.node);
+            }
+            What::Health(health) => drop(reporting.remove(&health.node)),
+            _ => {}
         }
     }
     None
@@ -91,8 +119,6 @@ struct Truth<'a> {
     link_ends: BTreeSet<(NodeId, NodeId)>,
     /// The latest term of each group, and its winner while that process runs.
     elected: BTreeMap<ShardId, (u64, Option<NodeId>)>,
-    /// The ends of links at which a peer has refused the node, as (node, peer).
-    refused: BTreeSet<(NodeId, NodeId)>,
     levels: BTreeMap<NodeId, Level>,
     /// The report of each running node.
     reports: BTreeMap<NodeId, &'a Health>,
@@ -106,14 +132,10 @@ impl<'a> Truth<'a> {
                 return Change::Report;
             }
             What::PeerUp { node, peer } => drop(self.link_ends.insert((*node, *peer))),
-            What::PeerDown { node, peer } => {
-                self.link_ends.remove(&(*node, *peer));
-                self.refused.remove(&(*node, *peer));
-            }
+            What::PeerDown { node, peer } => drop(self.link_ends.remove(&(*node, *peer))),
             What::NodeDown { node, .. } => {
                 self.reports.remove(node);
                 self.link_ends.retain(|(end, _)| end != node);
-                self.refused.retain(|(end, _)| end != node);
                 self.elected
                     .values_mut()
                     .for_each(|(_, winner)| *winner = winner.filter(|winner| winner != node));
@@ -121,9 +143,6 @@ impl<'a> Truth<'a> {
             What::Broker { node, event: Event::Leading { shard, term } } => {
                 let latest = self.elected.entry(*shard).or_default();
                 *latest = (*latest).max((*term, Some(*node)));
-            }
-            What::Broker { node, event: Event::TakenForStranger { peer, .. } } => {
-                self.refused.insert((*node, *peer));
             }
             What::Cluster { node, level, .. } => drop(self.levels.insert(*node, *level)),
             What::NodeUp { .. } | What::FaultStarted { .. } | What::FaultEnded { .. } => {}
@@ -133,20 +152,16 @@ impl<'a> Truth<'a> {
     }
 
     fn first_error(&self) -> Option<String> {
-        for (node, peer) in &self.refused {
-            if self
-                .reports
-                .get(node)
-                .is_some_and(|report| !report.is_broken(*node) || report.why_unready().is_none())
-            {
-                return Some(format!("node {node} reported no problem, although node {peer} refused it"));
-            }
-        }
         if self.reports.values().any(|report| !report.problems.is_empty()) {
             return None;
         }
-        let is_judged =
-            |report: &&&Health| report.is_member() && self.levels.get(&report.node) == Some(&Level::NEWEST);
+        let is_transitive = self.link_ends.iter().all(|&(one, via)| {
+            let mut onward = self.link_ends.iter().filter(|(from, _)| *from == via);
+            onward.all(|&(_, other)| self.is_linked(one, other))
+        });
+        let is_judged = |report: &&&Health| {
+            report.is_member() && (is_transitive || self.levels.get(&report.node) == Some(&Level::NEWEST))
+        };
         let mut reports = self.reports.values().filter(is_judged);
         reports.find_map(|report| Some(format!("node {} reported {}", report.node, self.error_in(report)?)))
     }
