@@ -6,6 +6,7 @@
 use crate::address::Address;
 use crate::config::{ClusterOptions, Config, Source, shadowed_rules};
 use crate::failure::Failure;
+use crate::replica_count;
 use crate::serve::{Findings, dry_run};
 use broker_core::cluster::Directory;
 use std::fmt::Write as _;
@@ -77,7 +78,8 @@ fn summary(config: &Config, findings: &Findings) -> String {
 /// How many nodes may fail while every shard keeps a quorum.
 fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> String {
     if cluster.federation().is_some() {
-        return "tolerates 0 node failures: this architecture does not replicate sessions".to_owned();
+        return "the cluster tolerates 0 node failures: this architecture does not replicate sessions"
+            .to_owned();
     }
     let assigned =
         directory.and_then(|known| known.assignments().values().map(|group| group.replicas.len()).min());
@@ -87,9 +89,7 @@ fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> S
         None if cluster.joins => (cluster.replicas.into(), ", by the configuration"),
         None => (cluster.members.len().min(cluster.replicas.into()), ", by the configuration"),
     };
-    let count = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-    let failures = count(replicas.saturating_sub(1) / 2, "node failure");
-    format!("tolerates {failures} ({} of each shard{source})", count(replicas, "replica"))
+    format!("{}{source}", replica_count::fault_tolerance(replicas))
 }
 
 #[cfg(test)]
@@ -119,13 +119,14 @@ mod tests {
     fn the_directory_decides_how_many_failures_are_tolerated() {
         let text = "name = 'lab'\nnode = 9\nlisten = '127.0.0.1:1'\njoins = true";
         let cluster: ClusterOptions = toml::from_str(text).expect("well-formed");
-        let expected = "tolerates 1 node failure (3 replicas of each shard, by the configuration)";
+        let expected =
+            "the cluster tolerates 1 node failure (3 replicas of each shard), by the configuration";
         assert_eq!(fault_tolerance(&cluster, None), expected);
         for (members, replicas, expected) in [
-            (5, 5, "tolerates 2 node failures (5 replicas of each shard)"),
-            (5, 3, "tolerates 1 node failure (3 replicas of each shard)"),
-            (4, 5, "tolerates 1 node failure (4 replicas of each shard)"),
-            (1, 3, "tolerates 0 node failures (1 replica of each shard)"),
+            (5, 5, "the cluster tolerates 2 node failures (5 replicas of each shard)"),
+            (5, 3, "the cluster tolerates 1 node failure (3 replicas of each shard)"),
+            (4, 5, "the cluster tolerates 1 node failure (4 replicas of each shard)"),
+            (1, 3, "the cluster tolerates 0 node failures (1 replica of each shard)"),
         ] {
             let members = (1..=members).map(NodeId).map(|node| (node, Member::plain(node, "a:1")));
             let directory = Directory::found(4, replicas, members.collect());

@@ -1,7 +1,7 @@
 //! Leadership moves to where it should be, and away from who stops.
 
-#[path = "../support/nodes.rs"]
 mod fencing;
+#[path = "../support/nodes.rs"]
 mod nodes;
 mod vouching;
 

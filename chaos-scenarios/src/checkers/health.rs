@@ -4,11 +4,7 @@
 //! node won the latest election. Only a node itself knows that it has stepped down, so the winner of
 //! an election counts as the leader while it says so and is linked to a majority of the voters.
 //!
-//! A report may be wrong for [`LAG_MAX`] after each change. The checker has three exemptions:
-//! - while a fault delays frames, disks or timers, because the lag has no bound then;
-//! - while a node reports a problem, because a refused link is up but unused. Then it only checks
-//!   that a refused node reports its problem, and is not ready;
-//! - in a partial partition below the newest level, where nodes infer leaders from their own links.
+//! A report may be wrong for [`LAG_MAX`] after each change.
 
 use super::{Because, Checker, Verdict};
 use crate::model::{Model, Place};
@@ -22,6 +18,11 @@ use sim::history::{HEALTH_SAMPLE_PERIOD, What};
 use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Exemptions:
+/// - While a fault delays frames, disks or timers, because the lag has no bound then.
+/// - While a node reports a problem, because a refused link is up but unused. The checker then only
+///   requires that a refused node reports its problem and is not ready.
+/// - A partial partition below the newest level, where nodes infer leaders from their own links.
 pub(super) const TRUE_HEALTH: Checker = Checker {
     number: 48,
     name: "TrueHealth",

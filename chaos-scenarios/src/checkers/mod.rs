@@ -9,6 +9,7 @@
 mod access;
 mod acknowledgements;
 mod delivery;
+mod divergence;
 mod expiry;
 mod flow;
 mod health;
@@ -136,6 +137,7 @@ pub const ALL: &[Checker] = &[
     waiting::ANSWERED_IN_TIME,
     delivery::HEARD_OUT,
     health::TRUE_HEALTH,
+    divergence::SINGLE_HISTORY,
 ];
 
 /// Judges a run by all checkers, in the order of their numbers.

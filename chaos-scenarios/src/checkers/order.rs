@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 /// - Messages that differ in the QoS of their publish or of their delivery.
 /// - A retained message is compared only with messages that were published with RETAIN.
 /// - A message that was sent again after the later one, or last sent on another connection that got
-///   no CONNACK.
+///   no CONNACK. It counts nevertheless if both were first sent on one connection, unless it
+///   expires, a drop of it is on record (refusals by access rules and retained limits are drops), the
+///   subscription was not surely in force, or it has QoS 1 in a federated architecture.
 pub(super) const ORDER: Checker = Checker {
     number: 15,
     name: "Order",

@@ -43,7 +43,7 @@ use super::Story;
 use std::sync::LazyLock;
 
 /// Stories that are made for several nodes, the swarm first.
-const OWN: [Story; 56] = [
+const OWN: [Story; 61] = [
     crate::generator::cluster::CLUSTER_SWARM,
     queued::STORY,
     gateways::PUBLISHER,

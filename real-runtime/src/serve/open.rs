@@ -81,6 +81,10 @@ pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Fa
         None => broker::open(setup, recovered, clock.now()),
     };
     let broker = broker.map_err(|error| cannot_use(&error))?;
+    if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::face::Broker::directory(&broker))
+    {
+        crate::replica_count::warn_if_ignored(cluster.replicas, directory);
+    }
     Ok(Loaded { broker, found, mark, clock })
 }
 
@@ -105,10 +109,6 @@ pub(super) fn open<S: Stream>(
         name: "log_opened", target: "storage",
         data = %config.data.display(), report = %wal.report(), "log opened"
     );
-    if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::face::Broker::directory(&broker))
-    {
-        crate::replica_count::warn_if_ignored(cluster.replicas, directory);
-    }
     let life = broker.life();
     let bounds = DiskBounds {
         queue_bytes_max: config.storage.queue_bytes_max,

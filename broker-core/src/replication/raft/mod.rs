@@ -17,8 +17,8 @@
 //! - it panics on messages that contradict what it knows, so they are checked before it sees them.
 
 mod check;
-mod divergence;
 mod disk_demand;
+mod divergence;
 mod elections;
 mod gathered;
 mod group;

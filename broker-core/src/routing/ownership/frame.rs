@@ -314,9 +314,7 @@ impl Frame {
             | Frame::Vouch { .. }
             | Frame::NotVouched { .. }
             | Frame::StillLeads { .. } => Level::OWNED_SESSIONS,
-            Frame::Identity(_) => Level::THIRD,
-            Frame::Disk(_) => Level::THIRD,
-            Frame::Status(_) => Level::THIRD,
+            Frame::Identity(_) | Frame::Disk(_) | Frame::Status(_) => Level::THIRD,
             _ => Level::FIRST,
         }
     }

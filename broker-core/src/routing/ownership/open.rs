@@ -3,8 +3,8 @@
 use super::copies::Copies;
 use super::edge::Edge;
 use super::handover::HandOvers;
-use super::identity::FoundingGrace;
 use super::health::Statuses;
+use super::identity::FoundingGrace;
 use super::replicas::Replicas;
 use super::ticks::Ticks;
 use super::unhurried::Unhurried;

@@ -90,6 +90,26 @@ impl HealthLog {
             Event::TakenForStranger { peer, why } => {
                 (Subject::RefusedBy(*peer), "data_lost", format!("{why}; {REPLACE}"))
             }
+            Event::EmptyMemberFenced { by } => (
+                Subject::Own,
+                "data_lost",
+                format!("its data directory is empty, but node {by} knows it with other data; {REPLACE}"),
+            ),
+            Event::ForeignCluster { peer, .. } => {
+                // This explains why each side refuses the other, and neither has lost its data.
+                self.on_peer_down(*peer);
+                let text =
+                    "it holds the data of another cluster; keep its data directory, and see docs/recovery.md";
+                (Subject::Peer(*peer), "foreign_cluster", text.to_owned())
+            }
+            Event::ReplicaDiverged { leader, .. } => (
+                Subject::Own,
+                "replica_diverged",
+                format!(
+                    "it has committed entries that node {leader} lacks, as after a restore from copies; copy its data \
+                     directory, then replace it with `quorate members replace`"
+                ),
+            ),
             Event::PeerProgramTooOld { peer, level, newest } => (
                 Subject::Peer(*peer),
                 "program_too_old",

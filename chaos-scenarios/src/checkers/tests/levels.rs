@@ -101,3 +101,18 @@ fn a_member_that_is_not_understood_is_found() {
     tale.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
     assert!(tale.violation(44).what.contains("what node 3 said"));
 }
+
+#[test]
+fn reports_of_a_second_history_are_violations() {
+    let events = [
+        Event::ReplicaDiverged { shard: broker_core::ids::ShardId(0), leader: ELSEWHERE, index: 7 },
+        Event::ForeignCluster { peer: ELSEWHERE, own: 1, theirs: 2 },
+        Event::EmptyMemberFenced { by: ELSEWHERE },
+    ];
+    for event in events {
+        let mut tale = founded();
+        assert!(tale.verdict(49).violation().is_none());
+        tale.push(What::Broker { node: HERE, event });
+        assert!(tale.violation(49).what.contains("node 3"));
+    }
+}

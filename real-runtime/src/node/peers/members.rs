@@ -32,7 +32,6 @@ impl<S> Peers<S> {
         }
     }
 
-
     /// Where to dial the members that the core has named. An address in the configuration takes
     /// precedence, because an operator has corrected it since.
     fn addresses(&self, told: &BTreeMap<NodeId, String>) -> BTreeMap<NodeId, Address> {

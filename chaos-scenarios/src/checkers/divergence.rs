@@ -1,0 +1,41 @@
+//! Members never report that their histories differ, unless a disk has lost data (checker 49).
+
+use super::{Because, Checker, Verdict};
+use crate::model::Model;
+use broker_core::event::Event;
+use sim::history::What;
+use sim::scenario::FaultKind;
+
+/// Exemptions:
+/// - A fenced member or a foreign cluster, in runs that wipe or damage a disk.
+pub(super) const SINGLE_HISTORY: Checker = Checker {
+    number: 49,
+    name: "SingleHistory",
+    statement: "no replica diverges from its leader, no member fences itself, and no member takes another one for a foreign cluster",
+    clause: "ours",
+    check: |model| Verdict::first(first_report(model)),
+};
+
+fn first_report(model: &Model<'_>) -> Option<Because> {
+    let mut faults = model.scenario.faults.iter();
+    let loses_data =
+        faults.any(|fault| matches!(fault.kind, FaultKind::Wipe { .. } | FaultKind::BitRot { .. }));
+    model.history.records.iter().enumerate().find_map(|(place, record)| {
+        let What::Broker { node, event } = &record.what else { return None };
+        let what = match event {
+            Event::ReplicaDiverged { shard, leader, index } => {
+                format!(
+                    "node {node} and node {leader} committed different entries up to {index} in shard {shard}"
+                )
+            }
+            Event::ForeignCluster { peer, .. } if !loses_data => {
+                format!("node {node} and node {peer} have different cluster identities")
+            }
+            Event::EmptyMemberFenced { by } if !loses_data => {
+                format!("node {node} fenced itself after a report of node {by}, although no disk lost data")
+            }
+            _ => return None,
+        };
+        Some(Because::at(model, place, what))
+    })
+}
