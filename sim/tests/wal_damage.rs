@@ -46,7 +46,9 @@ fn a_segment_that_was_prepared_is_there_when_it_is_needed() {
     drop(wal);
     let longer = WalOptions { segment_bytes: 8192, ..OPTIONS };
     Wal::open(disk.clone(), longer).unwrap();
-    assert_eq!(image(&disk).into_keys().collect::<Vec<_>>(), names, "it has the wrong length now");
+    let kept: Vec<String> = image(&disk).into_keys().collect();
+    assert_eq!(kept[0], "spare-0000000000000003", "a spare of another length becomes the reserve file");
+    assert_eq!(kept[1..], names);
 }
 
 #[test]

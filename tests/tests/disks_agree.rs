@@ -45,6 +45,8 @@ fn the_same_life_leaves_the_same_bytes_on_the_real_and_the_simulated_disk() {
     for seed in 0..4 {
         let folder = tempfile::tempdir().unwrap();
         let simulated = SimDisk::new(Rng::from_seed(seed));
+        // A real disk reports its free space, and only then does the log allocate its reserve file.
+        simulated.set_capacity(Some(1 << 30));
         for life in ["first", "second", "third"] {
             let rng = Rng::from_seed(seed).fork(life);
             let real = live(FileDisk::open(folder.path()).unwrap(), rng.clone());

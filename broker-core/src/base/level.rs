@@ -18,7 +18,8 @@ impl Level {
     /// Sessions belong to the user who made them; every stored and sent type has a version of its
     /// own.
     pub const OWNED_SESSIONS: Level = Level(2);
-    /// A cluster has a random identity, and its replica count can change.
+    /// The replica count can change, shards know the read rules of shared subscribers, and members
+    /// exchange their cluster identity, disk space and status.
     pub(crate) const THIRD: Level = Level(3);
     /// The highest level of this program.
     pub const NEWEST: Level = Level::THIRD;

@@ -2,6 +2,7 @@
 
 use super::intent::Intent;
 use crate::base::seldom::Nothing;
+use crate::codec::ReasonCode;
 use crate::codec::packet::Disconnect;
 use std::collections::VecDeque;
 
@@ -25,6 +26,8 @@ pub(super) enum End {
     Lost,
     /// The client must reconnect, and resend its unanswered publishes in order.
     Resend,
+    /// A publish cannot be accepted, and the client cannot be told so in an answer.
+    Refuse(ReasonCode, &'static str),
 }
 
 impl Nothing for HeldPackets {

@@ -102,6 +102,7 @@ impl Gateway {
             Some(End::Said(disconnect)) => self.on_disconnect(id, &disconnect),
             Some(End::Lost) => self.forget_lost(id),
             Some(End::Resend) => self.close_for_resend(id),
+            Some(End::Refuse(reason, why)) => self.refuse_to_serve(id, reason, why),
             None => {}
         }
     }

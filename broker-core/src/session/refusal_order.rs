@@ -103,6 +103,15 @@ impl Gateway {
         false
     }
 
+    /// Leaves a publish unanswered, and closes the connection after the answers to earlier ones.
+    /// Closing at once would drop those answers. The client would then resend accepted messages, and
+    /// with little space it would never get beyond them.
+    pub(crate) fn close_after_answers(&mut self, conn: ConnId, reason: ReasonCode, why: &'static str) {
+        let Some(link) = self.open_link_mut(conn) else { return self.refuse_to_serve(conn, reason, why) };
+        link.rare.refusals.is_closing = true;
+        self.end_in_turn(conn, End::Refuse(reason, why));
+    }
+
     /// Looks for confirmations in an intent that is about to be routed. Returns false if the intent
     /// must be ignored.
     pub(super) fn track_refusals(&mut self, conn: ConnId, intent: &Intent) -> bool {

@@ -49,7 +49,7 @@ impl Gateway {
             .get(&id)
             .is_some_and(|conn| matches!(conn.state, ConnState::Open(_) | ConnState::Frozen(_)));
         let reason = if open { ReasonCode::ServerBusy } else { ReasonCode::ServerUnavailable };
-        self.refuse(id, ConnRefusal::connect(reason, why));
+        self.refuse_for_routing(id, reason, why);
     }
 
     /// Ends a connection because the disk has no room for what it needs to store.
@@ -59,6 +59,14 @@ impl Gateway {
 
     /// Ends a connection whose client cannot be refused in any other way.
     pub fn refuse_to_serve(&mut self, id: ConnId, reason: ReasonCode, why: &'static str) {
+        self.refuse_for_routing(id, reason, why);
+    }
+
+    fn refuse_for_routing(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
+        // A connection that only waits for its detach has had its CONNACK. [MQTT-3.2.0-2]
+        if self.conns.get(&id).is_some_and(|conn| matches!(conn.state, ConnState::Closing)) {
+            return self.close(id, reason, why);
+        }
         self.refuse(id, ConnRefusal::connect(reason, why));
     }
 

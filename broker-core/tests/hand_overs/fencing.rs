@@ -37,3 +37,14 @@ fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() 
         last.saturating_since(taken_at)
     );
 }
+
+#[test]
+fn a_disconnect_that_cannot_be_committed_is_not_answered_with_a_second_connack() {
+    let mut nodes = elected(1);
+    let gateway = NodeId(1);
+    nodes.connect_with_will(gateway);
+    [2, 3].into_iter().for_each(|peer| nodes.unlink(gateway, NodeId(peer)));
+    nodes.disconnect(gateway);
+    nodes.pass(2 * BOUND);
+    assert_eq!(nodes.connacks, [0]);
+}

@@ -171,6 +171,19 @@ impl Nodes {
         self.settle();
     }
 
+    /// Like [`Nodes::connect`], with a will.
+    pub(crate) fn connect_with_will(&mut self, node: NodeId) {
+        self.input(node, Input::ClientOpened { conn: CONN, peer: String::new() });
+        let connect = b"\x10\x13\0\x04MQTT\x04\x06\0\0\0\x01c\0\x01w\0\x01x";
+        self.input(node, Input::ClientBytes { conn: CONN, bytes: Bytes::from_static(connect) });
+        self.settle();
+    }
+
+    /// The client sends DISCONNECT, and keeps its socket open.
+    pub(crate) fn disconnect(&mut self, node: NodeId) {
+        self.input(node, Input::ClientBytes { conn: CONN, bytes: Bytes::from_static(b"\xe0\0") });
+    }
+
     /// It publishes with QoS 1 to a topic of the shard.
     pub(crate) fn publish(&mut self, node: NodeId, shard: ShardId) {
         self.send_publish(node, shard, 0x32);

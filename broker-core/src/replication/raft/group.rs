@@ -10,11 +10,9 @@
 //! ```
 
 use super::check::{self, StepError};
-use super::divergence::Conflict;
 use super::gathered::Gathered;
 use super::ids::{hard_state_of, node_of, raft_id};
-use super::install::SnapshotValidator;
-use super::setup::{Commit, GroupSetup, Reader, Role, config};
+use super::setup::{Commit, GroupSetup, Reader, Role, SnapshotValidator, config};
 use super::tail::{GroupLog, Offer};
 use super::transfer::{Arrived, Receiving, Sending};
 use super::wire::{Wire, entry_of_raft};
@@ -225,8 +223,12 @@ impl RaftGroup {
         let wire = Wire::decode(message)
             .map_err(|version| version.map_or(StepError::Malformed, StepError::Version))?;
         check::check(&wire, &self.raw)?;
-        if let Some(Conflict { index, is_committed }) = self.find_conflict(&wire) {
-            return if is_committed { Err(StepError::Diverged { index }) } else { Ok(()) };
+        if let Some(conflict) = self.find_conflict(&wire) {
+            return if conflict.is_committed {
+                Err(StepError::Diverged { index: conflict.index })
+            } else {
+                Ok(())
+            };
         }
         if let Wire::Vote { granted: false, committed, .. } = &wire {
             self.abandon_campaign_if_behind(committed.index);

@@ -10,9 +10,6 @@ use crate::replication::node_log::NodeLog;
 use crate::replication::replica::Base;
 use bytes::Bytes;
 
-/// Decides whether the chunks of a snapshot can be restored.
-pub(super) type SnapshotValidator = Box<dyn Fn(&[Bytes]) -> bool>;
-
 impl RaftGroup {
     /// Rejects received snapshots that fail `is_valid`, before they replace the replica's state.
     pub(crate) fn validate_snapshots(&mut self, is_valid: impl Fn(&[Bytes]) -> bool + 'static) {

@@ -75,6 +75,9 @@ impl Reader {
     }
 }
 
+/// Decides whether the chunks of a snapshot can be restored.
+pub(super) type SnapshotValidator = Box<dyn Fn(&[Bytes]) -> bool>;
+
 /// Why a proposal was refused. Nothing came of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposeError {

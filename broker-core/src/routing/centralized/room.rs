@@ -92,7 +92,7 @@ impl Centralized {
             self.answer_in_turn(receipt, ReasonCode::Success, None, gateway);
         } else {
             self.cut_off = Some(conn);
-            gateway.refuse_to_serve(conn, why.reason, why.text);
+            gateway.close_after_answers(conn, why.reason, why.text);
         }
     }
 
