@@ -48,6 +48,7 @@ mod successors;
 mod trace;
 mod traced;
 mod trouble;
+mod unconfirmed_refusals;
 mod view;
 mod waiting;
 mod wake;

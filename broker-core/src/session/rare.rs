@@ -1,8 +1,8 @@
 //! What few connections need.
 
 use super::alias;
-use super::refusal_order::UnconfirmedRefusals;
 use super::spent::Spent;
+use super::unconfirmed_refusals::UnconfirmedRefusals;
 use super::waiting::{Behind, Paced};
 use crate::base::seldom::{Nothing, Seldom};
 use crate::topic::TopicFilter;

@@ -15,7 +15,7 @@ use super::ids::{hard_state_of, node_of, raft_id};
 use super::setup::{Commit, GroupSetup, Reader, Role, SnapshotValidator, config};
 use super::tail::{GroupLog, Offer};
 use super::transfer::{Arrived, Receiving, Sending};
-use super::wire::{Wire, entry_of_raft};
+use super::wire::{Wire, commits_configuration, entry_of_raft};
 use crate::base::ids::{Index, Lsn, NodeId, Term};
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::{Base, EntryKind, HardState, LogEntry, Replica};
@@ -412,7 +412,7 @@ impl RaftGroup {
     fn take_ready(&mut self, log: &mut NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
         let mut ready = self.raw.ready();
         let machine = if ready.snapshot().is_empty() { None } else { self.install(log) };
-        let reconfigures = super::members::commits_configuration(&ready);
+        let reconfigures = commits_configuration(&ready);
         self.record(&mut ready, machine.is_some() || reconfigures, log);
         self.send_at_once(ready.take_messages(), out);
         self.commits.extend(ready.take_committed_entries().into_iter().map(Handed::Entry));

@@ -4,18 +4,11 @@ use super::group::RaftGroup;
 use super::ids::{change_to_raft, members_of, node_of, raft_id};
 use crate::base::ids::{NodeId, Term};
 use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
-use raft::eraftpb::EntryType;
-use raft::{INVALID_ID, Ready};
+use raft::INVALID_ID;
 use std::collections::BTreeMap;
 
 /// Entries that a follower may be behind what is committed, and counts as one that keeps up.
 const CAUGHT_UP_ENTRIES: u64 = 64;
-
-/// Whether `ready` commits a configuration change. The commit index must then be recorded: a replica
-/// that restarts without it returns to the old configuration, whose majority may no longer exist.
-pub(super) fn commits_configuration(ready: &Ready) -> bool {
-    ready.committed_entries().iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
-}
 
 impl RaftGroup {
     /// The members, after all that was handed out.

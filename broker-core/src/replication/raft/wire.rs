@@ -8,8 +8,8 @@ use crate::base::ids::{Index, NodeId, Term};
 use crate::base::level::Level;
 use crate::replication::replica::{Base, EntryKind, LogEntry};
 use bytes::Bytes;
-use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
+use raft::{CAMPAIGN_TRANSFER, Ready};
 use serde::{Deserialize, Serialize};
 
 /// The versions of [`Wire`].
@@ -191,6 +191,12 @@ pub(super) fn snapshot_to_raft(base: &Base, term: Term, from: NodeId, to: NodeId
     message.set_msg_type(MessageType::MsgSnapshot);
     message.set_snapshot(base_to_raft(base));
     message
+}
+
+/// Whether `ready` commits a configuration change. The commit index must then be recorded: a replica
+/// that restarts without it returns to the old configuration, whose majority may no longer exist.
+pub(super) fn commits_configuration(ready: &Ready) -> bool {
+    ready.committed_entries().iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
 }
 
 pub(super) fn entry_of_raft(entry: Entry) -> LogEntry {

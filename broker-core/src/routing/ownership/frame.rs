@@ -3,7 +3,7 @@
 //! An introduction is followed by the levels that its sender knows. Programs of the first level
 //! neither send nor read that.
 
-use super::room::DiskStatus;
+use super::status::{DiskStatus, Status};
 use crate::base::format::{self, Versions};
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::base::level::Level;
@@ -187,7 +187,7 @@ pub(super) enum Frame {
     /// The state of the sender's disk has changed.
     Disk(DiskStatus),
     /// The sender's links, and the groups that it leads.
-    Status(super::health::Status),
+    Status(Status),
 }
 
 /// A message that needs no entry.

@@ -7,23 +7,14 @@
 
 use super::Ownership;
 use super::frame::{Addressed, Frame};
+use super::status::Status;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::level::Level;
 use crate::cluster::{META, Standing};
 use crate::replication::configuration::Configuration;
 use crate::replication::raft::{RaftGroup, Role};
 use crate::view::health::{GroupHealth, GroupState, Health};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The facts about a member that its peers cannot observe.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Status {
-    /// The sender, and the members to which it is linked.
-    pub(super) linked: Vec<NodeId>,
-    /// The groups that the sender leads and serves, with their configurations.
-    pub(super) led: BTreeMap<ShardId, Configuration>,
-}
 
 /// The statuses that this node has sent and received.
 #[derive(Debug, Default)]

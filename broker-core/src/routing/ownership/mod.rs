@@ -32,6 +32,7 @@ mod replicas;
 mod report;
 mod room;
 mod sound;
+mod status;
 mod ticks;
 mod unhurried;
 mod validate;

@@ -10,6 +10,7 @@ mod follower;
 
 use super::Ownership;
 use super::frame::{Addressed, Frame};
+use super::status::DiskStatus;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::level::Level;
 use crate::base::time::{Duration, Instant};
@@ -18,7 +19,6 @@ use crate::routing::allowance::ENTRY_BYTES;
 use crate::session::Gateway;
 use crate::shard::Op;
 use crate::storage::Room;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Another member whose disk has become full has this long to hand over its shards. Then publishes
@@ -30,18 +30,6 @@ const CREDIT_BYTES_MAX: u64 = 2 << 30;
 const CREDIT_BITS: u32 = 3;
 /// Publishes in flight may overshoot into this fraction of the remaining space.
 const OVERSHOOT_SHARE: u64 = 8;
-
-/// The state of a member's disk, as other members see it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct DiskStatus {
-    /// Whether the member wants no new messages.
-    pub(super) is_full: bool,
-    /// How many bytes of publishes a gateway may have in flight. A status takes time to arrive, and
-    /// a burst must not exhaust the reserve meanwhile.
-    pub(super) credit_bytes: u64,
-    /// The shards whose entries the member drops, each with the size of its state there.
-    pub(super) stalled: BTreeMap<ShardId, u64>,
-}
 
 /// The status of a member that has reported none.
 static AMPLE: DiskStatus = DiskStatus { is_full: false, credit_bytes: u64::MAX, stalled: BTreeMap::new() };

@@ -8,7 +8,7 @@ use crate::base::time::WallTime;
 use crate::cluster::{Change, Refusal, ReplicaCountError};
 use crate::codec::packet::{PublishProperties, QoS};
 use crate::replication::configuration::Configuration;
-use crate::routing::ownership::health::Status;
+use crate::routing::ownership::status::Status;
 use crate::shard::tests::attach_as;
 use crate::topic::TopicName;
 
