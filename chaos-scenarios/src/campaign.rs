@@ -29,7 +29,7 @@ pub struct Task {
 pub fn tasks(from: u64, seeds: u64, only: Option<&'static Story>) -> Vec<Task> {
     let known = known(|story| match only {
         Some(only) => only.name == story.name,
-        None => !story.is_of_cluster(),
+        None => stories::ALL.iter().any(|single| single.name == story.name),
     });
     let fresh = (from..from.saturating_add(seeds)).map(|seed| Task {
         story: only.unwrap_or_else(|| stories::turn(seed)),
@@ -54,9 +54,9 @@ pub fn tasks_of_architecture(name: &str, from: u64, seeds: u64) -> Vec<Task> {
         _ => {}
     }
     let seeds = from..from.saturating_add(seeds);
-    seeds
-        .map(|seed| Task { story: stories::by_architecture::turn(name, seed), seed, regression: false })
-        .collect()
+    let fresh =
+        seeds.map(|seed| Task { story: stories::by_architecture::turn(name, seed), seed, regression: false });
+    known(|story| stories::by_architecture::belongs_to(story, name)).into_iter().chain(fresh).collect()
 }
 
 /// The regressions of the stories that `concerned` selects.

@@ -22,15 +22,18 @@ pub fn all() -> &'static [Story] {
     &STORIES
 }
 
+/// Whether `story` runs on the named architecture.
+pub(crate) fn belongs_to(story: &Story, architecture: &str) -> bool {
+    story.name.strip_prefix(architecture).is_some_and(|rest| rest.starts_with('/'))
+}
+
 /// The story of an architecture for `seed`. Every other seed gets the swarm, and the rest get the
 /// other stories in turn.
 ///
 /// # Panics
 /// If there is no such architecture.
 pub fn turn(architecture: &str, seed: u64) -> &'static Story {
-    let own =
-        |story: &&Story| story.name.strip_prefix(architecture).is_some_and(|rest| rest.starts_with('/'));
-    let stories: Vec<&Story> = all().iter().filter(own).collect();
+    let stories: Vec<&Story> = all().iter().filter(|story| belongs_to(story, architecture)).collect();
     let (swarm, others) = stories.split_first().expect("an architecture has stories");
     let round = usize::try_from(seed / 2 % others.len() as u64).expect("below a length");
     if seed.is_multiple_of(2) { swarm } else { others[round] }
