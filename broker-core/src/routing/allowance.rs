@@ -9,6 +9,11 @@
 //! ```
 //! Once messages are refused, they stay refused until there is a margin above the reserve. This
 //! hysteresis keeps the node from changing its state with every message.
+//!
+//! Federated nodes keep durable queues for each other. If two of them were full of messages for each
+//! other, neither queue could ever drain. So clients must leave some *forwarding headroom* above the
+//! reserve, which only messages from other nodes may use. Those messages wait for local consumers
+//! only, so the headroom returns.
 
 use crate::event::Event;
 use crate::message::Message;
@@ -22,12 +27,19 @@ pub(super) const ENTRY_BYTES: u64 = 256;
 /// another program has taken all free space.
 const CLIENT_FLOOR_BYTES_MAX: u64 = 512 << 10;
 const CONSUMER_FLOOR_BYTES_MAX: u64 = 32 << 10;
+/// The forwarding headroom is at least this fraction of the reserve.
+const HEADROOM_SHARE: u64 = 8;
 
 /// The room in the log, and whether it is short.
 #[derive(Debug, Default)]
 pub(super) struct Allowance {
     room: Room,
     is_short: bool,
+    /// Whether clients must leave forwarding headroom.
+    keeps_headroom: bool,
+    /// The largest entry admitted from a client. The headroom is at least as large. Of any two nodes,
+    /// the one with the larger queued message can then accept every message of the other.
+    largest_bytes: u64,
 }
 
 impl Allowance {
@@ -35,6 +47,7 @@ impl Allowance {
     /// if that changes something.
     pub(super) fn set(&mut self, room: Room) -> Option<Event> {
         self.room = room;
+        let room = room.less(self.headroom(0));
         if self.is_short && room.has_margin() {
             self.is_short = false;
             return Some(Event::RoomAgain);
@@ -46,11 +59,31 @@ impl Allowance {
     /// handed out). If not, returns an event unless it was told before.
     pub(super) fn admit(&mut self, bytes: u64, pending: u64) -> Result<(), Option<Event>> {
         let left = self.room.less(pending);
-        if !self.is_short && left.unreserved() >= bytes {
+        if !self.is_short && left.less(self.headroom(bytes)).unreserved() >= bytes {
+            self.largest_bytes = self.largest_bytes.max(bytes);
             return Ok(());
         }
+        let left = left.less(self.headroom(0));
         // One message that is too large is no reason to refuse small ones.
         Err(if left.has_margin() { None } else { self.run_short() })
+    }
+
+    /// Makes clients leave forwarding headroom from now on.
+    pub(super) fn keep_headroom(&mut self) {
+        self.keeps_headroom = true;
+    }
+
+    /// Whether `bytes` that another node forwards fit into the headroom or above it.
+    pub(super) fn admits_forwarded(&self, bytes: u64, pending: u64) -> bool {
+        self.keeps_headroom && self.room.less(pending).unreserved() >= bytes
+    }
+
+    /// The forwarding headroom that must remain after a client has stored `bytes`.
+    fn headroom(&self, bytes: u64) -> u64 {
+        if !self.keeps_headroom {
+            return 0;
+        }
+        (self.room.reserve / HEADROOM_SHARE).max(self.largest_bytes).max(bytes)
     }
 
     /// The bytes available to clients that store no messages: connects, and deletions of retained
@@ -131,6 +164,20 @@ mod tests {
         allowance.set(room(1_000));
         assert_eq!(allowance.admit(950, 0), Err(None));
         assert_eq!(allowance.admit(900, 0), Ok(()));
+    }
+
+    #[test]
+    fn clients_leave_headroom_for_a_forwarded_message_as_large_as_their_own() {
+        let mut allowance = Allowance::default();
+        allowance.keep_headroom();
+        allowance.set(room(1_100));
+        assert_eq!(allowance.admit(501, 0), Err(None));
+        assert_eq!(allowance.admit(400, 0), Ok(()));
+        assert_eq!(allowance.admit(200, 400), Ok(()));
+        assert_eq!(allowance.admit(1, 600), Err(Some(Event::NoRoom)));
+        assert!(allowance.admits_forwarded(400, 600) && !allowance.admits_forwarded(401, 600));
+        assert_eq!(allowance.set(room(799)), None);
+        assert_eq!(allowance.set(room(800)), Some(Event::RoomAgain));
     }
 
     #[test]

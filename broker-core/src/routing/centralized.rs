@@ -300,7 +300,7 @@ impl Centralized {
             return;
         }
         if message.retain || inbound.is_some() || wanted {
-            if !self.has_room_for_message(&message, gateway) {
+            if !self.has_room_for_message(conn, &message, gateway) {
                 return self.refuse_publish(
                     conn,
                     receipt,

@@ -76,6 +76,11 @@ impl Gateway {
         self.conns.get(&id).is_none_or(|conn| conn.version != Some(Version::V3) && !conn.is_node)
     }
 
+    /// Whether the connection belongs to another node.
+    pub(crate) fn is_peer(&self, id: ConnId) -> bool {
+        self.conns.get(&id).is_some_and(|conn| conn.is_node)
+    }
+
     /// Sets whether new clients are sent to another node: this one is drained, or is no longer a
     /// member. Connected clients are told by [`Gateway::send_away`].
     pub fn turn_away(&mut self, away: bool) {

@@ -36,12 +36,24 @@ impl Centralized {
         self.allowance.set(room).into_iter().for_each(|event| gateway.event(event));
     }
 
-    /// Whether a client's publish may be stored.
-    pub(super) fn has_room_for_message(&mut self, message: &Message, gateway: &mut Gateway) -> bool {
+    /// Makes clients leave space for the messages that other nodes forward.
+    pub(in crate::routing) fn keep_forwarding_headroom(&mut self) {
+        self.allowance.keep_headroom();
+    }
+
+    /// Whether a publish that arrived on `conn` may be stored.
+    pub(super) fn has_room_for_message(
+        &mut self,
+        conn: ConnId,
+        message: &Message,
+        gateway: &mut Gateway,
+    ) -> bool {
+        let (bytes, pending) = (message.size() + ENTRY_BYTES, self.group.unwritten_bytes());
         if deletes_retained(message) {
-            return self.allowance.for_clients(self.group.unwritten_bytes()) >= message.size() + ENTRY_BYTES;
+            return self.allowance.for_clients(pending) >= bytes;
         }
-        self.has_room_for(message.size(), gateway)
+        (self.allowance.admits_forwarded(bytes, pending) && gateway.is_peer(conn))
+            || self.has_room_for(message.size(), gateway)
     }
 
     /// Whether an entry with `bytes` from a client may be stored.

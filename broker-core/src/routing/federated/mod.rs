@@ -121,6 +121,7 @@ impl Federated {
             federated.listened = Some(federated.held_subscriptions());
         }
         if federation.forward == Forward::Durable {
+            federated.home.keep_forwarding_headroom();
             let peers = federated.roads.keys().copied();
             let unknown: Vec<NodeId> = peers.filter(|peer| federated.is_unknown(*peer)).collect();
             for peer in unknown {
