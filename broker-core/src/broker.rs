@@ -272,15 +272,16 @@ impl Node {
 
     /// Takes the time on to `now`, if it is not there yet.
     fn advance_to(&mut self, now: Instant) {
-        if now.saturating_since(self.now) >= STOOD_STILL {
-            let awaited = self.gateway.deadline().map_or(now, |(deadline, _)| deadline.max(self.now));
+        let before = self.now;
+        self.now = before.max(now);
+        self.gateway.set_time(self.now, self.time_at_opening + self.now.saturating_since(self.opened));
+        if now.saturating_since(before) >= STOOD_STILL {
+            let awaited = self.gateway.deadline().map_or(now, |(deadline, _)| deadline.max(before));
             let late = now.saturating_since(awaited);
             if late >= STOOD_STILL {
                 self.gateway.stood_still(late);
             }
         }
-        self.now = self.now.max(now);
-        self.gateway.set_time(self.now, self.time_at_opening + self.now.saturating_since(self.opened));
     }
 
     /// Has the node tell of itself, if it is time to, and if what it told last is taken: it says

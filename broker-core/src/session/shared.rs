@@ -26,6 +26,8 @@ pub(super) struct Shared {
     pub(super) memory: Memory,
     pub(super) now: Instant,
     pub(super) wall: WallTime,
+    /// When the process last resumed from a suspension.
+    pub(super) resumed_at: Option<Instant>,
     pub(super) timers: Timers<TimerKind>,
     pub(super) intents: VecDeque<Intent>,
     /// Connections with bytes to send.
@@ -55,6 +57,7 @@ impl Shared {
             memory: Memory::default(),
             now: Instant::ZERO,
             wall: WallTime::default(),
+            resumed_at: None,
             timers: Timers::new(),
             intents: VecDeque::new(),
             dirty: Vec::new(),

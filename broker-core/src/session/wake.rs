@@ -5,9 +5,12 @@ use super::gateway::Gateway;
 use super::pauses::Pause;
 use super::refusal::ConnRefusal;
 use crate::base::ids::{ConnId, Incarnation};
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::codec::ReasonCode;
 use crate::face::TimerKind;
+
+/// Upper bound on the time that a resumed process needs to read its buffered input.
+const SOCKET_DRAIN_TIME: Duration = Duration::from_secs(1);
 
 impl Gateway {
     /// Handles all deadlines that have passed. True if routing has some to handle too.
@@ -29,6 +32,7 @@ impl Gateway {
     /// The node stood still for `time` and could not hear anybody. Clients are not idle because of
     /// that.
     pub fn stood_still(&mut self, time: Duration) {
+        self.shared.resumed_at = Some(self.shared.now);
         for (id, conn) in self.conns.iter_mut() {
             if let ConnState::Open(link) = &mut conn.state {
                 link.last_heard = link.last_heard + time;
@@ -36,6 +40,14 @@ impl Gateway {
                 self.shared.timers.set(TimerKind::ConnectTimeout(*id), end + time);
             }
         }
+    }
+
+    /// When the current input arrived. `None` just after a suspension, because the input may have
+    /// waited in its socket for any part of that time.
+    pub(crate) fn arrival_time(&self) -> Option<Instant> {
+        let now = self.shared.now;
+        let is_buffered = |resumed_at| now.saturating_since(resumed_at) < SOCKET_DRAIN_TIME;
+        (!self.shared.resumed_at.is_some_and(is_buffered)).then_some(now)
     }
 
     /// Closes a connection whose handshake has not finished in time. If CONNECT has come, it is not

@@ -6,7 +6,7 @@ use broker_core::time::{Duration, Instant};
 use sim::history::Qos;
 
 /// Exemptions:
-/// - 1 s plus the clock error. The interval, for clients of MQTT 3.1.1.
+/// - 1 s plus the clock error without its pauses. The interval, for clients of MQTT 3.1.1.
 /// - Only the wait from the acknowledgement to the subscriber's CONNECT counts. Messages without an
 ///   acknowledgement, and the wait of a connected subscriber, are not judged.
 /// - Copies after the first, topics that a shared subscription matches, and messages that another
@@ -58,7 +58,7 @@ fn message_expiry(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
             }
         }
         let Some(waited) = waited(model, life, message, delivery, conn) else { continue };
-        let slack = model.ground.clock_slack() + Duration::from_secs(1);
+        let slack = model.ground.clock_skew() + Duration::from_secs(1);
         if waited > Duration::from_secs(expiry_s.into()) + slack {
             let waited_s = waited.as_secs_f64();
             return Some(because(format!(

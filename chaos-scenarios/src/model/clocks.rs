@@ -26,11 +26,18 @@ pub(super) fn slack(ground: &Ground<'_>, history: &History, scenario: &Scenario)
             }
             FaultKind::WallJump { by_ms, .. } => by_ms.unsigned_abs(),
             FaultKind::ClockRate { ppm, .. } => lasted_ms * u64::from(ppm.unsigned_abs()) / 1_000_000 + 1,
-            FaultKind::Pause { .. } => lasted_ms,
             _ => 0,
         }
     });
     Duration::from_millis(slack_ms.sum::<u64>() + apart_ms(ground, history, scenario))
+}
+
+/// The total length of all pauses. A paused node acts late, although its clock keeps running.
+pub(super) fn paused(ground: &Ground<'_>) -> Duration {
+    let pauses = ground.windows.iter().filter(|window| matches!(window.kind, FaultKind::Pause { .. }));
+    Duration::from_millis(
+        pauses.map(|pause| pause.until.as_millis().saturating_sub(pause.from.as_millis())).sum(),
+    )
 }
 
 /// How much the nodes' wall clocks differ at the start of the run, if that matters. After a whole

@@ -40,7 +40,8 @@ pub struct Ground<'a> {
     unrest: Vec<(Instant, Instant)>,
     /// Each time that a node was down: the node, the beginning and the end.
     outages: Vec<(NodeId, Instant, Instant)>,
-    clock_slack: Duration,
+    clock_skew: Duration,
+    paused: Duration,
     /// When everything healed.
     pub healed: Option<Place>,
     /// The end of the run, if it has one.
@@ -83,7 +84,8 @@ impl<'a> Ground<'a> {
             ups: Vec::new(),
             unrest: Vec::new(),
             outages: Vec::new(),
-            clock_slack: Duration::ZERO,
+            clock_skew: Duration::ZERO,
+            paused: Duration::ZERO,
             healed: None,
             end: None,
             last_at,
@@ -111,7 +113,8 @@ impl<'a> Ground<'a> {
             }
         }
         ground.outages = outages(&ground, history);
-        ground.clock_slack = clocks::slack(&ground, history, scenario);
+        ground.clock_skew = clocks::slack(&ground, history, scenario);
+        ground.paused = clocks::paused(&ground);
         if ground.is_cluster() {
             ground.unrest = unrest(&ground, history);
         }
@@ -267,9 +270,14 @@ impl<'a> Ground<'a> {
             + Duration::from_millis(extra_ms.sum())
     }
 
-    /// By how much the nodes' clocks may be wrong over the whole run.
+    /// By how much the nodes' clocks may be wrong over the whole run, plus the length of all pauses.
     pub fn clock_slack(&self) -> Duration {
-        self.clock_slack
+        self.clock_skew + self.paused
+    }
+
+    /// By how much the nodes' clocks may be wrong over the whole run.
+    pub(crate) fn clock_skew(&self) -> Duration {
+        self.clock_skew
     }
 
     /// Whether a node was up from one time to the other.

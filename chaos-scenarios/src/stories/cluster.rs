@@ -31,6 +31,7 @@ mod resumed;
 mod retained;
 mod shared;
 mod splits;
+mod stale_entries;
 mod stand_still;
 mod subscribing;
 mod takeover;
@@ -43,7 +44,7 @@ use super::Story;
 use std::sync::LazyLock;
 
 /// Stories that are made for several nodes, the swarm first.
-const OWN: [Story; 61] = [
+const OWN: [Story; 63] = [
     crate::generator::cluster::CLUSTER_SWARM,
     queued::STORY,
     gateways::PUBLISHER,
@@ -93,6 +94,8 @@ const OWN: [Story; 61] = [
     recovered::SNAPSHOT,
     recovered::LOG,
     applied_late::STORY,
+    stale_entries::AFTER_PAUSE,
+    stale_entries::AFTER_PARTITION,
     takeover::BEHIND_A_WILL,
     unequal_disks::IN_A_SYNC,
     leases::WITHIN,

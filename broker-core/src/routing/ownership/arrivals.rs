@@ -5,8 +5,8 @@ use crate::base::ids::Index;
 use crate::base::time::Instant;
 use std::collections::VecDeque;
 
-/// Arrival times of entries that are not applied yet. Entries that were there when the node started
-/// have none.
+/// Arrival times of entries that are not applied yet. The time is unknown for entries that were
+/// on disk at the start, or that waited in a socket while the process was suspended.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     /// Runs of entries that arrived together: the last index of each, and the time. Entries before
@@ -21,7 +21,7 @@ impl Arrivals {
     }
 
     /// Entries `first` to `last` have arrived, and replace everything from `first` on.
-    pub(super) fn came(&mut self, (first, last): (Index, Index), now: Instant) {
+    pub(super) fn came(&mut self, (first, last): (Index, Index), at: Option<Instant>) {
         let mut replaced = None;
         while let Some(run) = self.runs.pop_back_if(|(end, _)| *end >= first) {
             replaced = Some(run.1);
@@ -29,7 +29,7 @@ impl Arrivals {
         if let Some(when) = replaced {
             self.runs.push_back((Index(first.0 - 1), when));
         }
-        self.runs.push_back((last, Some(now)));
+        self.runs.push_back((last, at));
     }
 
     /// When the entry at `index` arrived. It and all earlier ones are applied.
@@ -47,10 +47,10 @@ mod tests {
     fn an_entry_is_as_old_as_its_last_arrival() {
         let at = |ms: u64| Instant::from_nanos(ms * 1_000_000);
         let mut arrivals = Arrivals::new(Index(3));
-        arrivals.came((Index(4), Index(6)), at(10));
-        arrivals.came((Index(7), Index(7)), at(20));
+        arrivals.came((Index(4), Index(6)), Some(at(10)));
+        arrivals.came((Index(7), Index(7)), Some(at(20)));
         // Another leader replaces them.
-        arrivals.came((Index(6), Index(8)), at(30));
+        arrivals.came((Index(6), Index(8)), Some(at(30)));
         let taken = [2, 3, 4, 5, 6, 7, 8].map(|index| arrivals.take(Index(index)));
         let (old, young) = (Some(at(10)), Some(at(30)));
         assert_eq!(taken, [None, None, old, old, young, young, young]);

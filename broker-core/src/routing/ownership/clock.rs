@@ -83,7 +83,7 @@ impl ShardClock {
     }
 
     /// An entry was applied, and shard time is now `applied`. The entry arrived at `came_at`;
-    /// `None` if that was before the node started.
+    /// `None` if that time is unknown.
     pub(super) fn entry(&mut self, came_at: Option<Instant>, applied: WallTime, now: Instant) {
         match came_at {
             Some(came_at) if !self.leads => self.known = Some((applied, came_at)),

@@ -178,6 +178,7 @@ impl Ownership {
         self.up.insert(peer);
         self.note_links();
         self.hand_overs.on_peer_up(peer);
+        self.replicas.look_after().for_each(|(_, replica)| replica.on_peer_up(peer));
         let mut frames = Vec::new();
         if let Some(id) = self.cluster_id().filter(|_| self.exchanges_identity_with(peer)) {
             frames.push(Frame::Identity(Some(id)));

@@ -91,6 +91,15 @@ impl ShardReplica {
         Some((lead, &self.machine, &mut self.group))
     }
 
+    /// The link to `peer` was established.
+    pub(super) fn on_peer_up(&mut self, peer: NodeId) {
+        if let Some(lead) =
+            self.lead.as_mut().filter(|_| self.group.followers().any(|follower| follower == peer))
+        {
+            lead.on_follower_reconnected();
+        }
+    }
+
     /// The term in which it leads and serves.
     pub(super) fn serving_since(&self) -> Option<Term> {
         self.lead.as_ref().filter(|lead| lead.serves()).map(Lead::term)
@@ -229,7 +238,7 @@ impl ShardReplica {
             said.into_iter().map(|(to, message)| Addressed { to, frame: Frame::Raft { shard, message } }),
         );
         for run in self.group.take_appended() {
-            self.arrivals.came(run, gateway.now());
+            self.arrivals.came(run, gateway.arrival_time());
         }
         self.follow_role(gateway);
         self.follow_hand_over(gateway, around, out);

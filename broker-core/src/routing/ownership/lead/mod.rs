@@ -63,6 +63,8 @@ pub(super) struct Lead {
     lost: BTreeSet<GatewayId>,
     last_entry_at: Instant,
     tick_proposed: bool,
+    /// Whether a follower has reconnected since the last [`Op::Tick`](crate::shard::Op::Tick).
+    follower_needs_time: bool,
     /// The level that was proposed for the machine.
     raised: Level,
     rotation: u64,
@@ -101,6 +103,7 @@ impl Lead {
             lost: BTreeSet::new(),
             last_entry_at: now,
             tick_proposed: false,
+            follower_needs_time: false,
             raised: Level::FIRST,
             rotation: 0,
             authors: Authors::default(),

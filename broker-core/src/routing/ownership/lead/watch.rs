@@ -58,6 +58,12 @@ impl Lead {
         }
     }
 
+    /// Schedules an entry with the current shard time. A follower sets its clock by the last entry
+    /// that it receives, and the entries that it missed are old.
+    pub(in crate::routing::ownership) fn on_follower_reconnected(&mut self) {
+        self.follower_needs_time = true;
+    }
+
     /// Called each tick: handles what is due, drops silent gateways, and records what is to be
     /// recorded. `level` is that of the cluster.
     pub(in crate::routing::ownership) fn on_timer(
@@ -92,8 +98,9 @@ impl Lead {
         }
         let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
         let timed = machine.timed_sessions().len() > 0;
-        if !self.tick_proposed && (due || (silent && timed)) {
+        if !self.tick_proposed && (due || (silent && timed) || self.follower_needs_time) {
             self.tick_proposed = self.propose(group, &Entry { at: time, stamp: None, op: Op::Tick }, now);
+            self.follower_needs_time &= !self.tick_proposed;
         }
         for gateway in machine.gateways() {
             let heard = self.heard.get(&gateway).copied().unwrap_or(self.since + TAKEN_OVER).max(self.since);
