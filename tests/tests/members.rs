@@ -180,6 +180,9 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     let refused = cluster.members(4, &["join", "3", &address]);
     let sentence = "quorate: the number 3 was that of a member that has left; give the node a number that was never used";
     assert_eq!((refused.status.code(), &refused.lines[..]), (Some(1), &[sentence.to_owned()][..]));
+    let refused = cluster.members(4, &["join", "6", &address]);
+    assert_eq!(refused.status.code(), Some(1));
+    assert!(refused.lines[0].contains(&format!("node 5 is already a member at {address}")), "{refused:?}");
     await_all(news, "with the new node");
 }
 

@@ -2,11 +2,11 @@
 
 use super::settings::Settings;
 use super::{Token, now_s};
-use crate::address::{Address, Host};
+use crate::address::Host;
 use crate::cli::ServeArgs;
 use crate::config::{Config, Source};
 use crate::failure::Failure;
-use crate::members::{ask_anybody, client_for};
+use crate::members::{ask_anybody, client_for, members_at};
 use crate::net::{Net as _, TokioNet};
 use crate::peers::Secret;
 use crate::peers::handshake::{INVITED, Identity};
@@ -14,7 +14,7 @@ use crate::peers::operator::{Answer, Papers, Question};
 use crate::prepare::{TOKEN, monitoring, node_text};
 use crate::tls::{Keys, SecureNet};
 use crate::{serve, text_file};
-use broker_core::cluster::{Change, Directory, Member, Standing};
+use broker_core::cluster::{Change, Directory, Member};
 use broker_core::ids::NodeId;
 use std::env;
 use std::fs::{self, DirBuilder};
@@ -129,7 +129,8 @@ fn be_taken_in(
     let directory = tasks.block_on(runtime, client.directory())?;
     let address = host.at(token.ports.members);
     let node = number_for(&address.to_string(), asked_before(), &directory);
-    let mut others = members_at(&address, &directory, &token.members).filter(|other| *other != node);
+    let listed = token.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect();
+    let mut others = members_at(&address, &directory, &listed).filter(|other| *other != node);
     if let Some(other) = others.find(|other| Some(*other) != old) {
         return Err(Failure::run(format!(
             "node {other} is already a member at {address}; start it in its folder with `quorate serve --config {CONFIGURATION}`, \
@@ -187,20 +188,6 @@ fn write_files(
     }
     settings.apply(&mut config).iter().try_for_each(|(file, text)| write(file, text))?;
     Ok(format!("# Node {node} of a cluster. `quorate config` prints every option.\n{config}"))
-}
-
-/// The members at `address`, except those that leave. For the members in `listed`, the address
-/// there counts: the directory still has the first address of a founder that has moved.
-fn members_at(
-    address: &Address,
-    directory: &Directory,
-    listed: &[(u32, Address)],
-) -> impl Iterator<Item = NodeId> {
-    let staying = directory.members().iter().filter(|(_, member)| member.standing != Standing::Leaving);
-    staying.filter_map(move |(node, member)| {
-        let listed = listed.iter().find(|(number, _)| *number == node.0).map(|(_, address)| address.clone());
-        (listed.or_else(|| member.address.parse().ok())? == *address).then_some(*node)
-    })
 }
 
 /// The number that an earlier attempt in this folder has asked for.
@@ -283,7 +270,8 @@ fn next_number(directory: &Directory) -> NodeId {
 
 #[cfg(test)]
 mod tests {
-    use super::{Directory, Member, NodeId, Standing, members_at, number_for};
+    use super::{Directory, Member, NodeId, members_at, number_for};
+    use broker_core::cluster::Standing;
 
     #[test]
     fn an_attempt_that_was_interrupted_is_continued_under_its_number() {
@@ -308,8 +296,8 @@ mod tests {
         };
         let directory = Directory::found(16, 3, (1..=4).map(member).collect());
         let address = |node: u32| format!("node-{node}.lab:7001").parse().expect("an address");
-        let at =
-            |node: u32| members_at(&address(node), &directory, &[(1, address(9))]).map(|node| node.0).next();
+        let moved = [(NodeId(1), address(9))].into();
+        let at = |node: u32| members_at(&address(node), &directory, &moved).map(|node| node.0).next();
         assert_eq!([1, 2, 4, 5, 9].map(at), [None, Some(2), None, None, Some(1)]);
     }
 }

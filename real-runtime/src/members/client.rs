@@ -28,6 +28,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// How long to repeat the request for an undecided change. Also how long to go on when no member
 /// answers while replicas move.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a change waits while no member can be reached, as during a restart of the whole cluster.
+const RESTART_GRACE: Duration = Duration::from_secs(10);
 /// How often to ask how far everything is.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 /// How often to repeat a change that the cluster's level does not allow yet, and the pause between
@@ -44,6 +46,8 @@ pub(crate) struct OperatorClient<N: Net> {
     at: usize,
     connection: Option<N::Stream>,
     configured: BTreeMap<NodeId, Address>,
+    /// How long to retry a request while no member can be reached.
+    grace: Duration,
 }
 
 /// Why a member gave no useful answer.
@@ -81,6 +85,13 @@ impl fmt::Display for Trouble {
     }
 }
 
+impl Trouble {
+    /// Whether the connection failed, so that the member may just not be running.
+    fn is_lost(&self) -> bool {
+        matches!(self, Trouble::Lost(_) | Trouble::Handshake(HandshakeError::Lost(_)))
+    }
+}
+
 impl From<io::Error> for Trouble {
     fn from(error: io::Error) -> Self {
         Trouble::Lost(error)
@@ -95,7 +106,12 @@ impl<N: Net> OperatorClient<N> {
         let mut members = cluster.reached_at();
         members.entry(NodeId(cluster.node)).or_insert_with(|| cluster.listens_on());
         let (members, configured) = (members.into_iter().collect(), cluster.reached_at());
-        OperatorClient { net, identity, members, at: 0, connection: None, configured }
+        OperatorClient { net, identity, members, at: 0, connection: None, configured, grace: Duration::ZERO }
+    }
+
+    /// Retries later requests for a few seconds if no member can be reached.
+    pub(super) fn wait_for_restarts(&mut self) {
+        self.grace = RESTART_GRACE;
     }
 
     /// The members' addresses in the configuration, which override those in the directory.
@@ -118,7 +134,7 @@ impl<N: Net> OperatorClient<N> {
     {
         let (net, identity) = (self.net.clone(), self.identity.clone());
         let (members, configured) = (vec![(node, address)], BTreeMap::new());
-        OperatorClient { net, identity, members, at: 0, connection: None, configured }
+        OperatorClient { net, identity, members, at: 0, connection: None, configured, grace: Duration::ZERO }
     }
 
     /// The members that this member has no links with. `None` if its version does not tell.
@@ -251,6 +267,24 @@ impl<N: Net> OperatorClient<N> {
 
     /// Asks one member after the other. Returns the first answer, and the member that gave it.
     async fn ask(&mut self, question: &Question) -> Result<(NodeId, Answer), Failure> {
+        let end = Instant::now() + self.grace;
+        loop {
+            match self.ask_each_once(question).await {
+                Ok(answered) => return Ok(answered),
+                Err(troubles)
+                    if Instant::now() < end && troubles.iter().all(|(.., trouble)| trouble.is_lost()) =>
+                {
+                    sleep(ASK_EVERY).await;
+                }
+                Err(troubles) => return Err(nobody(&troubles)),
+            }
+        }
+    }
+
+    async fn ask_each_once(
+        &mut self,
+        question: &Question,
+    ) -> Result<(NodeId, Answer), Vec<(NodeId, Address, Trouble)>> {
         let mut troubles = Vec::new();
         for _ in 0..self.members.len() {
             let (node, address) = self.members[self.at].clone();
@@ -267,7 +301,7 @@ impl<N: Net> OperatorClient<N> {
             }
             self.turn_to_next();
         }
-        Err(nobody(&troubles))
+        Err(troubles)
     }
 
     fn turn_to_next(&mut self) {
@@ -331,7 +365,6 @@ where
     let asking = async {
         stream.write_all(&encode(question)).await?;
         stream.flush().await?;
-        stream.flush().await?;
         read_frame(stream).await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
     };
     let frame = timeout(ANSWER_MAX, asking).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
@@ -351,9 +384,7 @@ where
 /// Says why no member answered. Trouble that can be corrected comes before lost connections, which
 /// may only mean that a member is not running.
 fn nobody(troubles: &[(NodeId, Address, Trouble)]) -> Failure {
-    let is_lost =
-        |trouble: &Trouble| matches!(trouble, Trouble::Lost(_) | Trouble::Handshake(HandshakeError::Lost(_)));
-    if let Some((node, address, trouble)) = troubles.iter().find(|(.., trouble)| !is_lost(trouble)) {
+    if let Some((node, address, trouble)) = troubles.iter().find(|(.., trouble)| !trouble.is_lost()) {
         return Failure::run(format!("node {node} at {address}: {trouble}"));
     }
     let each: Vec<String> = troubles

@@ -4,15 +4,18 @@ mod client;
 mod health;
 mod table;
 
+use crate::address::Address;
 use crate::cli::MembersArgs;
 use crate::config::{Config, Source};
 use crate::failure::Failure;
 use crate::net::{Net, TokioNet};
 use crate::replica_count;
 use crate::tls::{Keys, SecureNet};
-use broker_core::cluster::{Change, Directory};
+use broker_core::cluster::{Change, Directory, Standing};
+use broker_core::ids::NodeId;
 pub(crate) use client::{OperatorClient, ask_anybody};
 use health::Survey;
+use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::Path;
 use table::table;
@@ -76,9 +79,13 @@ async fn operate<N: Net + Clone + 'static>(
     mut client: OperatorClient<N>,
     args: &MembersArgs,
 ) -> Result<(), Failure> {
+    if args.change.is_some() {
+        client.wait_for_restarts();
+    }
     let before = client.directory().await?;
     let mut version = before.version();
     if let Some(change) = &args.change {
+        check_address_is_free(change, &before, client.configured())?;
         if let Change::Leave(old) | Change::Replace { old, .. } = change {
             // The node that leaves may be the last to hear of it.
             client.avoid(*old);
@@ -101,6 +108,44 @@ async fn operate<N: Net + Clone + 'static>(
     let complaints = survey.complaints();
     complaints.iter().try_for_each(|line| say(line))?;
     if complaints.is_empty() || !now.is_at_rest() { say(&progress(&now)) } else { Ok(()) }
+}
+
+/// The members at `address`, except leaving ones. An address in `configured` takes precedence,
+/// because the directory keeps the first address of a founder that has moved.
+pub(crate) fn members_at(
+    address: &Address,
+    directory: &Directory,
+    configured: &BTreeMap<NodeId, Address>,
+) -> impl Iterator<Item = NodeId> {
+    let staying = directory.members().iter().filter(|(_, member)| member.standing != Standing::Leaving);
+    staying.filter_map(move |(node, member)| {
+        let current = configured.get(node).cloned().or_else(|| member.address.parse().ok())?;
+        (current == *address).then_some(*node)
+    })
+}
+
+/// Refuses to add a member at the address of another one. The new member could never start, and
+/// would weaken the quorum of its shards.
+fn check_address_is_free(
+    change: &Change,
+    directory: &Directory,
+    configured: &BTreeMap<NodeId, Address>,
+) -> Result<(), Failure> {
+    let (new, address, replaced) = match change {
+        Change::Join { node, member } => (node, &member.address, None),
+        Change::Replace { old, new, address } => (new, address, Some(*old)),
+        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => return Ok(()),
+    };
+    // The cluster itself answers for an invalid address, and for a number that is not new.
+    let is_new = !directory.members().contains_key(new) && !directory.is_former(*new);
+    let Some(address) = address.parse::<Address>().ok().filter(|_| is_new) else { return Ok(()) };
+    match members_at(&address, directory, configured).find(|other| Some(*other) != replaced) {
+        None => Ok(()),
+        Some(other) => Err(Failure::run(format!(
+            "node {other} is already a member at {address}; give node {new} another address, or if the data of node {other} is lost, \
+             run `quorate members replace {other} {new} {address}`"
+        ))),
+    }
 }
 
 /// What has been decided.
