@@ -103,7 +103,8 @@ fn first_sending_counts(
     let first = message.first();
     let is_claimed = model.subs_of(life.no).iter().any(|sub| {
         let granted = model.surely(life.no, sub, first.place, delivery.place);
-        sub.matches(&message.topic) && granted.is_some_and(|qos| qos > Qos::AtMostOnce)
+        let is_local = sub.options.no_local && message.client_id == Some(life.client_id);
+        sub.matches(&message.topic) && !is_local && granted.is_some_and(|qos| qos > Qos::AtMostOnce)
     });
     let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
     first.conn == later.first().conn
