@@ -1,4 +1,4 @@
-//! SCRAM-SHA-256 on a real socket, by a client that is written here.
+//! Password logins on real sockets: SCRAM-SHA-256, by a client that is written here, and queued checks.
 
 mod support;
 
@@ -82,6 +82,29 @@ fn set_password(file: &Path, user: &str, password: &str, flags: &[&str]) {
     let mut child = command.spawn().expect("the binary was built");
     writeln!(child.stdin.take().expect("piped"), "{password}").expect("it reads");
     assert!(child.wait().expect("it is ours").success());
+}
+
+#[test]
+fn clients_that_queue_for_a_password_check_are_all_admitted() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let passwords = folder.path().join("passwords");
+    set_password(&passwords, "alice", "pencil", &[]);
+    let config = folder.path().join("q.toml");
+    // The queue takes much longer than a new socket may be idle before it is parked.
+    let options = "[auth]\nchecks_at_once_max = 1\n[limits]\nconnect_timeout_ms = 30000\n";
+    std::fs::write(&config, format!("password_file = \"{}\"\n{options}", passwords.display()))
+        .expect("writable");
+    let mut node = Running::start(serve(&folder.path().join("data")).arg("--config").arg(config));
+    let address = node.address();
+    let log_in = |number| {
+        std::thread::spawn(move || {
+            Client::connect(address, &format!("c{number}"), true, Some(("alice", "pencil"))).1
+        })
+    };
+    let clients: Vec<_> = (0..20).map(log_in).collect();
+    for client in clients {
+        assert_eq!(client.join().expect("CONNECT is answered"), [0, 0]);
+    }
 }
 
 #[test]

@@ -179,21 +179,12 @@ impl Authenticator {
 
     /// The next check to begin, if one may begin now. It is that of the client that has waited
     /// longest and is still connected.
-    fn next_check(
-        &mut self,
-        is_there: impl Fn(ConnId) -> bool,
-    ) -> Option<(ConnId, Credentials, PasswordGate)> {
+    fn next_check(&mut self) -> Option<(ConnId, Credentials, PasswordGate)> {
         let Gate::Passwords(gate) = &self.gate else { return None };
         if self.running >= self.bounds.at_once_max {
             return None;
         }
-        while let Some((conn, credentials)) = self.waiting.pop_front() {
-            if is_there(conn) {
-                self.running += 1;
-                return Some((conn, credentials, gate.clone()));
-            }
-        }
-        None
+        self.waiting.pop_front().map(|(conn, credentials)| (conn, credentials, gate.clone()))
     }
 }
 
@@ -228,11 +219,14 @@ pub(super) fn ask<S: Stream>(shared: &SharedNode<S>, conn: ConnId, credentials: 
 /// Begins the next check, if one may begin now. Each check begins the next one when it ends.
 fn check_next<S: Stream>(shared: &SharedNode<S>) {
     let mut node = shared.borrow_mut();
-    let Node { authenticator, links, .. } = &mut *node;
-    let Some((conn, credentials, mut gate)) = authenticator.next_check(|conn| links.contains_key(&conn))
-    else {
-        return;
+    let (conn, credentials, mut gate) = loop {
+        let Some(check) = node.authenticator.next_check() else { return };
+        // A waiting client is idle, so its socket may be parked. `link` finds those too.
+        if node.link(check.0).is_some() {
+            break check;
+        }
     };
+    node.authenticator.running += 1;
     let shared = shared.clone();
     let (client_id, user) = (credentials.client_id.clone(), credentials.user_name.clone());
     let check = spawn_blocking(move || gate.authenticate(&credentials));

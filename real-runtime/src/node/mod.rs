@@ -398,7 +398,7 @@ impl<S: Stream> Node<S> {
         }
         self.outputs = outputs;
         let mut requests = self.broker.take_auth_requests();
-        requests.retain(|request| self.links.contains_key(&request.conn));
+        requests.retain(|request| self.link(request.conn).is_some());
         for request in requests {
             let answer = self.authenticator.judge(&request);
             self.broker.answer_auth(now, request.conn, answer);
