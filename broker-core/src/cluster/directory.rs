@@ -1,7 +1,7 @@
-//! The directory of a cluster: its members, and the assignment of groups of replicas to them.
+//! The cluster directory: the members, and the assignment of each Raft group's replicas to them.
 //!
-//! It is the state of the meta group, a deterministic function of that group's entries. Every
-//! member has a copy, which may be old.
+//! It is the state machine of the meta group, a deterministic function of that group's entries.
+//! Every member has a copy, which may be stale.
 
 mod replica_count;
 
@@ -17,27 +17,29 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The group that keeps the directory. It is placed like a shard, but is not one.
+/// The ID of the meta group, the Raft group that replicates the directory. It is placed like a
+/// shard, but holds no topics or sessions.
 pub const META: ShardId = ShardId(u16::MAX);
 
 /// A member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Where other members reach it, as the driver understands it.
+    /// The address at which peers reach the member. Only the driver interprets it.
     pub address: String,
-    /// Its share of the replicas, relative to the others'.
+    /// The member's relative share of the replicas.
     pub weight: Weight,
-    /// What fails together with it; empty if nothing does. Replicas of a group are spread over
-    /// different domains as far as possible.
+    /// The member's failure domain, or empty if it shares none. The replicas of a group are spread
+    /// over different domains where possible.
     pub domain: String,
-    /// The member whose place on the ring it has: itself, or one that it has replaced.
+    /// The node ID that determines the member's ring positions: its own, or that of the member it
+    /// replaced.
     pub seat: NodeId,
-    /// Whether it is to hold anything.
+    /// Whether the member is serving, draining or leaving.
     pub standing: Standing,
 }
 
 impl Member {
-    /// A member with the usual weight, and without a domain.
+    /// Creates a serving member with the default weight and no failure domain.
     pub fn plain(node: NodeId, address: impl Into<String>) -> Self {
         Member {
             address: address.into(),
@@ -53,77 +55,79 @@ impl Member {
     }
 }
 
-/// Whether a member is to hold replicas and serve clients.
+/// A member's lifecycle state, which determines whether it holds replicas and serves clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Standing {
-    /// Yes.
+    /// The member holds replicas and serves clients.
     Serving,
-    /// Not for the time being.
+    /// The member's replicas and clients are moved to other members until it is set to serve again.
     Draining,
-    /// No. It stops being a member when it holds nothing.
+    /// The member is being drained permanently, and is removed once it holds no replicas.
     Leaving,
 }
 
-/// The assignment of a group to nodes.
+/// The assignment of a group's replicas to nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// Each once, in ascending order.
+    /// The assigned nodes, without duplicates, in ascending order.
     pub replicas: Vec<NodeId>,
-    /// How often the assignment has changed.
+    /// The number of times that the assignment has changed.
     pub epoch: u64,
-    /// Whether the group's committed configuration matches it.
+    /// Whether the group's committed Raft configuration matches the assignment.
     pub settled: bool,
 }
 
-/// A change that an operator asks for. Asking twice does no harm.
+/// A membership change requested by an operator. All changes are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// A node becomes a member.
+    /// Adds a member.
     Join {
-        /// A number that no member ever had.
+        /// The new member's ID, which must never have been used in this cluster.
         node: NodeId,
-        /// What is to be known of it.
+        /// The new member's address and placement settings.
         member: Member,
     },
-    /// A member is emptied, and sends its clients to others, until it serves again.
+    /// Moves a member's replicas and clients to other members, until it is set to serve again.
     Drain(NodeId),
-    /// A drained member serves again.
+    /// Returns a drained member to service.
     Serve(NodeId),
-    /// A member is emptied, and then removed. Its number is never used again.
+    /// Drains a member and then removes it. Its ID is never reused.
     Leave(NodeId),
-    /// A node replaces a member, for instance after the loss of its disk.
+    /// Replaces a member with a new node, for example after the loss of its disk.
     Replace {
         /// The member that leaves.
         old: NodeId,
-        /// A number that no member ever had.
+        /// The new member's ID, which must never have been used in this cluster.
         new: NodeId,
-        /// Where other members reach the new one.
+        /// The address at which peers reach the new member.
         address: String,
     },
-    /// Every group gets this many replicas, the meta group included.
+    /// Sets the replica count of every group, including the meta group.
     Replicas(u8),
 }
 
-/// An entry of the meta group. The order of variants is part of the format: new ones go to the end,
-/// and belong to a level.
+/// An operation in the meta group's log. The order of variants is part of the format: append new
+/// variants, and assign each a feature level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MetaOp {
-    /// An operator's change.
+    /// Applies an operator's membership change.
     Change(Change),
-    /// Moves a replica of a group, if its assignment still has this epoch.
+    /// Adds a replica on `to` and removes the one on `from`, if the group's assignment still has
+    /// `epoch`.
     Move { group: ShardId, epoch: u64, to: Option<NodeId>, from: Option<NodeId> },
-    /// The group's committed configuration matches the assignment of this epoch.
+    /// Records that the group's committed configuration matches the assignment of `epoch`.
     Settled { group: ShardId, epoch: u64 },
-    /// A leaving member holds nothing any more.
+    /// Removes a leaving member that no longer holds any replicas.
     Gone(NodeId),
-    /// The meta group has a new leader. Nothing changes.
+    /// The no-op entry that a new leader of the meta group appends.
     Lead,
-    /// Raises the level, because every member of the directory of this version knows it.
+    /// Raises the feature level to `level`, which all members in directory `version` support.
+    /// Ignored if the directory has changed since.
     Raise { version: u64, level: Level },
 }
 
 impl MetaOp {
-    /// The level that a program needs to apply it.
+    /// The lowest feature level that can apply this operation.
     pub(crate) fn level(&self) -> Level {
         match self {
             MetaOp::Raise { level, .. } => *level,
@@ -133,21 +137,21 @@ impl MetaOp {
     }
 }
 
-/// Why a change was refused. Nothing has changed.
+/// Why a membership change was refused. The directory is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
     /// There is no such member.
     Unknown(NodeId),
-    /// The number belongs to another member.
+    /// The node ID belongs to another member.
     Taken(NodeId),
-    /// The number belonged to a member that has left: it may have promised what it would not
-    /// remember.
+    /// The node ID belonged to a member that has left. A new node would lack that member's votes
+    /// and acknowledged entries.
     Former(NodeId),
     /// Too few members would be left to hold all replicas of a group.
     TooFew {
-        /// How many would be left.
+        /// The number of serving members that would remain.
         left: usize,
-        /// How many replicas a group has.
+        /// The replica count of each group.
         replicas: usize,
     },
     /// The replica count cannot change as requested.
@@ -179,10 +183,10 @@ impl fmt::Display for Refusal {
 
 impl std::error::Error for Refusal {}
 
-/// The members of a cluster, and who holds what.
+/// The members of a cluster, and the assignment of replicas to them.
 ///
-/// [`Directory::encode`] writes it where it is stored or sent. serde's own form is that of the
-/// first level, and lacks the level.
+/// Use [`Directory::encode`] to store or send it. The serde representation is the format of feature
+/// level 1, and omits the feature level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Directory {
     version: u64,
@@ -193,17 +197,17 @@ pub struct Directory {
     assignments: BTreeMap<ShardId, Assignment>,
     #[serde(skip)]
     level: Level,
-    /// `None` until the replica count changes for the first time.
+    /// The replica count at founding. `None` until the count changes for the first time.
     #[serde(skip)]
     founding_replicas: Option<u8>,
 }
 
-/// The versions of a [`Directory`].
+/// The format versions of a [`Directory`], each with the feature level that introduced it.
 const VERSIONS: Versions =
     Versions(&[(UNMARKED, Level::FIRST), (1, Level::OWNED_SESSIONS), (2, Level::THIRD)]);
 
 impl Directory {
-    /// The directory of a new cluster with these members.
+    /// Creates the directory of a new cluster with these members.
     pub fn found(shards: u16, replicas: u8, members: BTreeMap<NodeId, Member>) -> Self {
         let mut directory = Directory { version: 1, members, ..Directory::unknown(shards, replicas) };
         let ring = directory.ring();
@@ -214,7 +218,7 @@ impl Directory {
             (group, Assignment { replicas: nodes, epoch: 0, settled: true })
         });
         directory.assignments = assignments.collect();
-        // So few groups are spread unevenly by a ring alone.
+        // With this few groups the ring alone spreads replicas unevenly, so run the planner.
         while let Some(op) = directory.next_op() {
             directory.apply(&op).expect("what is planned is not refused");
             directory.assignments.values_mut().for_each(|held| (held.epoch, held.settled) = (0, true));
@@ -223,7 +227,8 @@ impl Directory {
         directory
     }
 
-    /// For a node that does not know its cluster yet, except for the number of shards and replicas.
+    /// Creates the empty directory of a node that knows only its cluster's shard and replica
+    /// counts.
     pub fn unknown(shards: u16, replicas: u8) -> Self {
         Directory {
             version: 0,
@@ -237,7 +242,7 @@ impl Directory {
         }
     }
 
-    /// The directory as bytes.
+    /// Encodes the directory for storage or transmission.
     pub fn encode(&self) -> Bytes {
         if let Some(founding) = self.founding_replicas {
             return format::encode_marked(VERSIONS.of(Level::THIRD), &(self, self.level, founding));
@@ -248,10 +253,10 @@ impl Directory {
         }
     }
 
-    /// Reads a directory.
+    /// Decodes the output of `encode`.
     ///
     /// # Errors
-    /// If this program cannot read it.
+    /// If the bytes are malformed, or their format version is not supported.
     pub fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
         let (version, value) = format::split_marked(bytes)?;
         if !VERSIONS.are_read_by(Level::NEWEST, version) {
@@ -269,27 +274,27 @@ impl Directory {
         directory.ok_or(Unreadable::Malformed)
     }
 
-    /// The level that all members use.
+    /// The feature level that the cluster uses.
     pub fn level(&self) -> Level {
         self.level
     }
 
-    /// How often it has changed. 0 if nothing is known yet.
+    /// The version, which increases with every change. 0 for the empty directory of a joining node.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// The number of shards, and of replicas of each.
+    /// The number of shards, and the number of replicas per shard.
     pub fn shape(&self) -> (u16, u8) {
         (self.shards, self.replicas)
     }
 
-    /// The members.
+    /// The members, by node ID.
     pub fn members(&self) -> &BTreeMap<NodeId, Member> {
         &self.members
     }
 
-    /// Whether this is the number of a member that has left.
+    /// Whether `node` is the ID of a member that has left.
     pub fn is_former(&self, node: NodeId) -> bool {
         self.former.contains(&node)
     }
@@ -299,17 +304,17 @@ impl Directory {
         &self.assignments
     }
 
-    /// How many replicas are assigned to a node.
+    /// The number of replicas assigned to `node`.
     pub fn held(&self, node: NodeId) -> usize {
         self.assignments.values().filter(|held| held.replicas.contains(&node)).count()
     }
 
-    /// How many replicas are assigned at all.
+    /// The total number of assigned replicas over all groups.
     pub fn replicas(&self) -> usize {
         self.assignments.values().map(|held| held.replicas.len()).sum()
     }
 
-    /// How many replicas were moved to other nodes since `earlier`, a directory of the same
+    /// The number of replicas assigned to new nodes since `earlier`, an older directory of the same
     /// cluster.
     pub fn moved_since(&self, earlier: &Directory) -> usize {
         let came = |(group, held): (&ShardId, &Assignment)| {
@@ -319,12 +324,13 @@ impl Directory {
         self.assignments.iter().map(came).sum()
     }
 
-    /// Whether everything is where it should be, and members that leave are gone.
+    /// Whether rebalancing is complete: all groups have settled, and the planner has no further
+    /// step.
     pub fn is_at_rest(&self) -> bool {
         self.assignments.values().all(|held| held.settled) && self.next_op().is_none()
     }
 
-    /// How many replicas still have to move, including the one that is moving.
+    /// The number of replica moves that remain, including the one in progress.
     pub fn to_move(&self) -> usize {
         let mut ahead = self.clone();
         let mut moves = ahead.settle();
@@ -356,10 +362,10 @@ impl Directory {
         layout::leaders(in_order.iter().map(|(group, nodes)| (*group, &nodes[..])), &ring)
     }
 
-    /// Applies an entry.
+    /// Applies an operation from the meta group's log.
     ///
     /// # Errors
-    /// If a change is refused. Nothing has changed then.
+    /// If a membership change is refused. The directory is then unchanged.
     pub(crate) fn apply(&mut self, op: &MetaOp) -> Result<(), Refusal> {
         let changed = match op {
             MetaOp::Change(change) => self.change(change)?,
@@ -373,7 +379,7 @@ impl Directory {
             }
             MetaOp::Gone(node) => self.forget(*node),
             MetaOp::Lead => false,
-            // Newer members were not asked.
+            // Require the same version: a member that has joined since may not support the level.
             MetaOp::Raise { version, level } => {
                 let rises = self.version == *version && self.level < *level;
                 if rises {
@@ -386,7 +392,7 @@ impl Directory {
         Ok(())
     }
 
-    /// The ring, with all members that hold something.
+    /// The hash ring of all serving members.
     pub(super) fn ring(&self) -> Ring {
         Ring::new(self.serving().map(|(node, member)| (node, member.stand())))
     }

@@ -1,24 +1,25 @@
-//! The one hash of the cluster: XXH64, whose specification is frozen, with a seed for each use.
+//! The hash function for all placement: XXH64, whose specification is frozen, with a separate seed
+//! for each use.
 
 use xxhash_rust::xxh64::xxh64;
 
-/// What is hashed; equal bytes in different uses have independent hashes.
+/// The kind of key that is hashed. Equal bytes of different kinds have independent hashes.
 ///
-/// The numbers are the seeds. A changed one sends topics and sessions to shards that do not have
-/// them.
+/// The discriminants are the seeds, and must never change: topics and sessions would map to shards
+/// that do not hold their data.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Use {
-    /// A topic name, to its shard.
+    /// Maps a topic name to its shard.
     Topic = 1,
-    /// A client identifier, to its shard.
+    /// Maps a client identifier to its shard.
     Session = 2,
-    /// A shard, to where it is on the ring.
+    /// Maps a shard to its position on the ring.
     Shard = 3,
-    /// A node's n-th virtual node, to where it is on the ring.
+    /// Maps a node's n-th virtual node to its position on the ring.
     Node = 4,
 }
 
-/// The hash of `bytes` for this use.
+/// Hashes `bytes` with the seed of the given use.
 pub(super) fn hash(of: Use, bytes: &[u8]) -> u64 {
     xxh64(bytes, of as u64)
 }

@@ -1,26 +1,27 @@
 //! The random identity of a cluster.
 //!
-//! Names, secrets and node numbers come from the configuration, so members that start with empty
-//! disks found a cluster that looks exactly like the one whose data they lost. The identity tells
-//! the two apart.
+//! Names, secrets and node IDs come from the configuration, so members that start with empty disks
+//! found a cluster that looks exactly like the one whose data they lost. The identity distinguishes
+//! the two.
 //!
-//! A cluster needs its identity before it can raise its level, which requires every member. So the
-//! identity is replicated and stored in fields that all levels have, under a reserved node number
-//! that older programs ignore and preserve.
+//! A cluster needs its identity even if it cannot raise its feature level, which requires every
+//! member to be connected. So the identity is replicated and stored in fields that all feature
+//! levels have, under a reserved node ID that older binaries ignore and preserve.
 
 use super::Introduction;
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// The node number under which the identity is replicated and stored. No member can have it.
+/// The reserved node ID under which the identity is replicated and stored. No member can have it.
 pub(crate) const IDENTITY_SLOT: NodeId = NodeId(u32::MAX);
 
 /// The identity of a cluster. Each variant is decided by exactly one entry of the meta group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ClusterId {
-    /// Decided by the first entry.
+    /// Decided by the first entry of the meta group.
     Founded(u64),
-    /// Decided by the entry that raised the cluster to level 3, if an older program founded it.
+    /// Decided by the entry that raised the cluster to feature level 3, if an older binary founded
+    /// it.
     Upgraded(u64),
 }
 
@@ -41,10 +42,10 @@ impl ClusterId {
 /// The cluster that a data directory belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Affiliation {
-    /// The directory holds data of this cluster.
+    /// The data directory belongs to this cluster.
     Member(ClusterId),
-    /// The directory was empty when this member reported that the node once had another one. It
-    /// must never be used to found a cluster or to vote.
+    /// The data directory was empty when the member `by` reported that this node once had different
+    /// data. It must never be used to found a cluster or to vote.
     Fenced { by: NodeId },
 }
 

@@ -1,26 +1,27 @@
-//! How members recognise each other, and whether they understand each other. A number is not
-//! enough: a member may have lost its data.
+//! The data of the peer handshake: a member's identity and its supported feature levels. A node ID
+//! alone is not enough, because the member may have lost its data.
 
 use crate::base::level::Level;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What identifies a member besides its number.
+/// Identifies a member's data directory and process, in addition to its node ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
-    /// The number of its data folder.
+    /// The random ID of the member's data directory.
     pub folder: u64,
-    /// The number of its start on that folder.
+    /// The boot epoch: the number of starts on that data directory.
     pub life: u64,
-    /// The number of the process: a copy of the folder can be begun with the same life.
+    /// A random process ID. It distinguishes copies of a data directory that start with the same
+    /// boot epoch.
     pub start: u64,
 }
 
 impl Introduction {
-    /// Checks whether the member that was `known` can introduce itself like this now.
+    /// Checks that this introduction is consistent with `known`, the member's previous one.
     ///
     /// # Errors
-    /// Why it cannot be the same member.
+    /// If the member's data directory has been replaced or rolled back.
     pub fn follows(&self, known: &Introduction) -> Result<(), Stranger> {
         if self == known {
             Ok(())
@@ -34,31 +35,31 @@ impl Introduction {
     }
 }
 
-/// The levels that a member's program knows, and the one that its cluster uses.
+/// The feature levels that a member's binary supports, and the level that its cluster uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Levels {
-    /// The lowest level that it can continue with.
+    /// The lowest supported feature level.
     pub oldest: Level,
-    /// The highest.
+    /// The highest supported feature level.
     pub newest: Level,
-    /// The cluster's level, as far as it knows.
+    /// The cluster's feature level, according to the member's copy of the directory.
     pub used: Level,
 }
 
 impl Levels {
-    /// Those of a program of this version, up to `newest`, in a cluster that uses `used`.
+    /// The levels of a binary that supports level 1 to `newest`, in a cluster at level `used`.
     pub fn of(newest: Level, used: Level) -> Self {
         Levels { oldest: Level::FIRST, newest, used }
     }
 
-    /// Whether a cluster that uses `level` can have it as a member.
+    /// Whether `level` is among the supported feature levels.
     pub fn include(&self, level: Level) -> bool {
         (self.oldest..=self.newest).contains(&level)
     }
 }
 
 impl Default for Levels {
-    /// For programs that do not name their levels: they know the first.
+    /// The levels assumed for a binary that announces none: only feature level 1.
     fn default() -> Self {
         Levels::of(Level::FIRST, Level::FIRST)
     }
@@ -67,9 +68,9 @@ impl Default for Levels {
 /// Why a node is not the member that it claims to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stranger {
-    /// It has another data folder, so the member's data is lost.
+    /// The node has a different data directory, so the member's data is lost.
     OtherFolder,
-    /// It has an older copy of the data folder, or has lost the end of it.
+    /// The node has an older copy of the data directory, or has lost the end of its WAL.
     OlderFolder,
 }
 

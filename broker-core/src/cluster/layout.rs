@@ -5,17 +5,18 @@ use super::ring::Ring;
 use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
-/// The order in which a group prefers nodes.
+/// The nodes in order of preference for holding a group's replicas.
 ///
-/// They follow the group on the ring, so a change of members replaces at most one of its nodes.
-/// Nodes of a failure domain that is already used come after those of others.
+/// This is the ring order from the group's position, so adding or removing a member replaces at
+/// most one of the group's nodes. Nodes whose failure domain is already listed come last.
 pub(super) fn preference(ring: &Ring, group: ShardId) -> Vec<NodeId> {
     ring.walk(hash(Use::Shard, &group.0.to_le_bytes()))
 }
 
-/// The preferred leader of each group: spread by weight, and among equals the first on the ring.
+/// The preferred leader of each group, balanced by weight. Ties go to the first node on the ring.
 ///
-/// A ring alone spreads so few groups unevenly, and moving leadership moves no data.
+/// With this few groups the ring alone spreads leaders unevenly, and a leadership transfer moves no
+/// data.
 pub(super) fn leaders<'a>(
     groups: impl Iterator<Item = (ShardId, &'a [NodeId])>,
     ring: &Ring,
@@ -23,8 +24,8 @@ pub(super) fn leaders<'a>(
     let mut leads: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut leaders = BTreeMap::new();
     for (group, replicas) in groups {
-        // How many groups it would lead, and its weight: two such fractions are compared without
-        // division.
+        // A node's load as a fraction: the groups it would lead over its weight. Two loads are
+        // compared by cross-multiplication.
         let load = |node: NodeId| -> (u32, u32) {
             (leads.get(&node).copied().unwrap_or(0) + 1, u32::from(ring.weight(node).0))
         };

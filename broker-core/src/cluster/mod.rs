@@ -1,8 +1,8 @@
-//! The members of a cluster and what they hold: a ring of nodes, the groups placed on it, and the
-//! directory that records both.
+//! Cluster membership and data placement: a consistent-hash ring of nodes, the Raft groups placed
+//! on it, and the directory that records both.
 //!
-//! What belongs to which shard depends on the number of shards alone, on every machine, in every
-//! version, for ever: data on disk was placed by it.
+//! The mapping of topics and sessions to shards depends only on the number of shards. It must be
+//! the same on every platform and in every version, because stored data was placed by it.
 
 pub mod directory;
 mod hash;

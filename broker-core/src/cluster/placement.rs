@@ -1,10 +1,10 @@
-//! Which shard a topic or a session belongs to.
+//! Maps topics and sessions to shards.
 
 use super::hash::{Use, hash};
 use crate::base::ids::ShardId;
 use crate::topic::{TopicFilter, TopicName};
 
-/// What is in which shard. It is the same everywhere and for ever.
+/// The mapping of topics and sessions to shards. It is the same on every node and in every version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placement {
     shards: u16,
@@ -13,7 +13,7 @@ pub struct Placement {
 /// The shards in which a topic filter can match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FilterShards {
-    /// This one: the filter names one topic.
+    /// A single shard, because the filter has no wildcard.
     One(ShardId),
     /// Every shard of the cluster: the filter has a wildcard.
     All,
@@ -30,16 +30,16 @@ impl FilterShards {
 }
 
 impl Placement {
-    /// Of a cluster of so many shards.
+    /// Creates the mapping for a cluster with `shards` shards.
     ///
     /// # Panics
-    /// If there are none.
+    /// If `shards` is 0.
     pub fn new(shards: u16) -> Self {
         assert!(shards > 0, "a cluster has a shard");
         Placement { shards }
     }
 
-    /// How many shards there are.
+    /// The number of shards.
     pub fn shards(&self) -> u16 {
         self.shards
     }
@@ -59,12 +59,11 @@ impl Placement {
         self.shard_of(hash(Use::Session, client_id.as_bytes()))
     }
 
-    /// The shards in which `filter` can match. Of a shared subscription only the filter within
-    /// counts.
+    /// The shards in which `filter` can match. The `$share/name/` prefix of a shared subscription
+    /// is ignored.
     pub fn filter_shards(&self, filter: &TopicFilter) -> FilterShards {
         let text = filter.as_str();
-        // A wildcard fills a whole level, so one of these characters in a valid filter is a
-        // wildcard.
+        // In a valid filter, `+` and `#` occur only as wildcards.
         if text.contains(['+', '#']) {
             FilterShards::All
         } else {
@@ -72,7 +71,8 @@ impl Placement {
         }
     }
 
-    /// By multiplication, not by remainder: equal shares for every number of shards.
+    /// Maps a hash to a shard by multiply-shift instead of modulo. This gives equal shares for any
+    /// number of shards.
     fn shard_of(&self, hash: u64) -> ShardId {
         let product = u128::from(hash) * u128::from(self.shards);
         ShardId(u16::try_from(product >> 64).expect("below the number of shards"))

@@ -1,8 +1,7 @@
-//! Plans the next move of a replica.
+//! The rebalancing planner, which chooses the next replica move.
 //!
-//! One replica moves at a time. Until its group has settled, nothing else begins, unless the
-//! replica is moving to a node that must now be emptied, or the group has too many replicas and one
-//! of them is unreachable.
+//! One replica moves at a time. No other move starts until its group has settled, unless the target
+//! node must now be drained, or the group has too many replicas and one of them is unreachable.
 
 use super::directory::{Directory, MetaOp, Standing};
 use super::layout;
@@ -10,8 +9,7 @@ use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
 impl Directory {
-    /// The next entry that brings the groups closer to where they should be, assuming that every
-    /// member is reachable.
+    /// The next operation towards the target placement, assuming that every member is reachable.
     pub(crate) fn next_op(&self) -> Option<MetaOp> {
         self.next_op_with(&|_| true)
     }
@@ -23,7 +21,7 @@ impl Directory {
     }
 }
 
-/// The next entry, if there is anything to do.
+/// The planner's next operation, or `None` if it has to wait or is done.
 fn next_op(directory: &Directory, is_reachable: &dyn Fn(NodeId) -> bool) -> Option<MetaOp> {
     let plan = Plan::new(directory);
     let unsettled = directory.assignments().iter().find(|(_, held)| !held.settled).map(|(group, _)| *group);
@@ -41,14 +39,15 @@ fn next_op(directory: &Directory, is_reachable: &dyn Fn(NodeId) -> bool) -> Opti
         .or_else(|| plan.balance())
 }
 
-/// The present spread of replicas.
+/// The current distribution of replicas.
 struct Plan<'a> {
     directory: &'a Directory,
     /// The preferred nodes of each group, best first.
     preference: BTreeMap<ShardId, Vec<NodeId>>,
-    /// How many replicas each node is assigned.
+    /// The number of replicas assigned to each node.
     load: BTreeMap<NodeId, usize>,
-    /// All replicas and the sum of weights. A node's fair share of replicas follows its weight.
+    /// The total number of replicas, and the total weight. A node's fair share of replicas is
+    /// proportional to its weight.
     replicas: usize,
     weight: usize,
 }
@@ -70,7 +69,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Moves a replica away from a node that must be emptied.
+    /// Moves a replica off a draining or leaving node.
     fn evacuate(&self, group: ShardId) -> Option<MetaOp> {
         let held = &self.directory.assignments()[&group];
         let from = held.replicas.iter().copied().find(|node| !self.is_serving(*node))?;
@@ -89,8 +88,8 @@ impl<'a> Plan<'a> {
         Some(MetaOp::Move { group, epoch: held.epoch, to: Some(to), from: None })
     }
 
-    /// Removes one replica, from an eligible node, if the group has too many. A node that shares
-    /// its failure domain with another replica goes first, then the most loaded node.
+    /// Removes one replica from an eligible node, if the group has too many. Prefers a node that
+    /// shares its failure domain with another replica, then the most loaded node.
     fn trim(&self, group: ShardId, is_eligible: impl Fn(NodeId) -> bool) -> Option<MetaOp> {
         let held = &self.directory.assignments()[&group];
         if held.replicas.len() <= self.wanted() {
@@ -104,7 +103,7 @@ impl<'a> Plan<'a> {
         Some(MetaOp::Move { group, epoch: held.epoch, to: None, from: Some(from) })
     }
 
-    /// Removes a leaving member that holds nothing.
+    /// Removes a leaving member that holds no replicas.
     fn forget(&self) -> Option<MetaOp> {
         let leaving = |node: &NodeId| self.directory.members()[node].standing == Standing::Leaving;
         let empty = |node: &NodeId| self.load.get(node).is_none_or(|load| *load == 0);
@@ -112,10 +111,10 @@ impl<'a> Plan<'a> {
         nodes.find(|node| leaving(node) && empty(node)).map(MetaOp::Gone)
     }
 
-    /// Moves a replica from a node with more than its share to one with less.
+    /// Moves a replica from a node above its fair share to a node below it.
     ///
-    /// First replicas of groups that prefer the other node, then any. Each move makes the spread
-    /// more even, so the moves come to an end, and no node gets more than its share.
+    /// Groups that prefer the target node on the ring are tried first. Each move makes the
+    /// distribution more even, so balancing terminates, and no node is filled beyond its share.
     fn balance(&self) -> Option<MetaOp> {
         let mut poorest: Vec<NodeId> = self.directory.serving().map(|(node, _)| node).collect();
         poorest.sort_by_key(|node| self.relative_load(*node));
@@ -124,8 +123,8 @@ impl<'a> Plan<'a> {
         preferred.or_else(|| poor().find_map(|to| self.moves_to(to, false).next()))
     }
 
-    /// Moves to `to` from nodes that can spare a replica: only of groups that prefer `to`, or of
-    /// all.
+    /// The possible moves to `to` from nodes above their fair share. If `preferred` is set, only of
+    /// groups that prefer `to` on the ring.
     fn moves_to(&self, to: NodeId, preferred: bool) -> impl Iterator<Item = MetaOp> {
         let wanted = self.wanted();
         self.preference.iter().filter_map(move |(group, preference)| {
@@ -143,9 +142,9 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// The node that a group would have next in place of `from`: of another domain than those that
-    /// stay if there is one, and of these one that has room if there is one. `None` if none of the
-    /// nodes with the best failure domain is eligible.
+    /// The best node for a new replica of `group`, optionally in place of `from`. Prefers a failure
+    /// domain that the remaining replicas do not use, then a node below its fair share. `None` if
+    /// no node with the best failure domain is eligible.
     fn best(
         &self,
         group: ShardId,
@@ -160,20 +159,19 @@ impl<'a> Plan<'a> {
         .filter(|node| is_eligible(*node))
     }
 
-    /// Whether `to` would share its failure domain with a replica among `held` that stays when
-    /// `from` goes.
+    /// Whether `to` shares its failure domain with a node in `held` other than `from`.
     fn shares_domain(&self, to: NodeId, held: &[NodeId], from: Option<NodeId>) -> bool {
         let domain = |node: &NodeId| self.directory.members().get(node).map_or("", |member| &member.domain);
         let mut stay = held.iter().filter(|node| Some(**node) != from);
         !domain(&to).is_empty() && stay.any(|other| domain(other) == domain(&to))
     }
 
-    /// The number of replicas that each group is to have.
+    /// The target number of replicas per group.
     fn wanted(&self) -> usize {
         usize::from(self.directory.shape().1)
     }
 
-    /// A node's load in proportion to its weight.
+    /// A node's replica count divided by its weight, scaled to keep integer precision.
     fn relative_load(&self, node: NodeId) -> usize {
         self.load[&node] * 255 / self.weight_of(node).max(1)
     }
@@ -186,17 +184,17 @@ impl<'a> Plan<'a> {
         self.directory.members().get(&node).map_or(0, |member| usize::from(member.weight.0))
     }
 
-    /// Whether it has less than its share, rounded up.
+    /// Whether `node` holds fewer replicas than its fair share, rounded up.
     fn has_room(&self, node: NodeId) -> bool {
         self.load[&node] < (self.replicas * self.weight_of(node)).div_ceil(self.weight.max(1))
     }
 
-    /// Whether it has more than its share, rounded down.
+    /// Whether `node` holds more replicas than its fair share, rounded down.
     fn has_to_spare(&self, node: NodeId) -> bool {
         self.load[&node] > self.share(node)
     }
 
-    /// Its share, rounded down.
+    /// The fair share of replicas for `node`, rounded down.
     fn share(&self, node: NodeId) -> usize {
         self.replicas * self.weight_of(node) / self.weight.max(1)
     }

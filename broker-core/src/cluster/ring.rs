@@ -1,18 +1,18 @@
 //! The consistent-hash ring.
 //!
-//! Each node stands on a circle of 2^64 points at many places, its virtual nodes; what is hashed
-//! belongs to the nodes that are met first, clockwise. A node that joins takes its part from
-//! everybody, and nothing moves between the others.
+//! Each node has many positions, its virtual nodes, on a circle of 2^64 points. A key belongs to
+//! the first nodes clockwise from its hash. A joining node takes a share from every other node, and
+//! no keys move between the others.
 
 use super::hash::{Use, hash};
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Virtual nodes a unit of weight. Part of the layout for ever: another number is another ring.
+/// Virtual nodes per unit of weight. This must never change, because it determines the ring layout.
 const POINTS_PER_WEIGHT: u32 = 128;
 
-/// A node's share, relative to the others'; 0 is a member that is to hold nothing.
+/// A node's relative share of the replicas. A member of weight 0 holds none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Weight(pub u8);
 
@@ -22,26 +22,26 @@ impl Default for Weight {
     }
 }
 
-/// Where a node stands on the ring.
+/// The parameters that place a node on the ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stand {
-    /// Whose virtual nodes it has: its own, or those of the node that it has taken the place of.
+    /// The node ID from which the virtual nodes are hashed: the node's own, or that of the node it
+    /// replaced.
     pub seat: NodeId,
-    /// Its share.
+    /// The node's weight, which determines its number of virtual nodes.
     pub weight: Weight,
-    /// What it shares its failures with, such as a room or a power line; empty if it stands for
-    /// itself.
+    /// The node's failure domain, such as a rack or a power supply. Empty if it shares none.
     pub domain: String,
 }
 
 impl Stand {
-    /// At its own place, with the weight of most, for itself.
+    /// The defaults for `node`: its own ring positions, the default weight, and no failure domain.
     pub fn plain(node: NodeId) -> Self {
         Stand { seat: node, weight: Weight::default(), domain: String::new() }
     }
 }
 
-/// The members of a cluster, each at the places of its virtual nodes.
+/// A consistent-hash ring with the virtual nodes of a cluster's members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ring {
     points: Vec<(u64, NodeId)>,
@@ -49,19 +49,19 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// A ring of these members. The order in which they are named does not matter; of a node named
-    /// twice the last stand holds.
+    /// Builds the ring of these members. Their order does not matter, except that the last entry
+    /// wins if a node is listed twice.
     pub fn new(members: impl IntoIterator<Item = (NodeId, Stand)>) -> Self {
         let stands: BTreeMap<NodeId, Stand> = members.into_iter().collect();
         let mut points: Vec<(u64, NodeId)> =
             stands.iter().flat_map(|(node, stand)| points_of(*node, stand)).collect();
-        // Of two virtual nodes at one place the lower node comes first, on every machine.
+        // Ties between virtual nodes are broken by node ID, so every host builds the same ring.
         points.sort_unstable();
         Ring { points, stands }
     }
 
-    /// The nodes that hold something, each once, in the order in which they are met from `place`
-    /// on; those of a domain that was met before come behind all others.
+    /// The nodes with a nonzero weight, each once, in clockwise order from `place`. Nodes whose
+    /// failure domain is already listed are moved to the end.
     pub(super) fn walk(&self, place: u64) -> Vec<NodeId> {
         let start = self.points.partition_point(|(point, _)| *point < place);
         let (before, after) = self.points.split_at(start);
@@ -87,7 +87,7 @@ impl Ring {
         first
     }
 
-    /// A member's weight, 0 for a node that is none.
+    /// The weight of `node`, or 0 if it is not on the ring.
     pub(super) fn weight(&self, node: NodeId) -> Weight {
         self.stands.get(&node).map_or(Weight(0), |stand| stand.weight)
     }

@@ -11,7 +11,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ReplicaCountError {
-    /// The cluster has not reached the level at which the count can change.
+    /// The cluster has not reached the feature level that supports changing the count.
     NotUpgraded,
     /// The count is zero.
     Zero,
@@ -44,7 +44,7 @@ impl fmt::Display for ReplicaCountError {
 impl std::error::Error for ReplicaCountError {}
 
 impl Change {
-    /// The level that a program needs to read and apply this change.
+    /// The lowest feature level that can decode and apply this change.
     pub(crate) fn level(&self) -> Level {
         match self {
             Change::Replicas(_) => Level::THIRD,

@@ -17,8 +17,8 @@ fn join(node: u32) -> MetaOp {
     MetaOp::Change(Change::Join { node, member: Member::plain(node, format!("at-{node}")) })
 }
 
-/// Does what is to be done until nothing is, each group settling at once; how many replicas came to
-/// a node.
+/// Runs the planner to completion, and settles each group immediately. Returns the number of
+/// replicas added to nodes.
 fn settle(directory: &mut Directory) -> usize {
     let mut moved = 0;
     while let Some(op) = directory.next_op() {
@@ -112,7 +112,7 @@ fn a_directory_tells_how_much_is_left_to_do_until_nothing_is() {
     while let Some(op) = directory.next_op() {
         directory.apply(&op).expect("a plan is not refused");
         let MetaOp::Move { group, epoch, .. } = op else { panic!("{op:?}") };
-        // The one that moves now is not there before it has settled.
+        // The move in progress counts as remaining until it has settled.
         assert_eq!((directory.to_move(), directory.is_at_rest()), (left, false));
         directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("it has settled");
         told.push(left);
@@ -200,7 +200,7 @@ fn a_move_to_a_node_that_leaves_is_turned_to_another_one() {
     let MetaOp::Move { group, epoch, from, .. } = op else { panic!("{op:?}") };
     assert_eq!(from, Some(NodeId(4)));
     directory.apply(&op).expect("a plan is not refused");
-    // The first of the two moves is not what is assigned any more.
+    // The second move has superseded the first, so settling the first has no effect.
     directory.apply(&MetaOp::Settled { group, epoch }).expect("it changes nothing");
     assert!(!directory.assignments()[&group].settled);
     directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("it has settled");
@@ -250,7 +250,7 @@ fn the_meta_group_is_placed_like_a_shard() {
     assert!(directory.leaders().contains_key(&META) && META != ShardId(15));
 }
 
-/// What is on disk was put there by these numbers.
+/// Pins the initial replica assignment, on which stored data depends.
 #[test]
 #[rustfmt::skip]
 fn the_layout_of_a_new_cluster_never_changes() {

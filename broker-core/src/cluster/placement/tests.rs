@@ -36,7 +36,7 @@ fn topics_and_clients_are_spread_over_all_shards() {
     }
 }
 
-/// What is on disk was put there by these numbers.
+/// Pins the mapping to shards, on which stored data depends.
 #[test]
 #[rustfmt::skip]
 fn the_placement_never_changes() {

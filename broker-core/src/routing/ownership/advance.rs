@@ -1,4 +1,4 @@
-//! Goes on with everything that an input has begun, and ends the turn.
+//! Processes the work that inputs have triggered, and ends the event-loop turn.
 
 use super::Ownership;
 use super::copies::size_of;
@@ -13,9 +13,9 @@ use crate::session::Gateway;
 use crate::shard::Machine;
 
 impl Ownership {
-    /// Sends requests that are new, and handles frames to this node itself, until there are none.
-    /// What the replicas do about them waits for the end of the turn: then each writes once, and
-    /// sends each other replica one message.
+    /// Sends new requests and handles loopback frames until none are left. The replicas advance
+    /// only at the end of the event-loop turn, so that each batches its work into one write and one
+    /// message per peer.
     pub(super) fn pass_on(&mut self, gateway: &mut Gateway) {
         while self.edge.has_requests() || !self.own.is_empty() {
             let mut out = self.take_room();
@@ -27,7 +27,7 @@ impl Ownership {
         }
     }
 
-    /// Applies what is committed, and answers, pushes and asks until nothing is left to do.
+    /// Applies committed entries and sends the resulting frames, until no work is left.
     pub fn advance(&mut self, gateway: &mut Gateway) {
         self.edge.alive = self.log.durable() >= self.life_record;
         while !self.is_at_rest() {
@@ -61,8 +61,8 @@ impl Ownership {
             && !self.is_to_introduce_itself()
     }
 
-    /// Logs once what was recovered from disk. Sessions and messages are those of the snapshot:
-    /// what came later is known to be committed only when a leader says so.
+    /// Emits the recovery event once. Its session and message counts reflect the snapshot: later
+    /// entries count as committed only once a leader confirms them.
     fn tell_found(&mut self, gateway: &mut Gateway) {
         let Some((entries, last)) = self.found.take() else { return };
         let counts = self.machines().map(Machine::counts);
@@ -78,8 +78,8 @@ impl Ownership {
         }
     }
 
-    /// Applies what the meta group has committed, as [`Ownership::advance`] does for shards. True
-    /// if the members have changed.
+    /// Advances the meta group, as [`Ownership::advance`] does for shards. Returns true if it needs
+    /// another pass in this event-loop turn.
     fn advance_meta(&mut self, gateway: &mut Gateway, out: &mut Vec<Addressed>) -> bool {
         let stirred = std::mem::take(&mut self.meta_stirred);
         let Some(meta) = self.meta.as_mut().filter(|_| stirred) else { return false };
@@ -104,8 +104,8 @@ impl Ownership {
         unsaid
     }
 
-    /// Ends the turn: hands out what must be written, begins a snapshot if the log has grown, or
-    /// goes on with one, and sets the next deadline.
+    /// Ends the event-loop turn: emits the pending WAL write, starts a snapshot if the log has
+    /// grown enough or continues encoding one, and sets the next timer deadline.
     pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         self.give_away(now);
         self.advance(gateway);

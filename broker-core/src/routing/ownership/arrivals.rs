@@ -1,5 +1,5 @@
-//! When entries arrived, by this node's monotonic clock. That says how old the time in an entry is
-//! when it is applied.
+//! The arrival times of log entries on this node's monotonic clock. They give the age of an entry's
+//! timestamp when the entry is applied.
 
 use crate::base::ids::Index;
 use crate::base::time::Instant;
@@ -9,18 +9,18 @@ use std::collections::VecDeque;
 /// on disk at the start, or that waited in a socket while the process was suspended.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
-    /// Runs of entries that arrived together: the last index of each, and the time. Entries before
-    /// `first` have no time.
+    /// Runs of entries that arrived together, oldest first: the last index of each run, and its
+    /// arrival time if known.
     runs: VecDeque<(Index, Option<Instant>)>,
 }
 
 impl Arrivals {
-    /// For a log that ends with `last` when the node starts.
+    /// Creates the tracker for a log whose last index at startup is `last`.
     pub(super) fn new(last: Index) -> Self {
         Arrivals { runs: VecDeque::from([(last, None)]) }
     }
 
-    /// Entries `first` to `last` have arrived, and replace everything from `first` on.
+    /// Records the arrival of entries `first` to `last`, which replace all entries from `first` on.
     pub(super) fn came(&mut self, (first, last): (Index, Index), at: Option<Instant>) {
         let mut replaced = None;
         while let Some(run) = self.runs.pop_back_if(|(end, _)| *end >= first) {
@@ -32,7 +32,7 @@ impl Arrivals {
         self.runs.push_back((last, at));
     }
 
-    /// When the entry at `index` arrived. It and all earlier ones are applied.
+    /// Returns the arrival time of the entry at `index`, and discards earlier runs.
     pub(super) fn take(&mut self, index: Index) -> Option<Instant> {
         while self.runs.pop_front_if(|(end, _)| *end < index).is_some() {}
         self.runs.front().and_then(|(_, when)| *when)
@@ -49,7 +49,7 @@ mod tests {
         let mut arrivals = Arrivals::new(Index(3));
         arrivals.came((Index(4), Index(6)), Some(at(10)));
         arrivals.came((Index(7), Index(7)), Some(at(20)));
-        // Another leader replaces them.
+        // A new leader overwrites the entries from index 6 on.
         arrivals.came((Index(6), Index(8)), Some(at(30)));
         let taken = [2, 3, 4, 5, 6, 7, 8].map(|index| arrivals.take(Index(index)));
         let (old, young) = (Some(at(10)), Some(at(30)));

@@ -1,4 +1,5 @@
-//! Shard time at this node's replicas, and how far the node's wall clock is ahead of it.
+//! Shard time (the clock by which sessions and messages expire) at this node's replicas, and its
+//! offset from the node's wall clock.
 
 use super::Ownership;
 use crate::base::level::Level;
@@ -9,8 +10,9 @@ use crate::session::mirror::Pushed;
 use std::rc::Rc;
 
 impl Ownership {
-    /// The wall clock shows `wall`. A step of the clock is recorded: after all replicas of a shard
-    /// were down, its next leader has only its own clock to tell for how long.
+    /// Handles a wall clock reading, and persists the clock offsets if the clock has stepped. After
+    /// all replicas of a shard were down, the next leader can measure the downtime only with its
+    /// own wall clock.
     pub fn set_wall(&mut self, now: Instant, wall: WallTime) {
         if now < self.next_look {
             return;
@@ -25,29 +27,29 @@ impl Ownership {
             (shard, offset)
         });
         let clocks: Vec<_> = clocks.collect();
-        // Before the level rises, a member must be able to go back to the older program.
+        // Feature level 1 has no offset records, and a member must remain able to downgrade.
         if stepped && self.directory.level() >= Level::OWNED_SESSIONS {
             self.log.set_clocks(clocks.into_iter().collect());
         }
     }
 }
 
-/// What a replica knows about the time since the last entry.
+/// A replica's estimate of the current shard time.
 ///
-/// A leader counts from the beginning of its term, not from its own entries. Their times are whole
-/// milliseconds, and the fractions that are cut off would add up, until the time of a busy shard
-/// stood still.
+/// A leader measures time from the start of its term, not from its last entry. Entry timestamps are
+/// truncated to milliseconds, and the accumulated error would stop the clock of a busy shard.
 #[derive(Debug, Default)]
 pub(super) struct ShardClock {
-    /// A shard time, and this node's monotonic time at that moment. `None` until the wall clock was
-    /// read.
+    /// The reference point: a shard time, and this node's monotonic time at that moment. `None`
+    /// until the wall clock has been read.
     known: Option<(WallTime, Instant)>,
     /// Whether this replica leads.
     leads: bool,
 }
 
 impl ShardClock {
-    /// Shard time, as a leader would put it into an entry. `applied` is the time of the last entry.
+    /// The current shard time, as a leader would stamp it on an entry. `applied` is the timestamp
+    /// of the last applied entry.
     pub(super) fn time(&self, applied: WallTime, now: Instant, wall: WallTime) -> WallTime {
         match self.known {
             Some((time, at)) => applied.max(time + now.saturating_since(at)),
@@ -55,11 +57,11 @@ impl ShardClock {
         }
     }
 
-    /// The wall clock shows `wall`, and its recorded offset is `recorded`. Returns its present
-    /// offset.
+    /// Returns the current offset of the wall clock `wall` from shard time. `recorded` is the
+    /// offset stored on disk.
     ///
-    /// If the last entry arrived before the node started, nobody knows how much time has passed
-    /// since. The wall clock decides until an entry comes.
+    /// If the last entry arrived before the node started, its age is unknown. Shard time is then
+    /// derived from the wall clock until the next entry arrives.
     pub(super) fn look(
         &mut self,
         applied: WallTime,
@@ -71,28 +73,29 @@ impl ShardClock {
         ClockOffset::between(wall, self.time(applied, now, wall))
     }
 
-    /// This replica becomes leader.
+    /// Fixes the reference point when this replica becomes leader.
     pub(super) fn lead(&mut self, applied: WallTime, now: Instant, wall: WallTime) {
         self.known = Some((self.time(applied, now, wall), now));
         self.leads = true;
     }
 
-    /// This replica is not the leader.
+    /// Records that this replica is not the leader.
     pub(super) fn follow(&mut self) {
         self.leads = false;
     }
 
-    /// An entry was applied, and shard time is now `applied`. The entry arrived at `came_at`;
-    /// `None` if that time is unknown.
+    /// Updates the clock after an entry has advanced shard time to `applied`. `came_at` is the
+    /// entry's arrival time, if known.
     pub(super) fn entry(&mut self, came_at: Option<Instant>, applied: WallTime, now: Instant) {
         match came_at {
             Some(came_at) if !self.leads => self.known = Some((applied, came_at)),
-            // The leader's own entry, or one of an earlier leader that was ahead.
+            // On the leader, or if the arrival time is unknown, an entry only moves the clock
+            // forward.
             _ => self.at_least(applied, now),
         }
     }
 
-    /// The whole state has come from another replica, or from disk.
+    /// Updates the clock after a snapshot from another replica or from disk was restored.
     pub(super) fn restored(&mut self, applied: WallTime, now: Instant) {
         self.at_least(applied, now);
     }
@@ -104,7 +107,7 @@ impl ShardClock {
     }
 }
 
-/// A message with its expiry converted from one clock to another.
+/// Converts a message's expiry time between two clocks whose current readings are `from` and `to`.
 pub(super) fn moved(message: Rc<Message>, from: WallTime, to: WallTime) -> Rc<Message> {
     match message.expires_at {
         None => message,
@@ -116,7 +119,7 @@ pub(super) fn moved(message: Rc<Message>, from: WallTime, to: WallTime) -> Rc<Me
     }
 }
 
-/// A pushed item, with its expiry converted to this gateway's clock.
+/// Converts the expiry time of a pushed item to this gateway's clock.
 pub(super) fn moved_item(item: Pushed, from: WallTime, to: WallTime) -> Pushed {
     match item {
         Pushed::Message { queued, message } => Pushed::Message { queued, message: moved(message, from, to) },
@@ -144,7 +147,7 @@ mod tests {
             clock.entry(Some(now), applied, now);
         }
         assert_eq!(applied, WallTime::from_millis(1_003_000));
-        // A replica that has followed all of it continues from there.
+        // A follower that has applied these entries continues from the same time as leader.
         let mut next = ShardClock::default();
         next.entry(Some(at_us(3_000_500)), applied, at_us(3_000_500));
         next.lead(applied, at_us(4_000_500), WALL);
@@ -170,12 +173,12 @@ mod tests {
             (offset, clock.time(behind, at_us(3_000), WALL)),
             (ClockOffset::default(), later(WALL, 3))
         );
-        // The clock shows less than when that was written, so time continues from the entry.
+        // The wall clock is behind the entry's timestamp, so time continues from the entry.
         clock.entry(None, ahead, at_us(4_000));
         assert_eq!(clock.time(ahead, at_us(7_000), WALL), later(ahead, 3));
         let offset = clock.look(ahead, at_us(7_000), later(WALL, 7), offset);
         assert_eq!(offset, ClockOffset::between(later(WALL, 7), later(ahead, 3)));
-        // The leader is right.
+        // A follower adopts the leader's time, even if that moves its clock back.
         clock.entry(Some(at_us(7_000)), behind, at_us(8_000));
         assert_eq!(clock.time(behind, at_us(9_000), WALL), later(behind, 2));
         clock.restored(behind, at_us(10_000));

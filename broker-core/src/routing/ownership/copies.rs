@@ -1,5 +1,5 @@
-//! Copies of machines: all of them for the node's snapshot, and one for a replica that is too far
-//! behind. Both are encoded a piece a turn.
+//! Encodes snapshots of shard state: of all shards for the node's snapshot, and of one shard for a
+//! lagging follower. Both are encoded incrementally, one chunk per event-loop turn.
 
 use super::Ownership;
 use super::replicas::Replicas;
@@ -13,11 +13,11 @@ use crate::routing::encoding::Encoding;
 use crate::session::Gateway;
 use std::collections::BTreeMap;
 
-/// What is being encoded.
+/// The snapshots that are being encoded.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     snapshot: Option<(NodeSnapshot, Encoding)>,
-    /// For followers of a shard: where the machine stood.
+    /// The snapshot for a shard's lagging followers, with its log position.
     offer: Option<(Base, Encoding)>,
 }
 
@@ -36,8 +36,9 @@ impl Ownership {
         self.copies.snapshot = Some((snapshot, Encoding::new(machines, bytes, now)));
     }
 
-    /// Encodes a piece, if one is due. Returns when the next one is. A replica that is behind is
-    /// served first: it cannot stand in for anybody.
+    /// Encodes the next chunk if it is due, and returns the deadline for the following one. A
+    /// follower's snapshot has priority, because the follower provides no redundancy until it has
+    /// caught up.
     pub(super) fn encode(&mut self, now: Instant, gateway: &mut Gateway) -> Option<Instant> {
         if self.copies.offer.is_none() {
             self.copies.offer = self.replicas.next_copied().map(|(shard, replica)| {
@@ -65,7 +66,7 @@ impl Ownership {
     fn offer_encoded(&mut self) {
         let Some((base, encoding)) = self.copies.offer.take() else { return };
         for (shard, chunks) in encoding.into_encoded() {
-            // It may have been given up meanwhile.
+            // The replica may have been removed in the meantime.
             if let Some(replica) = self.replicas.get_mut(shard) {
                 replica.group_mut().offer_machine_at(base.clone(), &chunks);
             }
@@ -73,7 +74,7 @@ impl Ownership {
     }
 }
 
-/// About how many bytes the machines of these replicas have.
+/// The approximate total size of the replicas' shard states, in bytes.
 pub(super) fn size_of(replicas: &Replicas) -> u64 {
     replicas.iter().map(|(_, replica)| replica.machine.size()).sum()
 }

@@ -1,4 +1,4 @@
-//! Sends frames to members, and hands each frame that comes to the part that handles it.
+//! Sends frames to peers, and dispatches incoming frames to their handlers.
 
 use super::clock::{moved, moved_item};
 use super::frame::{Addressed, Frame, HubItem, Passed, Provided};
@@ -15,12 +15,12 @@ use crate::session::hub::Way;
 use crate::shard::Passage;
 use bytes::Bytes;
 
-/// Room for more frames than this is given back.
+/// The frame buffer is reused only while its capacity is at most this many frames.
 const ROOM_MAX: usize = 64;
 
 impl Ownership {
-    /// Handles a frame from a member. A frame that cannot be read, or that names something
-    /// impossible, is logged and changes nothing. Frames from strangers are ignored.
+    /// Handles a frame from a peer. An undecodable or invalid frame is logged and changes nothing.
+    /// Before the handshake is complete, all frames except those of the handshake are ignored.
     pub fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
         match Frame::decode(self.program, bytes) {
             Ok(Frame::Introduction(as_whom, levels)) => {
@@ -37,12 +37,12 @@ impl Ownership {
         }
     }
 
-    /// Room for frames that are to be sent.
+    /// Takes the reusable buffer for outgoing frames.
     pub(super) fn take_room(&mut self) -> Vec<Addressed> {
         std::mem::take(&mut self.room)
     }
 
-    /// Sends frames, and keeps their room for others.
+    /// Sends `frames`, and keeps the emptied buffer for reuse.
     #[inline]
     pub(super) fn send(&mut self, mut frames: Vec<Addressed>, gateway: &mut Gateway) {
         // Most calls have nothing to send.
@@ -54,7 +54,8 @@ impl Ownership {
         }
     }
 
-    /// Frames are large, so those for other members are encoded where they are.
+    /// Encodes frames for peers in place, because they are costly to move, and queues loopback
+    /// frames.
     fn send_each(&mut self, frames: &mut Vec<Addressed>, gateway: &mut Gateway) {
         let mut has_own = false;
         for Addressed { to, frame } in &*frames {
@@ -106,7 +107,8 @@ impl Ownership {
                 self.edge.on_hub_push(shard, whose, first, items, gateway);
             }
             Frame::VolatilePush { shard, place, wall: theirs, message, live, targets } => {
-                // A frame of an earlier leader could arrive behind those of the present one.
+                // Drop frames from a previous leader, which could arrive after those of the current
+                // one.
                 if self.leader_of(shard).0 == Some(from) {
                     let message = moved(message, theirs, wall);
                     let targets = self.edge.on_volatile(shard, &message, live, targets, gateway);
@@ -127,7 +129,7 @@ impl Ownership {
                 if !votes {
                     answers.iter_mut().for_each(|(_, answer)| *answer = None);
                 }
-                // If there is a later leader, that one is asked.
+                // If the leader has changed, the publishes are retried with the new leader.
                 if hears {
                     self.edge.on_passed(shard, whose, answers, gateway);
                 }
@@ -136,7 +138,8 @@ impl Ownership {
                 let message = (!self.edge.has_passed(shard, passage)).then(|| moved(message, theirs, wall));
                 self.edge.on_hub_push(shard, whose, position, vec![HubItem { message, tag: None }], gateway);
             }
-            // A frame of an earlier leader could arrive behind those of the present one.
+            // Drop frames from a previous leader, which could arrive after those of the current
+            // one.
             Frame::PassPush { shard, term, wall: theirs, from: gateways, messages } => {
                 if self.leader_of(shard) == (Some(from), term) {
                     self.edge.forget_passed(shard, &gateways);
@@ -166,8 +169,8 @@ impl Ownership {
                     };
                 out.push(Addressed { to, frame });
             }
-            // Everything sent before this frame has arrived, so messages for connections that are
-            // gone were returned already.
+            // Links are ordered, so all earlier messages for closed connections have already been
+            // returned.
             Frame::Recall { shard, session } => {
                 out.push(Addressed { to: from, frame: Frame::Recalled { shard, session } });
             }
@@ -203,20 +206,20 @@ impl Ownership {
         self.send(out, gateway);
     }
 
-    /// Who leads the shard, as far as known, and the latest term in which anybody did.
+    /// The last known leader of the shard, and the highest term that a leader has announced.
     fn leader_of(&self, shard: ShardId) -> (Option<NodeId>, u64) {
         self.leaders.get(usize::from(shard.0)).copied().unwrap_or_default()
     }
 
-    /// Whether this node takes `leader` for the shard's leader in this term, as a gateway; and whether
-    /// it has voted for no later one, as a replica.
+    /// Returns whether this node's gateway accepts `leader` as the shard's leader in `term`, and
+    /// whether this node has a replica that has not seen a later term.
     fn follows(&self, shard: ShardId, leader: NodeId, term: u64) -> (bool, bool) {
         let replica = self.replicas.get(shard);
         let votes = replica.is_some_and(|replica| replica.group().term() <= Term(term));
         (self.leader_of(shard) == (Some(leader), term), votes)
     }
 
-    /// Tells leaders whose publishers this node has answered that it did.
+    /// Sends leaders the deferred confirmations for the `Vouch` frames that this node has answered.
     pub(super) fn tell_vouched(&mut self, out: &mut Vec<Addressed>) {
         for ((to, shard), (term, upto)) in std::mem::take(&mut self.vouched) {
             out.push(Addressed {
@@ -264,7 +267,7 @@ impl Ownership {
     ) {
         let has_room = match &frame {
             Frame::Request { op, .. } => self.take_disk_space(room::bytes_of(op)),
-            // The gateway repeats an unanswered question.
+            // Drop the session query for lack of disk space. The gateway retries it.
             Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. }
                 if !self.may_connect(*shard, client_id) =>
             {

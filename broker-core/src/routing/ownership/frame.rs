@@ -1,7 +1,7 @@
-//! The messages between members of a cluster: a version byte, then a [`Frame`] in postcard.
+//! The wire format between cluster members: a version byte, then a postcard-encoded [`Frame`].
 //!
-//! An introduction is followed by the levels that its sender knows. Programs of the first level
-//! neither send nor read that.
+//! An `Introduction` frame is followed by the feature levels that its sender supports. Binaries of
+//! feature level 1 neither send nor read that suffix.
 
 use super::status::{DiskStatus, Status};
 use crate::base::format::{self, Versions};
@@ -20,36 +20,37 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::rc::Rc;
 
-/// The versions of [`Frame`].
+/// The format versions of [`Frame`], each with the feature level that introduced it.
 const VERSIONS: Versions = Versions(&[(5, Level::FIRST), (6, Level::OWNED_SESSIONS), (7, Level::THIRD)]);
 
-/// A message. The order of variants is part of the format: new ones go to the end, and belong to a
-/// level ([`Frame::level`]).
+/// A message between members. The order of variants is part of the wire format: append new
+/// variants, and assign each a feature level in [`Frame::level`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Frame {
-    /// Raft's own messages between the replicas of a shard.
+    /// A Raft message between the replicas of a group.
     Raft { shard: ShardId, message: Bytes },
-    /// The sender leads the shard since this term, and serves.
+    /// Announces that the sender leads the group in `term` and is ready to serve requests.
     Leads { shard: ShardId, term: u64 },
     /// A request from a gateway to the leader of a shard.
     Request {
         shard: ShardId,
         gateway: GatewayId,
         sequence: u64,
-        /// All requests below have been answered.
+        /// The gateway has received the answers to all requests with a lower sequence number.
         answered: u64,
         /// The gateway's wall clock, to which the times in `op` refer.
         wall: WallTime,
         op: Op,
     },
-    /// The answer.
+    /// The leader's answer to a `Request`.
     Answer { shard: ShardId, gateway: GatewayId, sequence: u64, verdict: Verdict },
-    /// A gateway asks for the queue of a session, from `next` on or from its beginning.
+    /// A gateway asks the leader to stream a session's queue, from `next` or else from its start.
     Feed { shard: ShardId, session: Attachment, next: Option<Position> },
-    /// The queue of a session begins at `base`. Messages below `sent` may have been sent.
+    /// The first reply to a `Feed` without `next`: the queue starts at `base`, and messages below
+    /// `sent` may already have been sent to the client.
     FeedStart { shard: ShardId, session: Attachment, base: Position, sent: Position },
-    /// The queue of a session from `first` on. Nothing from `end` on is sent before more progress
-    /// is on disk.
+    /// Items of a session's queue, starting at `first`. Positions from `end` on must not be sent to
+    /// the client until more delivery progress is committed.
     Push {
         shard: ShardId,
         session: Attachment,
@@ -58,14 +59,16 @@ pub(super) enum Frame {
         end: Position,
         items: Vec<Pushed>,
     },
-    /// A gateway asks for its hub's queue from `next` on.
+    /// A gateway asks the leader to stream its hub queue, starting at `next`. The hub queue is the
+    /// one queue that a shard keeps for all clean sessions of a gateway.
     HubFeed { shard: ShardId, gateway: GatewayId, next: Position },
-    /// The queue of a gateway's hub from `first` on.
+    /// Items of a gateway's hub queue, starting at `first`.
     HubPush { shard: ShardId, gateway: GatewayId, wall: WallTime, first: Position, items: Vec<HubItem> },
-    /// QoS 0 without RETAIN, for the leader of its topic's shard. It is lost if anything goes
-    /// wrong.
+    /// A QoS 0 publish without RETAIN, for the leader of its topic's shard. It is never
+    /// retransmitted.
     Volatile { shard: ShardId, session: Attachment, wall: WallTime, message: Rc<Message> },
-    /// QoS 0 for sessions and clean sessions of a gateway.
+    /// A QoS 0 message for the sessions in `targets` and, if `live` is set, for the gateway's
+    /// matching clean sessions.
     VolatilePush {
         shard: ShardId,
         place: Place,
@@ -74,33 +77,36 @@ pub(super) enum Frame {
         live: bool,
         targets: Vec<VolatileTarget>,
     },
-    /// This attachment no longer has the session.
+    /// Notifies a gateway that this connection has lost its session and must be closed.
     Evicted { session: Attachment },
-    /// A gateway lists its attachments of sessions of the shard.
+    /// A gateway lists its connections whose sessions belong to the shard. The leader replies with
+    /// `Evicted` for each stale connection.
     Holds { shard: ShardId, sessions: Vec<Attachment> },
-    /// A gateway renews its lease. `at` is its own clock.
+    /// A gateway renews its lease. `at` is the send time on the gateway's monotonic clock.
     Renew { shard: ShardId, gateway: GatewayId, at: Instant },
-    /// The leader confirms the renewal, and has applied the gateway's requests up to `last`.
+    /// The leader confirms a lease renewal. It has applied the gateway's requests up to `last`.
     Renewed { shard: ShardId, gateway: GatewayId, at: Instant, last: u64 },
-    /// An entry of a shard's outbox, for another shard.
+    /// An operation from the outbox of shard `from`, for the leader of shard `to`.
     Forward { from: ShardId, to: ShardId, sequence: u64, op: PeerOp },
-    /// The other shard has applied everything up to this number.
+    /// Acknowledges `Forward`: shard `to` has applied the outbox of shard `from` up to `upto`.
     Confirmed { from: ShardId, to: ShardId, upto: u64 },
-    /// A gateway asks which attachment a client's session had last.
+    /// A gateway asks for the most recent attachment (connection) of a client's session.
     AskSession { shard: ShardId, client_id: ByteString },
-    /// The answer, once no connection is left that could be asked to end. It may be outdated: the
-    /// shard decides when it applies the attach.
+    /// The answer to `AskSession`, sent once the previous connection has ended or cannot be
+    /// reached. It may be stale, so the shard checks it again when it applies the attach.
     SessionIs { shard: ShardId, client_id: ByteString, last: Option<Attachment> },
-    /// The sender's copy of the directory, while the cluster uses the first level.
+    /// The sender's copy of the directory, in the format used at feature level 1.
     Directory(Box<Directory>),
-    /// An operator's change, for the leader of the meta group.
+    /// A membership change requested by an operator, for the leader of the meta group.
     Change { request: u64, change: Change },
-    /// The version of the directory that has the change, or why it is refused.
+    /// The answer to `Change`: the directory version that includes the change, or the reason for
+    /// refusing it.
     Changed { request: u64, result: Result<u64, Refusal> },
-    /// The group's committed configuration is the assignment of this epoch. For the leader of the
-    /// meta group.
+    /// Reports to the meta group's leader that the committed configuration of `group` matches the
+    /// assignment of `epoch`.
     Settled { group: ShardId, epoch: u64 },
-    /// The answer to a `VolatilePush`: these connections are gone.
+    /// Returns a `VolatilePush` message to the leader, because the connections in `targets` are
+    /// closed.
     Returned {
         shard: ShardId,
         place: Place,
@@ -108,63 +114,67 @@ pub(super) enum Frame {
         message: Rc<Message>,
         targets: Vec<VolatileTarget>,
     },
-    /// Another connection has the session. Was everything returned that this one did not get?
+    /// Asks the gateway of a replaced connection to confirm that it has returned all QoS 0 messages
+    /// that the connection did not receive.
     Recall { shard: ShardId, session: Attachment },
-    /// Everything was returned.
+    /// The answer to `Recall`: all undelivered messages have been returned.
     Recalled { shard: ShardId, session: Attachment },
-    /// The client of a session is about to attach again: this connection must end.
+    /// Asks a gateway to close this connection, because its client is reconnecting.
     Yield { session: Attachment },
-    /// The connection has ended, and what it left behind is on record.
+    /// The answer to `Yield`: the connection is closed, and its delivery progress and detach are
+    /// committed.
     Yielded { session: Attachment },
-    /// Who the sender is, and which levels it knows. The first frame over each link.
+    /// The sender's identity and supported feature levels. The first frame on each link.
     Introduction(Introduction, #[serde(skip)] Levels),
-    /// The sender does not accept the receiver as a member.
+    /// Rejects the receiver's `Introduction`, which contradicts the sender's record of that member.
     Stranger(Stranger),
     /// The sender's copy of the directory, in the form of [`Directory::encode`].
     Cluster(Bytes),
-    /// The cluster uses this level, which the receiver's program does not know. So it cannot take
-    /// part.
+    /// Rejects a receiver whose binary does not support this feature level, which the cluster uses.
     OutOfLevel(Level),
-    /// Like `AskSession`, with the user who asks. If the session belongs to another user, the
-    /// answer comes at once, and no connection is asked to end.
+    /// Like `AskSession`, but names the connecting user. If the session belongs to another user,
+    /// the leader answers immediately and closes no connection.
     AskSessionAs { shard: ShardId, client_id: ByteString, claim: Claim },
-    /// Like `SessionIs`, for the connections of this user.
+    /// The answer to `AskSessionAs`. Like `SessionIs`, but applies only to connections of `user`.
     SessionIsTo { shard: ShardId, client_id: ByteString, user: Owner, last: Option<Attachment> },
-    /// Publishes of QoS 1 and 2 that may need no entry, numbered from `first`, for the leader of their
-    /// topics' shard.
+    /// QoS 1 and 2 publishes that the gateway offers to the shard's leader for unlogged delivery,
+    /// which bypasses the Raft log. They are numbered consecutively from `first`.
     Pass {
         shard: ShardId,
         gateway: GatewayId,
         wall: WallTime,
-        /// All publishes below have been answered.
+        /// The gateway has received the answers to all unlogged publishes with a lower number.
         answered: u64,
         first: u64,
         publishes: Vec<Passing>,
     },
-    /// The answers: whether anybody got the message, or `None` if it needs an entry.
+    /// The answers to `Pass`, by publish number: whether any subscriber matched, or `None` if the
+    /// gateway must resend the publish through the Raft log.
     Passed {
         shard: ShardId,
         gateway: GatewayId,
         answers: Vec<(u64, Option<bool>)>,
         provided: Option<Provided>,
     },
-    /// Messages of QoS 1 and 2 for the clean sessions of a gateway, outside its hub's queue, from the
-    /// leader of this term.
+    /// Unlogged QoS 1 and 2 messages from the leader of `term` for the clean sessions of a gateway.
+    /// They bypass its hub queue.
     PassPush {
         shard: ShardId,
         term: u64,
         wall: WallTime,
-        /// The gateways that they come from. Each has the answers to all its publishes below this
-        /// number.
+        /// The publishers' gateways, each with the number below which all its publishes are
+        /// answered.
         from: Vec<(GatewayId, u64)>,
         messages: Vec<Passed>,
     },
-    /// Does the receiver take the sender for the shard's leader in this term? Then it has got every
-    /// `PassPush` up to this number.
+    /// Asks the receiver to confirm that the sender leads the shard in `term`. Links are ordered,
+    /// so a confirmation also acknowledges the `PassPush` messages up to `upto`.
     Follows { shard: ShardId, term: u64, upto: u64 },
-    /// It does. `hears`: as a gateway; `votes`: as a replica.
+    /// The answer to `Follows`. `hears`: the sender's gateway accepts this leader and term.
+    /// `votes`: the sender's replica has not seen a later term.
     Following { shard: ShardId, term: u64, upto: u64, hears: bool, votes: bool },
-    /// A position of a gateway's hub's queue, with a message that may have come in a `PassPush`.
+    /// One item of a hub queue whose message the gateway may already have received in a `PassPush`.
+    /// `passage` identifies the message for deduplication.
     HubPushAgain {
         shard: ShardId,
         gateway: GatewayId,
@@ -173,43 +183,45 @@ pub(super) enum Frame {
         message: Rc<Message>,
         passage: Passage,
     },
-    /// Like `Follows`, for the only node that hears these publishes of `gateway`. If it follows, it answers
-    /// that gateway itself, and the leader when there is time.
+    /// Like `Follows`, for the only node with subscribers to these publishes of `gateway`. If that
+    /// node follows the leader, it sends `Passed` directly to `gateway`, and confirms to the leader
+    /// with its next heartbeats.
     Vouch { shard: ShardId, term: u64, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
-    /// It cannot answer these.
+    /// Declines a `Vouch`, so the leader must answer these publishes itself.
     NotVouched { shard: ShardId, term: u64, gateway: GatewayId, numbers: Vec<u64> },
-    /// The sender still leads these shards, and perhaps the group of the directory: the heartbeats of all
-    /// whose followers have everything.
+    /// A coalesced heartbeat for idle groups whose followers are up to date. The sender still leads
+    /// `shards` and, if `meta` is set, the meta group.
     StillLeads { shards: ShardSet, meta: bool },
-    /// The identity of the sender's cluster, if it is known. Sent to every program of level 3,
-    /// whichever level the cluster uses.
+    /// The identity of the sender's cluster, if known. Sent to every peer that supports feature
+    /// level 3, even if the cluster uses a lower level.
     Identity(Option<ClusterId>),
-    /// The state of the sender's disk has changed.
+    /// The sender's disk space status, sent when it changes.
     Disk(DiskStatus),
     /// The sender's links, and the groups that it leads.
     Status(Status),
 }
 
-/// A message that needs no entry.
+/// An unlogged message in a `PassPush` frame.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Passed {
-    /// Its place in the frame's list of gateways.
+    /// The index of the publisher's gateway in the frame's `from` list.
     pub(super) from: u16,
-    /// Its number among the publishes of that gateway.
+    /// The message's number among the unlogged publishes of that gateway.
     pub(super) number: u64,
     #[serde(deserialize_with = "Message::read_shared")]
     pub(super) message: Rc<Message>,
 }
 
-/// The condition under which an answer holds: the receiver takes the sender for the leader in this term.
+/// A condition on a `Passed` frame: its answers are valid only if the receiver accepts the sender
+/// as the leader in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Provided {
     pub(super) term: u64,
-    /// And it is a replica that has voted for no later one.
+    /// Whether the receiver must also be a replica that has not seen a later term.
     pub(super) votes: bool,
 }
 
-/// A publish that may need no entry.
+/// A publish in a `Pass` frame: a candidate for unlogged delivery.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Passing {
     pub(super) session: Attachment,
@@ -217,44 +229,46 @@ pub(super) struct Passing {
     pub(super) message: Rc<Message>,
 }
 
-/// The place of a QoS 0 message among those that leaders of a shard hand out, ordered by term.
+/// The sequence number of a QoS 0 message in a shard, ordered first by the leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Place {
     pub(super) term: u64,
     pub(super) number: u64,
 }
 
-/// A position of a hub's queue.
+/// One item of a hub queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct HubItem {
     /// `None` if the message was dropped.
     pub(super) message: Option<Rc<Message>>,
-    /// The SUBSCRIBE that a retained message is for. `None` if it is for everybody.
+    /// For a retained message, the tag of the subscription that requested it. `None` for a message
+    /// to all matching subscribers.
     pub(super) tag: Option<u64>,
 }
 
-/// A session that gets a QoS 0 message.
+/// A session that receives a QoS 0 message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct VolatileTarget {
-    /// For this connection only. On a later one it could overtake newer messages.
+    /// The only connection that may receive the message. On a later connection it could arrive out
+    /// of order.
     pub(super) session: Attachment,
     pub(super) retain: bool,
     pub(super) subscription_ids: Vec<u32>,
 }
 
-/// A frame for a member.
+/// An outgoing frame and its destination.
 #[derive(Debug)]
 pub(super) struct Addressed {
     pub(super) to: NodeId,
     pub(super) frame: Frame,
 }
 
-/// Bytes of another member that are not a valid frame.
+/// The error for bytes from a peer that do not decode to a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BadFrame;
 
-/// Describes the frame in `bytes` in a few words. `None` for frames that are sent all the time, and
-/// for bytes that cannot be read.
+/// Returns a short description of the encoded frame in `bytes`. Returns `None` for routine frames
+/// such as heartbeats, and for undecodable bytes.
 pub fn told(bytes: &[u8]) -> Option<String> {
     Some(match Frame::decode(Level::NEWEST, bytes).ok()? {
         Frame::Raft { message, .. } => return raft::told(&message),
@@ -278,14 +292,14 @@ pub fn told(bytes: &[u8]) -> Option<String> {
     })
 }
 
-/// The name of a variant, without its content.
+/// The name of an enum variant, without its fields.
 fn variant(value: &impl fmt::Debug) -> String {
     let text = format!("{value:?}");
     text.chars().take_while(|letter| letter.is_alphanumeric()).collect()
 }
 
 impl Frame {
-    /// The frame that tells others about `directory`.
+    /// The frame that carries `directory`, in the format of the cluster's feature level.
     pub(super) fn of_directory(directory: &Directory) -> Frame {
         match directory.level() {
             Level::FIRST => Frame::Directory(Box::new(directory.clone())),
@@ -293,7 +307,7 @@ impl Frame {
         }
     }
 
-    /// The level that a program needs to read this frame.
+    /// The lowest feature level that can decode this frame.
     fn level(&self) -> Level {
         match self {
             Frame::Request { op, .. } => op.level(),
@@ -319,7 +333,7 @@ impl Frame {
         }
     }
 
-    /// The shard whose leader the frame is for, if there is one.
+    /// The shard whose leader handles this frame. `None` if the frame is not for a shard leader.
     pub(super) fn shard(&self) -> Option<ShardId> {
         match self {
             Frame::Request { shard, .. }
@@ -352,7 +366,7 @@ impl Frame {
         }
     }
 
-    /// Decodes `bytes`, as a program would whose newest level is `program`.
+    /// Decodes `bytes` as a binary would whose highest feature level is `program`.
     pub(super) fn decode(program: Level, bytes: &[u8]) -> Result<Frame, BadFrame> {
         let (version, body) = bytes.split_first().ok_or(BadFrame)?;
         if !VERSIONS.are_read_by(program, *version) {
@@ -360,7 +374,7 @@ impl Frame {
         }
         match postcard::take_from_bytes(body) {
             Ok((frame, [])) => Ok(frame),
-            // Such programs ignore the rest.
+            // Binaries of feature level 1 ignore the bytes after an introduction.
             Ok((frame @ Frame::Introduction(..), _)) if program == Level::FIRST => Ok(frame),
             Ok((Frame::Introduction(as_whom, _), levels)) => {
                 format::exactly(levels).map(|levels| Frame::Introduction(as_whom, levels)).ok_or(BadFrame)

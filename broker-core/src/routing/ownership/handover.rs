@@ -1,13 +1,13 @@
-//! Planned leadership transfers: to the member that should lead a group, and away from a node that
-//! stops or whose disk is full.
+//! Planned leadership transfers: to a group's preferred leader, and away from a node that is
+//! stopping or whose disk is full.
 //!
 //! ```text
-//!   leads, linked, same directory ── 10 s ──► asks the preferred member ──► it leads ──► next group
-//!                                   ▲                     │
-//!                                   └── still leads ◄─────┴── declined, or a second has passed
+//!   stable for 10 s ──► transfer to the preferred leader ──► it leads ──► next group
+//!           ▲                           │
+//!           └─────── still leader ◄─────┴── declined, or timed out after 1 s
 //! ```
 //!
-//! Time is counted in ticks: while a node stands still, nothing becomes more stable.
+//! Time is counted in ticks, so a pause of the process does not count as a stable period.
 
 use super::Ownership;
 use super::replica::ShardReplica;
@@ -17,35 +17,38 @@ use crate::cluster::{META, Standing};
 use crate::replication::{RaftGroup, Role};
 use std::collections::BTreeMap;
 
-/// Ten seconds, in [`TICK`](crate::replication::raft::TICK)s. For so long a leader must have led,
-/// been linked to the preferred member, and known the same directory before it hands over. After a
-/// failed hand-over the time begins again.
+/// Ten seconds, in [`TICK`](crate::replication::raft::TICK)s. A transfer requires that the
+/// leadership, the link to the preferred leader and the directory have been stable for this long. A
+/// failed transfer restarts the period.
 const STEADY_TICKS: u64 = 100;
 
-/// Two seconds, in ticks. Then the next group is handed over, even if nobody has announced that it
-/// leads the last one.
+/// Two seconds, in ticks. After this timeout the next group is transferred, even if the previous
+/// group has not announced a new leader.
 const SILENT_TICKS: u64 = 20;
 
-/// How long a node that was told to stop waits for others to take over.
+/// How long a stopping node waits for other members to take over its groups.
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
 
-/// After this time a node with a full disk asks the same members again.
+/// Interval after which a node with a full disk retries the members that it has already asked to
+/// lead.
 const RELIEF_AGAIN: Duration = Duration::from_secs(10);
 
 /// A node's state for transferring leadership.
 #[derive(Debug, Default)]
 pub(super) struct HandOvers {
-    /// Ticks that have passed.
+    /// The number of ticks since startup. The times in the following fields are values of this
+    /// counter.
     ticks: u64,
-    /// For each member, since when it is linked.
+    /// For each connected peer, the tick at which its link came up.
     links: BTreeMap<NodeId, u64>,
-    /// The groups that this node leads and serves: the term, and since when without interruption.
+    /// The groups that this node leads and serves, each with its term and the start of its stable
+    /// period.
     leads: BTreeMap<ShardId, (Term, u64)>,
-    /// The version of the directory, and since when it is known.
+    /// The directory version, and the tick at which it was first seen.
     directory: (u64, u64),
-    /// The preferred leader of each group, by that directory.
+    /// The preferred leader of each group, according to that directory version.
     preferred: BTreeMap<ShardId, NodeId>,
-    /// The group that is being handed over, the term in which it was led, and since when.
+    /// The transfer in progress: the group, this node's term as its leader, and the starting tick.
     current: Option<(ShardId, Term, u64)>,
     stop: Option<Leave>,
     /// Set while the disk is full.
@@ -58,9 +61,9 @@ struct Leave {
     since: Instant,
     /// The members that were asked to lead each group, in order. None is asked twice.
     asked: BTreeMap<ShardId, Vec<NodeId>>,
-    /// Groups that were handed over, and the term in which this node led them.
+    /// The groups whose transfer was started, each with the term in which this node led it.
     given: BTreeMap<ShardId, Term>,
-    /// Whether there is nothing left to wait for.
+    /// Whether all transfers have finished or timed out.
     over: bool,
 }
 
@@ -70,13 +73,13 @@ impl Leave {
     }
 }
 
-/// The next leader of a group.
+/// The result of choosing a group's next leader.
 enum Heir {
-    /// This member.
+    /// Transfer leadership to this member.
     Member(NodeId),
-    /// A member that does not keep up at the moment.
+    /// There are candidates, but none is caught up at the moment.
     Later,
-    /// No member is left to ask.
+    /// No candidate is left.
     Nobody,
 }
 
@@ -95,7 +98,8 @@ impl HandOvers {
 }
 
 impl Ownership {
-    /// Called when `ticks` have passed. Hands over one group that another member should lead.
+    /// Advances the tick counter by `ticks`, and transfers at most one group to its preferred
+    /// leader.
     pub(super) fn balance(&mut self, ticks: u32) {
         self.note_steadiness(ticks);
         if self.is_stopping() || self.hand_overs.relief.is_some() || self.is_waiting_for_leader() {
@@ -111,7 +115,8 @@ impl Ownership {
         }
     }
 
-    /// The node must stop. From now on it declines to lead, and hands over what it leads.
+    /// Starts a graceful shutdown. From now on the node declines leadership, and transfers the
+    /// groups that it leads.
     pub fn stop(&mut self, now: Instant) {
         self.ticks.end_rest(now);
         for group in self.groups() {
@@ -120,7 +125,8 @@ impl Ownership {
         self.hand_overs.stop.get_or_insert(Leave::new(now));
     }
 
-    /// Sets whether this node avoids leading, if others can: from `since` on, or not any more.
+    /// Makes this node avoid leadership from `since` on, where other members can lead. `None` ends
+    /// that.
     pub(super) fn avoid_leading(&mut self, since: Option<Instant>) {
         for group in self.groups() {
             self.group_mut(group).into_iter().for_each(|held| held.set_reluctant(since.is_some()));
@@ -128,25 +134,25 @@ impl Ownership {
         self.hand_overs.relief = since.map(Leave::new);
     }
 
-    /// Whether the node was told to stop.
+    /// Whether a graceful shutdown has started.
     pub(super) fn is_stopping(&self) -> bool {
         self.hand_overs.stop.is_some()
     }
 
-    /// Whether it gives up leads, or hands one over.
+    /// Whether the node is shedding all leadership, or has a transfer in progress.
     pub(super) fn is_handing_over(&self) -> bool {
         let HandOvers { stop, relief, current, .. } = &self.hand_overs;
         stop.is_some() || relief.is_some() || current.is_some()
     }
 
-    /// Whether the node may stop: it was told to, and others lead its groups, or it has waited long
-    /// enough.
+    /// Whether the process may exit: all transfers of a graceful shutdown have finished or timed
+    /// out. Also true if no shutdown has started.
     pub fn may_stop(&self) -> bool {
         self.hand_overs.stop.as_ref().is_none_or(|stop| stop.over)
     }
 
-    /// Hands over all groups at once. For each group, one member after the other is asked until one
-    /// takes it.
+    /// Transfers all groups concurrently, if the node is stopping or its disk is full. For each
+    /// group, the candidates are tried in turn until one takes over.
     pub(super) fn give_away(&mut self, now: Instant) {
         if let Some(mut relief) = self.hand_overs.relief.take() {
             if now.saturating_since(relief.since) >= RELIEF_AGAIN {
@@ -169,12 +175,12 @@ impl Ownership {
         self.hand_overs.stop = Some(stop);
     }
 
-    /// True if there is something to wait for.
+    /// Drives the transfer of one group. Returns true while there is something to wait for.
     fn give_group_away(&mut self, group: ShardId, stop: &mut Leave) -> bool {
         let Some(held) = self.group(group) else { return false };
         let Role::Leader { term } = held.role() else {
-            // Before the new leader announces itself, it has not applied the requests that this one
-            // has taken.
+            // Wait for the new leader's announcement. Until then it may not have applied the
+            // requests that this node accepted.
             return stop.given.get(&group).is_some_and(|term| self.latest_term(group) <= term.0);
         };
         if held.handing_over_to().is_some() {
@@ -193,7 +199,8 @@ impl Ownership {
         }
     }
 
-    /// The member that should lead the group, or else one that serves and leads little.
+    /// Chooses the group's next leader: the preferred leader if possible, otherwise the serving
+    /// member that leads the fewest shards.
     fn heir(&self, group: ShardId, held: &RaftGroup, stop: &Leave) -> Heir {
         let asked = stop.asked.get(&group).map_or(&[][..], |asked| asked);
         let voters = held.members().voters.iter().copied();
@@ -211,7 +218,7 @@ impl Ownership {
         best.map_or(Heir::Later, Heir::Member)
     }
 
-    /// How many shards a member leads or is about to lead, as far as known.
+    /// The number of shards that a member is known to lead, or has been asked to lead.
     fn load(&self, node: NodeId, stop: &Leave) -> usize {
         let leaders = (0..).map(ShardId).zip(&self.leaders);
         let leads = |(shard, (leader, _)): &(ShardId, &(Option<NodeId>, u64))| match stop.asked.get(shard) {
@@ -221,7 +228,8 @@ impl Ownership {
         leaders.filter(leads).count()
     }
 
-    /// Updates since when links, leadership and the directory are stable.
+    /// Advances the tick counter, and restarts the stable period of a leadership or directory that
+    /// has changed.
     fn note_steadiness(&mut self, ticks: u32) {
         self.hand_overs.ticks += u64::from(ticks);
         let served: Vec<(ShardId, Term)> = self.served().collect();
@@ -236,7 +244,8 @@ impl Ownership {
         }
     }
 
-    /// Whether a group that is being handed over has no new leader yet, as far as known.
+    /// Whether the current transfer is still pending. Clears it once it has succeeded, failed or
+    /// timed out.
     fn is_waiting_for_leader(&mut self) -> bool {
         let Some((group, term, since)) = self.hand_overs.current else { return false };
         if self.group(group).is_some_and(|held| held.handing_over_to().is_some()) {
@@ -244,7 +253,7 @@ impl Ownership {
         }
         let ticks = self.hand_overs.ticks;
         if let Some((_, steady)) = self.hand_overs.leads.get_mut(&group).filter(|(led, _)| *led == term) {
-            // The hand-over has failed.
+            // The transfer has failed, so restart the stable period.
             *steady = ticks;
         } else if self.latest_term(group) <= term.0 && ticks - since < SILENT_TICKS {
             return true;
@@ -253,7 +262,8 @@ impl Ownership {
         false
     }
 
-    /// A group that another member should lead, and that member.
+    /// Finds a group that is ready for a transfer. Returns it with its term and its preferred
+    /// leader.
     fn due(&self) -> Option<(ShardId, Term, NodeId)> {
         let known = &self.hand_overs;
         if !known.is_steady(known.directory.1) {
@@ -262,7 +272,7 @@ impl Ownership {
         known.leads.iter().find_map(|(group, (term, since))| {
             let to = *known.preferred.get(group)?;
             let linked = known.links.get(&to).is_some_and(|since| known.is_steady(*since));
-            // While replicas move, the code that moves them decides about the leader.
+            // During a reconfiguration, `steer` decides on leadership transfers.
             let settled = self.directory.assignments().get(group).is_some_and(|held| held.settled);
             let able = linked && settled && self.group(*group)?.can_hand_over_to(to);
             (able && known.is_steady(*since)).then_some((*group, *term, to))
@@ -274,13 +284,13 @@ impl Ownership {
         self.replicas.iter().map(|(shard, _)| shard).chain(self.meta.iter().map(|_| META)).collect()
     }
 
-    /// The groups that this node leads and serves, and in which term.
+    /// The groups that this node leads and serves, each with its term.
     fn served(&self) -> impl Iterator<Item = (ShardId, Term)> {
         let meta = self.meta.iter().filter_map(|meta| Some((META, meta.serving_since()?)));
         self.replicas.iter().filter_map(|(shard, held)| Some((shard, held.serving_since()?))).chain(meta)
     }
 
-    /// The latest term in which anybody has led a group, as far as known.
+    /// The highest term that a leader of the group has announced to this node.
     fn latest_term(&self, group: ShardId) -> u64 {
         let shard = self.leaders.get(usize::from(group.0));
         shard.map_or(self.meta_leader.1, |(_, term)| *term)

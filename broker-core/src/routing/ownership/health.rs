@@ -2,8 +2,8 @@
 //!
 //! `Frame::Leads` announces a new leader, but no frame of the Raft protocol tells other nodes that
 //! a leader has stepped down. So each member sends its [`Status`] to all peers whenever it changes.
-//! A status affects reports only, never routing. Below level 3 there is no such frame, and a node
-//! infers the same facts from its own links and replicas.
+//! A status affects health reports only, never routing. Below feature level 3 there is no such
+//! frame, and a node infers the same facts from its own links and replicas.
 
 use super::Ownership;
 use super::frame::{Addressed, Frame};
@@ -28,7 +28,7 @@ pub(super) struct Statuses {
 }
 
 impl Statuses {
-    /// Both sides forget the other's status with the link.
+    /// Handles the loss of a link. Both sides discard the other's status, so it must be sent again.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.received.remove(&peer);
         self.sent = None;
@@ -114,7 +114,8 @@ impl Ownership {
     }
 
     /// The voters and the outgoing voters of a group, from this node's own state. A settled
-    /// assignment equals the committed configuration. During a move only the replicas know it.
+    /// assignment equals the committed configuration. During a reconfiguration only the replicas
+    /// know the voters.
     fn voters(&self, group: ShardId) -> (&[NodeId], &[NodeId]) {
         let assignment = self.directory.assignments().get(&group);
         let own = self.raft_group(group).map(RaftGroup::members).filter(|own| !own.voters.is_empty());
@@ -133,7 +134,8 @@ impl Ownership {
         (0..self.placement.shards()).map(ShardId).chain([META])
     }
 
-    /// The linked node that last announced to lead the group, and the latest announced term.
+    /// The connected node that last announced itself as the group's leader, and the latest
+    /// announced term.
     fn announced_leader(&self, group: ShardId) -> (Option<NodeId>, u64) {
         if group == META { self.meta_leader } else { self.leaders[usize::from(group.0)] }
     }

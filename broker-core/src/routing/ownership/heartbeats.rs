@@ -1,5 +1,5 @@
-//! One heartbeat for many groups. A leader that has nothing new to say leaves it to its node to tell
-//! each member which groups this node still leads.
+//! Coalesces the heartbeats of idle Raft groups. The node sends each peer one frame that lists the
+//! groups that it still leads.
 
 use super::Ownership;
 use super::frame::{Addressed, Frame};
@@ -9,12 +9,13 @@ use crate::replication::raft::RaftGroup;
 use crate::shard::ShardSet;
 use std::collections::BTreeMap;
 
-/// What this node says for its groups, while it looks after them.
+/// Collects the coalesced heartbeats during one tick.
 pub(super) struct Heartbeats<'a> {
-    /// This node, and the members that are linked. `None` if each group speaks for itself: at a tick
-    /// without heartbeats, or because a member knows no others.
+    /// This node and its connected peers. `None` disables coalescing: in a tick without heartbeats,
+    /// or because the cluster's feature level does not support it.
     linked: Option<&'a [NodeId]>,
-    /// Which shards this node still leads, and whether the group of the directory, by the follower.
+    /// For each follower: the shards to list in its heartbeat, and whether to include the meta
+    /// group.
     led: BTreeMap<NodeId, (ShardSet, bool)>,
 }
 
@@ -23,7 +24,8 @@ impl<'a> Heartbeats<'a> {
         Heartbeats { linked, led: BTreeMap::new() }
     }
 
-    /// Speaks for a group, if it leaves that to its node.
+    /// Adds a group to the coalesced heartbeats if it is an idle leader. Returns false if the group
+    /// must be ticked individually.
     pub(super) fn speak_for(&mut self, shard: ShardId, group: &mut RaftGroup) -> bool {
         if !self.linked.is_some_and(|linked| group.leads_on(linked)) {
             return false;
@@ -47,7 +49,8 @@ impl<'a> Heartbeats<'a> {
 }
 
 impl Ownership {
-    /// `from` still leads these shards, and perhaps the group of the directory.
+    /// Handles a coalesced heartbeat: `from` still leads `shards` and, if `meta` is set, the meta
+    /// group.
     pub(super) fn on_still_leads(&mut self, from: NodeId, shards: ShardSet, meta: bool) {
         self.replicas.hear_again(from, shards);
         if let Some(replica) = self.meta.as_mut().filter(|_| meta) {

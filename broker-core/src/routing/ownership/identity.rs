@@ -12,11 +12,11 @@ use crate::event::Event;
 use crate::session::Gateway;
 use std::collections::BTreeSet;
 
-/// How long an empty founder postpones its election timers for founders that it has not heard
-/// from. One of them may hold the data of an existing cluster.
+/// How long a founding member without data suspends its election timers while other founders have
+/// not connected. One of them may hold the data of an existing cluster.
 const FOUNDING_GRACE: Duration = Duration::from_secs(2);
 
-/// The index of the state that a new group begins with.
+/// The log index of a new group's initial state.
 const INITIAL_INDEX: Index = Index(1);
 
 /// The reason in the CONNACK of a fenced node.
@@ -26,7 +26,7 @@ pub(super) const FENCED: &str = "this node has lost its data and must be replace
 #[derive(Debug)]
 pub(super) struct FoundingGrace {
     until: Instant,
-    /// Members that have introduced themselves to this process.
+    /// The peers that have sent an introduction since this process started.
     introduced: BTreeSet<NodeId>,
 }
 
@@ -40,16 +40,17 @@ impl FoundingGrace {
     }
 }
 
-/// Derives the identity from the log of the meta group.
+/// Derives the cluster identity from the log of the meta group.
 ///
-/// A leader attaches a random number to each entry that could decide the identity, in the place of
-/// an operator's request. Every replica that applies the deciding entry takes the same number.
+/// A leader tags each entry that could decide the identity with a random number, in the field that
+/// otherwise identifies an operator's request. Every replica that applies the deciding entry adopts
+/// the same number.
 #[derive(Debug, Default)]
 pub(super) struct IdentityLog {
-    /// The number that this node proposes. `None` for programs below level 3.
+    /// The number that this node proposes. `None` for binaries below feature level 3.
     pub(super) candidate: Option<u64>,
     is_past_first_entry: bool,
-    /// An identity that was decided, until the node takes it.
+    /// A newly decided identity that the node has yet to store.
     pub(super) decided: Option<ClusterId>,
 }
 
@@ -63,13 +64,13 @@ impl IdentityLog {
         self.candidate.filter(|_| may_decide).map(|number| (IDENTITY_SLOT, number))
     }
 
-    /// The replica has restored a snapshot at `index`.
+    /// Records that the replica has restored a snapshot at `index`.
     pub(super) fn on_snapshot(&mut self, index: Index) {
         self.is_past_first_entry |= index > INITIAL_INDEX;
     }
 
-    /// The replica has applied an entry with this tag, which took the cluster from the first to the
-    /// second of `levels`.
+    /// Handles the tag of an applied entry. `levels` holds the cluster's feature level before and
+    /// after the entry.
     pub(super) fn on_entry(&mut self, tag: Option<(NodeId, u64)>, levels: (Level, Level)) {
         let is_first = !std::mem::replace(&mut self.is_past_first_entry, true);
         let Some((IDENTITY_SLOT, number)) = tag else { return };
@@ -105,8 +106,8 @@ impl Ownership {
         out.extend(peers.map(|to| Addressed { to: *to, frame: Frame::Identity(Some(id)) }));
     }
 
-    /// Handles the identity of a peer: first during the introduction, and again when it is known to
-    /// a peer that has accepted this node.
+    /// Handles a peer's cluster identity. The peer sends it during the handshake, and again once it
+    /// has accepted this node and knows the identity.
     pub(super) fn on_identity(&mut self, peer: NodeId, theirs: Option<ClusterId>, gateway: &mut Gateway) {
         if let (Some(own), Some(theirs)) = (self.cluster_id(), theirs)
             && own.conflicts_with(theirs)
@@ -122,8 +123,9 @@ impl Ownership {
         }
     }
 
-    /// `by` reports that this node once had other data. A node without replicated data then stops
-    /// for good: together with other empty members it would found a second cluster.
+    /// Permanently fences this node if it has no replicated data, after `by` has reported that it
+    /// once had other data. Together with other empty members it would otherwise found a second
+    /// cluster.
     pub(super) fn fence_if_empty(&mut self, by: NodeId, gateway: &mut Gateway) {
         if self.program < Level::THIRD || self.fenced_by.is_some() || !self.is_empty() {
             return;
@@ -136,7 +138,8 @@ impl Ownership {
         }
     }
 
-    /// Whether the Raft timers of this node stand still.
+    /// Whether this node's Raft timers are suspended: during the founding grace period, or when it
+    /// is fenced.
     pub(super) fn suspends_elections(&self, now: Instant) -> bool {
         let is_unheard = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
         let is_in_grace = self.program >= Level::THIRD
@@ -146,7 +149,7 @@ impl Ownership {
         is_in_grace || self.fenced_by.is_some()
     }
 
-    /// Whether no replica of this node has an entry.
+    /// Whether no replica on this node has an entry beyond its initial state.
     fn is_empty(&self) -> bool {
         let shards = self.replicas.iter().map(|(_, replica)| replica.group());
         shards.chain(self.meta.iter().map(|meta| &meta.group)).all(|group| group.last() <= INITIAL_INDEX)

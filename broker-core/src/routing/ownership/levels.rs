@@ -1,9 +1,10 @@
-//! The level that all members of the cluster can use.
+//! Negotiates the cluster's feature level, which gates new formats and behaviour during rolling
+//! upgrades.
 //!
-//! Each member says which levels its program knows when it introduces itself. The leader of the
-//! meta group raises the cluster's level when it is linked to every member, and all of them know a
-//! higher one. A member that does not know the cluster's level cannot take part, and is told
-//! nothing else.
+//! Each member lists the feature levels that it supports in the peer handshake. The leader of the
+//! meta group raises the cluster's level when it is connected to every member and all of them
+//! support a higher one. A member that does not support the cluster's level receives only a
+//! rejection.
 
 use super::frame::Frame;
 use super::{MemberOpenError, Ownership, meta, replica};
@@ -18,15 +19,15 @@ use crate::session::Gateway;
 use std::collections::BTreeMap;
 
 impl Ownership {
-    /// The levels of this node's program.
+    /// The feature levels that this node announces in the handshake.
     pub(super) fn levels(&self) -> Levels {
         Levels::of(self.program, self.directory.level())
     }
 
-    /// Whether this node and `peer` can be in one cluster. If not, an event names the program that
-    /// is too old, and the peer is told.
+    /// Checks that this node and `peer` have compatible feature levels. If not, emits an event that
+    /// names the outdated side. An outdated peer is also sent `OutOfLevel`.
     pub(super) fn understands(&mut self, peer: NodeId, theirs: Levels, gateway: &mut Gateway) -> bool {
-        // Programs of the first level do not check.
+        // Binaries of feature level 1 do not perform this check.
         if self.program == Level::FIRST {
             return true;
         }
@@ -44,8 +45,7 @@ impl Ownership {
         true
     }
 
-    /// The highest level that all members know, by the programs that are linked now. `None` while a
-    /// member is missing.
+    /// The highest feature level that all members support. `None` while any member is disconnected.
     pub(super) fn able(
         program: Level,
         node: NodeId,
@@ -57,15 +57,16 @@ impl Ownership {
         directory.members().keys().map(known).collect::<Option<Vec<Level>>>()?.into_iter().min()
     }
 
-    /// The directory has changed, and perhaps the level with it.
+    /// Enables the features of the directory's feature level. Called after the directory has
+    /// changed.
     pub(super) fn follow_level(&mut self, gateway: &mut Gateway) {
         let level = self.directory.level();
         if level > self.edge.level {
             let began = std::mem::replace(&mut self.edge.level, level);
             gateway.event(Event::LevelRisen { level });
             if began < Level::OWNED_SESSIONS && level >= Level::OWNED_SESSIONS {
-                // Otherwise the session of a connected client would go to the next user who asks
-                // for it.
+                // Record the owners of connected sessions. Otherwise the next user to connect with
+                // such a client identifier would become the owner.
                 for (session, user) in gateway.users() {
                     self.edge.own(session, user, gateway.now());
                 }
@@ -80,12 +81,12 @@ impl Ownership {
     }
 }
 
-/// What a program of this level can apply of a group's log.
+/// The validator for a group's entries and snapshots, for a binary of feature level `program`.
 pub(super) fn reader(program: Level, group: ShardId) -> Reader {
     if group == META { meta::reader(program) } else { replica::reader(program) }
 }
 
-/// Whether a program can continue with the data on disk.
+/// Checks that a binary of feature level `program` can use the data on disk.
 pub(super) fn check(
     program: Level,
     directory: Option<&Directory>,

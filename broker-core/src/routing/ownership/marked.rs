@@ -1,8 +1,8 @@
-//! A value that remembers whether it may have been changed.
+//! A wrapper that tracks whether its value may have been modified.
 
 use std::ops::{Deref, DerefMut};
 
-/// Whoever can change the value leaves a mark.
+/// A value with a dirty flag, which every mutable dereference sets.
 #[derive(Debug)]
 pub(super) struct Marked<T> {
     value: T,
@@ -10,27 +10,27 @@ pub(super) struct Marked<T> {
 }
 
 impl<T> Marked<T> {
-    /// A value that nobody has looked at.
+    /// Wraps `value`, initially dirty.
     pub(super) fn new(value: T) -> Self {
         Marked { value, is_marked: true }
     }
 
-    /// Whether it may have been changed since the mark was removed.
+    /// Whether the dirty flag is set.
     pub(super) fn is_marked(&self) -> bool {
         self.is_marked
     }
 
-    /// Something that it depends on has changed.
+    /// Sets the dirty flag, for example after a dependency of the value has changed.
     pub(super) fn mark(&mut self) {
         self.is_marked = true;
     }
 
-    /// The value, for a change that leaves nothing to do.
+    /// Returns the value for modification without setting the dirty flag.
     pub(super) fn unmarked(&mut self) -> &mut T {
         &mut self.value
     }
 
-    /// Whatever has changed is dealt with.
+    /// Clears the dirty flag.
     pub(super) fn remove_mark(&mut self) {
         self.is_marked = false;
     }

@@ -1,9 +1,9 @@
-//! How members recognise each other. Before anything else is sent over a link, both sides introduce
-//! themselves. Each compares that with its own record of the other.
+//! The peer handshake. Each side first sends an introduction, which identifies its data directory
+//! and boot epoch. The receiver compares it with its stored record of that member.
 //!
-//! A member that has lost its data would vote again where it has voted, and lacks what it has
-//! acknowledged. Whatever a node does because of a member's word is recorded behind the
-//! introduction, in one log. So a node that has lost the introduction has lost that too.
+//! This detects a member that has lost its data, which could vote twice in a term and lacks entries
+//! that it has acknowledged. The introduction is written to the WAL before any state that depends
+//! on the member's messages. So a crash that loses the introduction also loses that state.
 
 use super::Ownership;
 use super::frame::Frame;
@@ -13,12 +13,12 @@ use crate::event::Event;
 use crate::face::Output;
 use crate::session::Gateway;
 
-/// A link before both sides are known.
+/// The state of a handshake in progress.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Meeting {
-    /// Whether this node has introduced itself.
+    /// Whether this node has sent its introduction.
     said: bool,
-    /// Whether the other side has, and was accepted.
+    /// Whether the peer's introduction has been received and accepted.
     met: bool,
     /// Whether the other side has sent a cluster identity that is compatible with this node's.
     is_identified: bool,
@@ -27,13 +27,13 @@ pub(super) struct Meeting {
 }
 
 impl Ownership {
-    /// Whether there are new links over which this node can introduce itself.
+    /// Whether an introduction is ready to be sent on a new link.
     pub(super) fn is_to_introduce_itself(&self) -> bool {
         self.edge.alive && self.meetings.values().any(|meeting| !meeting.said)
     }
 
-    /// Introduces this node over new links, once the life that it names is on disk. Otherwise the
-    /// next process could have the same number.
+    /// Sends this node's introduction on new links, once its boot epoch is durable. Otherwise the
+    /// next process could reuse the same epoch.
     pub(super) fn introduce(&mut self, gateway: &mut Gateway) {
         if !self.is_to_introduce_itself() {
             return;
@@ -47,7 +47,7 @@ impl Ownership {
         }
     }
 
-    /// The other side introduces itself.
+    /// Handles a peer's introduction.
     pub(super) fn on_introduction(
         &mut self,
         peer: NodeId,
@@ -80,7 +80,7 @@ impl Ownership {
         self.end_meeting(peer, gateway);
     }
 
-    /// The cluster identity of `peer` does not conflict with this node's.
+    /// Continues the handshake after the cluster identity of `peer` was found to be compatible.
     pub(super) fn on_identity_checked(&mut self, peer: NodeId, gateway: &mut Gateway) {
         if let Some(meeting) = self.meetings.get_mut(&peer) {
             meeting.is_identified = true;
@@ -88,7 +88,7 @@ impl Ownership {
         }
     }
 
-    /// `peer` does not accept this node as the member that it has on record.
+    /// Handles the rejection of this node's introduction by `peer`.
     pub(super) fn on_refused(&mut self, peer: NodeId, why: Stranger, gateway: &mut Gateway) {
         gateway.event(Event::TakenForStranger { peer, why });
         self.exclude(peer);

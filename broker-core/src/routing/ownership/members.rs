@@ -1,5 +1,5 @@
-//! The members of the cluster as this node knows them, and what follows for it: which replicas it
-//! holds, and whether it serves clients.
+//! Cluster membership on this node: applies the directory, which determines the replicas that the
+//! node holds and whether it serves clients.
 
 use super::frame::{Addressed, Frame};
 use super::meta::MetaReplica;
@@ -23,14 +23,15 @@ impl Ownership {
         }
     }
 
-    /// Begins and ends replicas, as the directory assigns them.
+    /// Creates and removes local replicas to match the assignments in the directory.
     pub(super) fn follow_directory(&mut self, gateway: Option<&mut Gateway>) {
         let mut changed = Vec::new();
         for (group, held) in self.directory.assignments().clone() {
             let (mine, has) = (held.replicas.contains(&self.node), self.holds(group));
             if mine && !has {
                 let setup = self.group_setup(group);
-                // The first replicas of a group begin it. Later ones are sent its state.
+                // The initial replicas bootstrap the group. Replicas added later receive a
+                // snapshot.
                 let begins = held.epoch == 0 && !self.log.has_given_up(group);
                 let replica = if begins {
                     let machine =
@@ -54,19 +55,21 @@ impl Ownership {
         self.tell_driver(gateway);
     }
 
-    /// Tells the driver who the members are, and clients whether this node serves.
+    /// Reports the member list to the driver, and configures the gateway: its feature level, and
+    /// whether it accepts clients.
     pub fn tell_driver(&mut self, gateway: &mut Gateway) {
         self.follow_level(gateway);
         let members = self.directory.members();
         let standing = members.get(&self.node).map(|member| member.standing);
-        // A node that is not known yet is about to join.
+        // A node that is not in the directory yet is about to join, so it accepts clients.
         let serves = standing.map_or(!self.directory.is_former(self.node), |held| held == Standing::Serving);
         gateway.turn_away(!serves);
         let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect();
         gateway.output(Output::Members { version: self.directory.version(), members });
     }
 
-    /// A directory has come, or was decided here.
+    /// Adopts a directory from a peer or from the local meta replica, if it is newer and
+    /// compatible, and forwards it to all peers.
     pub(super) fn on_directory(
         &mut self,
         directory: Directory,
@@ -88,7 +91,7 @@ impl Ownership {
         out.extend(self.up.iter().map(|to| Addressed { to: *to, frame: frame.clone() }));
     }
 
-    /// An operator asks for a change of members.
+    /// Handles an operator's request for a membership change.
     pub fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
         if let Err(refusal) = self.directory.check_level(&change) {
             gateway.output(Output::MembersChanged { request, result: Err(refusal) });
@@ -100,7 +103,7 @@ impl Ownership {
         self.send(out, gateway);
     }
 
-    /// The meta group has a leader: asks it for the changes that are waiting.
+    /// Sends the unanswered membership changes to the meta group's leader, if it is known.
     pub(super) fn ask_for_changes(&mut self, out: &mut Vec<Addressed>) {
         let Some(to) = self.meta_leader.0 else { return };
         out.extend(self.changes.iter().map(|(request, (_, change))| Addressed {
@@ -109,14 +112,15 @@ impl Ownership {
         }));
     }
 
-    /// The result of a change.
+    /// Reports the result of a membership change to the driver.
     pub(super) fn on_changed(&mut self, request: u64, result: Result<u64, Refusal>, gateway: &mut Gateway) {
         if self.changes.remove(&request).is_some() {
             gateway.output(Output::MembersChanged { request, result });
         }
     }
 
-    /// Called each tick: moves the groups that this node leads towards their assignment.
+    /// Called each tick. Reconfigures the groups that this node leads towards their assignments,
+    /// and reports those that have settled.
     pub(super) fn steer_groups(&mut self, out: &mut Vec<Addressed>) {
         let mut settled = Vec::new();
         for (&shard, wanted) in self.directory.assignments() {
@@ -173,7 +177,7 @@ impl Ownership {
     }
 }
 
-/// The directory with which a node begins. The configured replica count applies only when the node
+/// The directory that a node starts with. The configured replica count applies only when the node
 /// founds the cluster: afterwards the count may have changed, even while this node was down.
 pub(super) fn first_directory(
     node: NodeId,

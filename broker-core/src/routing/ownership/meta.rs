@@ -1,5 +1,5 @@
-//! The group that keeps the cluster's directory: this node's replica, if it has one, and the work
-//! of its leader.
+//! The meta group, which is the Raft group that replicates the cluster directory: this node's
+//! replica, if it has one, and the work of its leader.
 
 use super::frame::{Addressed, Frame};
 use super::identity::IdentityLog;
@@ -19,24 +19,24 @@ use serde::{Deserialize, Serialize};
 /// A replica of the meta group.
 pub(super) struct MetaReplica {
     pub(super) group: RaftGroup,
-    /// As of the last applied entry.
+    /// The directory as of the last applied entry.
     directory: Directory,
     lead: Option<MetaLead>,
-    /// To whom it was handing over at the last check.
+    /// The target of the leadership transfer at the last check.
     handing_over_to: Option<NodeId>,
     pub(super) identity: IdentityLog,
 }
 
-/// The leader's state.
+/// The state of the meta group's leader.
 #[derive(Debug)]
 struct MetaLead {
     term: Term,
     /// Whether the first entry of the term is proposed, and whether it is applied.
     proposed: bool,
     serves: bool,
-    /// The directory for which the next step was proposed.
+    /// The directory version for which the planner has already run.
     planned: Option<u64>,
-    /// The directory and level for which a rise was proposed.
+    /// The directory version and feature level of the last proposed `MetaOp::Raise`.
     raised: Option<(u64, Level)>,
 }
 
@@ -44,12 +44,12 @@ struct MetaLead {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct MetaEntry {
     op: MetaOp,
-    /// The node that waits for the result, and its number for the request. Or a tag of
+    /// The node that waits for the result, and its request ID. Alternatively, an identity tag of
     /// [`IdentityLog`].
     asked: Option<(NodeId, u64)>,
 }
 
-/// The versions of a [`MetaEntry`].
+/// The format versions of a [`MetaEntry`], each with the feature level that introduced it.
 const VERSIONS: Versions =
     Versions(&[(UNMARKED, Level::FIRST), (1, Level::OWNED_SESSIONS), (2, Level::THIRD)]);
 
@@ -67,7 +67,8 @@ impl MetaEntry {
     }
 }
 
-/// What a program of this level can apply of the meta group's log.
+/// The validator for the meta group's entries and snapshots, for a binary of feature level
+/// `program`.
 pub(super) fn reader(program: Level) -> Reader {
     Reader {
         program,
@@ -76,7 +77,7 @@ pub(super) fn reader(program: Level) -> Reader {
     }
 }
 
-/// Whether a program can take part in a cluster with this directory.
+/// Checks that `directory` is valid, and that a binary of feature level `program` supports it.
 fn check_directory(program: Level, directory: &Directory) -> Result<(), Unreadable> {
     if !is_valid_directory(directory) {
         return Err(Unreadable::Malformed);
@@ -85,7 +86,7 @@ fn check_directory(program: Level, directory: &Directory) -> Result<(), Unreadab
 }
 
 impl MetaReplica {
-    /// `unknown` is the state before any entry.
+    /// Creates the replica. `unknown` is the empty directory, used until a snapshot is restored.
     pub(super) fn new(group: RaftGroup, unknown: Directory) -> Self {
         MetaReplica {
             group,
@@ -96,30 +97,32 @@ impl MetaReplica {
         }
     }
 
-    /// The directory as chunks of a machine.
+    /// Encodes `directory` as the chunks of a Raft snapshot.
     pub(super) fn chunks(directory: &Directory) -> Vec<Bytes> {
         vec![directory.encode()]
     }
 
-    /// The state of this replica.
+    /// This replica's applied state, as the chunks of a Raft snapshot.
     pub(super) fn machine(&self) -> Vec<Bytes> {
         MetaReplica::chunks(&self.directory)
     }
 
-    /// The term in which it leads and serves.
+    /// The current term, if this replica leads and serves.
     pub(super) fn serving_since(&self) -> Option<Term> {
         self.lead.as_ref().filter(|lead| lead.serves).map(|lead| lead.term)
     }
 
-    /// An operator's change has come.
+    /// Proposes an operator's membership change, if this replica leads and serves.
     pub(super) fn on_change(&mut self, from: NodeId, request: u64, change: Change) {
-        // The asking node has refused a change above the cluster's level. No member may store one.
+        // The requesting node already refuses changes above the cluster's feature level. Check
+        // again, because no member may store such an entry.
         if self.serving_since().is_some() && self.directory.check_level(&change).is_ok() {
             self.propose(MetaOp::Change(change), Some((from, request)));
         }
     }
 
-    /// A group is where it was assigned.
+    /// Proposes to mark a group as settled, after its leader has reported that it matches the
+    /// assignment of `epoch`.
     pub(super) fn on_settled(&mut self, group: ShardId, epoch: u64) {
         let held = self.directory.assignments().get(&group);
         let open = held.is_some_and(|held| held.epoch == epoch && !held.settled);
@@ -128,8 +131,8 @@ impl MetaReplica {
         }
     }
 
-    /// Applies what is committed. Returns the directory if it has changed. `able` gives the highest
-    /// level that every member can use, if this node knows them all.
+    /// Applies committed entries, and returns the directory if it has changed. `able` returns the
+    /// highest feature level that every member supports, if known.
     pub(super) fn advance(
         &mut self,
         able: impl FnOnce(&Directory) -> Option<Level>,
@@ -137,7 +140,7 @@ impl MetaReplica {
         gateway: &mut Gateway,
         out: &mut Vec<Addressed>,
     ) -> Option<Directory> {
-        // Nobody asks how long its entries take.
+        // Discard the appended ranges: the meta group does not track arrival times.
         self.group.take_appended();
         self.follow_role();
         self.follow_hand_over(linked, gateway, out);
@@ -173,8 +176,8 @@ impl MetaReplica {
         }
     }
 
-    /// Notices that a hand-over has begun or failed. After a failure, gateways must repeat what was
-    /// refused.
+    /// Detects the start or the failure of a leadership transfer. After a failure, announces this
+    /// leader again so that nodes resend the refused changes.
     fn follow_hand_over(&mut self, linked: &[NodeId], gateway: &mut Gateway, out: &mut Vec<Addressed>) {
         let to = self.group.handing_over_to();
         let before = std::mem::replace(&mut self.handing_over_to, to);
@@ -189,7 +192,7 @@ impl MetaReplica {
         if chunks.is_empty() {
             return;
         }
-        // Only readable ones were accepted.
+        // The snapshot was validated before it was stored.
         self.directory = Directory::decode(&chunks.concat()).expect("a directory that is here can be read");
     }
 
@@ -201,7 +204,7 @@ impl MetaReplica {
         gateway: &mut Gateway,
         out: &mut Vec<Addressed>,
     ) {
-        // Only readable ones were accepted.
+        // The entry was validated before it was stored.
         let MetaEntry { op, asked } =
             MetaEntry::decode(Level::NEWEST, data).expect("an entry that is here can be read");
         let level = self.directory.level();
@@ -218,7 +221,7 @@ impl MetaReplica {
         }
     }
 
-    /// Proposes the next step of the plan.
+    /// Proposes the planner's next step, at most once per directory version.
     fn plan(&mut self, linked: &[NodeId]) {
         let version = self.directory.version();
         let due = |lead: &&MetaLead| lead.serves && lead.planned != Some(version);
@@ -234,7 +237,7 @@ impl MetaReplica {
         }
     }
 
-    /// Proposes a higher level, when every member can use one.
+    /// Proposes a higher feature level once every member supports it.
     fn raise(&mut self, able: impl FnOnce(&Directory) -> Option<Level>) {
         if self.serving_since().is_none() {
             return;
@@ -254,7 +257,7 @@ impl MetaReplica {
     }
 }
 
-/// Announces the group's leader.
+/// Announces this node as the meta group's leader.
 fn announce(term: Term, linked: &[NodeId], out: &mut Vec<Addressed>) {
     let frame = Frame::Leads { shard: META, term: term.0 };
     out.extend(linked.iter().map(|to| Addressed { to: *to, frame: frame.clone() }));

@@ -1,13 +1,15 @@
-//! Ownership by consistent hash: shards on a ring, a consensus group a shard.
+//! The `ownership` architecture: shards are placed on a consistent-hash ring, and each shard is a
+//! Raft group.
 //!
-//! A session lives in the shard of its client identifier, a message in that of its topic; a publish
-//! is heard by the queues of its topic's shard; it may be acknowledged when a quorum of that
-//! shard's replicas has it on disk; what a quorum has on disk survives the crash of any minority,
-//! and of all nodes at once. The protocol, with its reasons: `docs/protocol`.
+//! A session belongs to the shard of its client identifier, and a message to the shard of its
+//! topic, which queues it for subscribers. A logged publish is acknowledged only when a quorum of
+//! that shard's replicas has it on disk. It then survives the loss of any minority, and a crash of
+//! all nodes at once. `docs/protocol` describes the protocol and its rationale.
 //!
-//! The way of a PUBLISH leads through one file after the other: `edge/publish` and `edge/requests`
-//! at the publisher's gateway, `lead/request` at the shard's leader, `replica` wherever the entry is
-//! applied, `lead/answer` at the leader again, and `edge/answers` back at the gateway.
+//! A PUBLISH passes through these modules in order: `edge/publish` and `edge/requests` on the
+//! publisher's gateway (the node that the client is connected to), `lead/request` on the shard's
+//! leader, `replica` on every node that applies the entry, `lead/answer` on the leader again, and
+//! `edge/answers` back on the gateway.
 
 mod advance;
 mod arrivals;
@@ -66,22 +68,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ticks::Ticks;
 use unhurried::Unhurried;
 
-/// How often a gateway renews its leases.
+/// Interval at which a gateway renews its lease with each shard.
 const RENEWAL: Duration = Duration::from_millis(1_500);
 
-/// A change without an answer for so long is not requested again: the operator may want something
-/// else by now.
+/// Timeout after which an unanswered membership change is no longer retried. The operator may have
+/// requested a different change by then.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How many clients a drained node sends away in one tick.
+/// Maximum number of clients that a drained node disconnects per tick.
 const SENT_AWAY_A_TICK: usize = 64;
 
-/// A member of a cluster.
+/// One node of an `ownership` cluster: its gateway's shard client, its replicas and its peer state.
 pub struct Ownership {
     node: NodeId,
-    /// The newest level of this program.
+    /// The highest feature level that this binary supports.
     program: Level,
-    /// The newest level of the program of each member to which there is a link.
+    /// The highest feature level that each connected peer supports.
     programs: BTreeMap<NodeId, Level>,
     placement: Placement,
     seed: u64,
@@ -89,64 +91,67 @@ pub struct Ownership {
     group_limits: GroupLimits,
     log: NodeLog,
     edge: Edge,
-    /// What is known of the members, and of who holds what.
+    /// This node's copy of the cluster directory: the members and the replica assignments.
     directory: Directory,
     replicas: Replicas,
-    /// The replica of the group that keeps the directory.
+    /// This node's replica of the meta group, which replicates the directory.
     meta: Option<MetaReplica>,
-    /// Whether that one may have something to do.
+    /// Dirty flag: whether the meta replica may need to be advanced.
     meta_stirred: bool,
-    /// The leader of that group, as far as known, and the latest term in which anybody led it.
+    /// The last known leader of the meta group, and the highest term that a leader has announced.
     meta_leader: (Option<NodeId>, u64),
-    /// Changes that operators have asked for and that are not answered, and since when.
+    /// Unanswered membership changes by request ID, each with the time it was requested.
     changes: BTreeMap<u64, (Instant, Change)>,
-    /// The leader of each shard, as far as known, and the latest term in which anybody led it.
+    /// For each shard, the last known leader and the highest term that a leader has announced.
     leaders: Vec<(Option<NodeId>, u64)>,
     /// The status frames that were sent and received.
     statuses: Statuses,
-    /// Up to which message this node has answered for which leaders, which do not know it yet.
+    /// Confirmations of `Vouch` frames to send with the next heartbeats: for each leader and shard,
+    /// the term and the last confirmed message.
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
-    /// What waits to be sent with something else.
+    /// Low-priority frames that wait to be piggybacked on other frames.
     unhurried: Unhurried,
-    /// How this node introduces itself.
+    /// The identity that this node sends in the peer handshake.
     introduction: Introduction,
     /// The number that this node proposes as the identity of its cluster.
     identity_candidate: u64,
     founding: FoundingGrace,
-    /// The member whose report has fenced this node: see [`Ownership::fence_if_empty`].
+    /// The peer that rejected this node and thereby fenced it. See [`Ownership::fence_if_empty`].
     fenced_by: Option<NodeId>,
-    /// Links over which not both sides have introduced themselves.
+    /// Links whose handshake is not complete.
     meetings: BTreeMap<NodeId, Meeting>,
-    /// Members that are linked and have introduced themselves.
+    /// Connected peers that have completed the handshake.
     up: BTreeSet<NodeId>,
-    /// This node and those members.
+    /// This node and the peers in `up`.
     linked: Vec<NodeId>,
     hand_overs: HandOvers,
-    /// Room for frames that are to be sent.
+    /// A reusable buffer for outgoing frames.
     room: Vec<Addressed>,
     /// Frames from this node to itself.
     own: VecDeque<Frame>,
-    /// The first record of this life. Nothing is requested of a shard before it is on disk.
+    /// The WAL record of the current boot epoch. No request is sent to a shard before it is
+    /// durable.
     life_record: Lsn,
     ticks: Ticks,
     next_renewal: Instant,
-    /// When the wall clock is read next.
+    /// When the wall clock offsets are next checked.
     next_look: Instant,
     snapshots: Snapshots,
     copies: Copies,
     allowance: Allowance,
     disks: room::Disks,
-    /// How many records were on disk behind the snapshot, and the last one, until that is logged.
+    /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
+    /// recovery event has been emitted.
     found: Option<(u64, Lsn)>,
 }
 
 impl Ownership {
-    /// The number of this life of the node.
+    /// The node's boot epoch, which increases with every start.
     pub fn life(&self) -> u64 {
         self.log.life()
     }
 
-    /// The cluster's directory, as far as this node knows it.
+    /// This node's copy of the cluster directory. It may be stale.
     pub fn directory(&self) -> &Directory {
         &self.directory
     }
@@ -168,12 +173,13 @@ impl Ownership {
         self.send(out, gateway);
     }
 
-    /// There is a link to this member, or to a node that claims to be it.
+    /// Starts the handshake on a new link to a node that claims to be the member `peer`.
     pub fn on_peer_up(&mut self, peer: NodeId) {
         self.meetings.insert(peer, Meeting::default());
     }
 
-    /// There is a link to this member, and both sides know each other.
+    /// Puts a link into service after its handshake. Sends the peer the cluster identity, the
+    /// directory, and an announcement for each group that this node leads.
     fn on_met(&mut self, peer: NodeId, gateway: &mut Gateway) {
         self.up.insert(peer);
         self.note_links();
@@ -194,7 +200,7 @@ impl Ownership {
         self.send(frames, gateway);
     }
 
-    /// The replica of the group that keeps the directory, to change it.
+    /// Returns the meta replica for modification, and marks it dirty.
     fn meta_mut(&mut self) -> Option<&mut MetaReplica> {
         self.meta_stirred = true;
         self.meta.as_mut()
@@ -205,7 +211,7 @@ impl Ownership {
         self.linked = self.up.iter().copied().chain([self.node]).collect();
     }
 
-    /// The link to a member is lost.
+    /// Handles the loss of the link to `peer`.
     pub fn on_peer_down(&mut self, peer: NodeId) {
         self.meetings.remove(&peer);
         self.programs.remove(&peer);
@@ -230,7 +236,7 @@ impl Ownership {
         }
     }
 
-    /// A write, and all before it, is on disk.
+    /// Handles the report that `write` and all earlier writes are durable.
     pub fn on_persisted(&mut self, write: WriteId) {
         for shard in self.log.persisted(write) {
             match shard {
@@ -240,12 +246,12 @@ impl Ownership {
         }
     }
 
-    /// A snapshot is on disk.
+    /// Handles the report that the node's snapshot is durable.
     pub fn on_snapshot_stored(&mut self) {
         self.snapshots.end(true);
     }
 
-    /// Handles elections, heartbeats, leases, and what is due.
+    /// Drives elections, heartbeats, leases and other periodic work.
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         let mut out = Vec::new();
         if let Some(elapsed) = self.ticks.pass(now).filter(|_| !self.suspends_elections(now)) {
@@ -270,7 +276,7 @@ impl Ownership {
             gateway.send_away(SENT_AWAY_A_TICK);
             self.edge.look_after_leases(gateway);
             self.edge.look_after_passages(now);
-            // What is sent now goes with the heartbeats.
+            // Send deferred and periodic frames together with the heartbeats.
             if elapsed.beats {
                 self.unhurried.send_all(gateway);
                 self.tell_vouched(&mut out);

@@ -1,4 +1,4 @@
-//! Opens a member with what is on its disk.
+//! Opens a cluster member from the data recovered from its disk.
 
 use super::copies::Copies;
 use super::edge::Edge;
@@ -29,27 +29,27 @@ use std::fmt;
 pub enum MemberOpenError {
     /// The log cannot be read.
     Log(NodeLogError),
-    /// The cluster has another number of shards, or of replicas of each.
+    /// The configured number of shards differs from the number in the stored data.
     OtherShape {
-        /// What the data says.
+        /// The stored numbers of shards and of replicas per shard.
         recorded: (u16, u8),
-        /// What the configuration says.
+        /// The configured numbers of shards and of replicas per shard.
         configured: (u16, u8),
     },
-    /// It has no data, and the cluster does not begin with it.
+    /// The node has no data, and is not among the configured founding members.
     NotFounder(NodeId),
-    /// The cluster uses a level that this program does not know.
+    /// The cluster uses a feature level that this binary does not support.
     Level {
-        /// The cluster's level.
+        /// The cluster's feature level.
         used: Level,
-        /// The highest level that this program knows.
+        /// The highest feature level that this binary supports.
         newest: Level,
     },
-    /// Its replica of a group holds something that this program cannot apply.
+    /// A stored replica contains data that this binary cannot apply.
     Group {
-        /// Which group.
+        /// The replica's group.
         group: ShardId,
-        /// Why.
+        /// Why the data is unreadable.
         why: Unreadable,
     },
 }
@@ -90,17 +90,19 @@ impl fmt::Display for MemberOpenError {
 
 impl std::error::Error for MemberOpenError {}
 
-/// What a member needs to open, besides what the gateway needs.
+/// The settings for opening a cluster member, apart from those of its gateway.
 pub struct MemberSetup {
-    /// The node.
+    /// This node's ID.
     pub node: NodeId,
-    /// The cluster.
+    /// The cluster configuration.
     pub cluster: ClusterSetup,
-    /// The seed of election timeouts.
+    /// The random seed for election timeouts, and for the node's and the cluster's identity
+    /// numbers.
     pub seed: u64,
-    /// The limits that decide about entries, while this node leads.
+    /// The queue limits that this node replicates to the shards that it leads.
     pub limits: QueueLimits,
-    /// A snapshot is taken when so many bytes were written since the last one.
+    /// The WAL size, in bytes since the last snapshot, that triggers a new snapshot of a large
+    /// state.
     pub snapshot_log_bytes: u64,
 }
 
@@ -108,15 +110,16 @@ impl Ownership {
     /// Opens a member with the data recovered from its disk.
     ///
     /// # Errors
-    /// If the data cannot be read, or does not fit the configuration. Nothing was changed then.
+    /// If the data cannot be read, or does not match the configuration. Nothing is modified in that
+    /// case.
     pub fn open(setup: MemberSetup, recovered: &Recovered, now: Instant) -> Result<Self, MemberOpenError> {
         Ownership::open_as(Level::NEWEST, setup, recovered, now)
     }
 
-    /// Opens a member as a program would whose newest level is `program`.
+    /// Opens a member as a binary would whose highest feature level is `program`.
     ///
     /// # Errors
-    /// As [`Ownership::open`].
+    /// The same as for [`Ownership::open`].
     pub fn open_as(
         program: Level,
         setup: MemberSetup,
@@ -143,7 +146,7 @@ impl Ownership {
         if begins {
             log.directory(&directory);
         }
-        // Its replicas may begin with this life, which is recorded before them.
+        // The new boot epoch is recorded only below, after any new replicas, hence the `+ 1`.
         let edge = Edge::new(node, log.life() + 1, placement, directory.level());
         let mut ownership = Ownership {
             node,

@@ -1,4 +1,5 @@
-//! One replica of a shard: its part of the log, its machine, and the leader's work while it leads.
+//! One replica of a shard: its Raft node, its applied shard state, and the leader-only state while
+//! it leads.
 
 use super::arrivals::Arrivals;
 use super::clock::ShardClock;
@@ -27,21 +28,23 @@ use bytes::Bytes;
 pub(super) struct ShardReplica {
     shard: ShardId,
     placement: Placement,
-    /// Most turns of a leader do not concern it.
+    /// The Raft node, with a dirty flag because most of a leader's event-loop turns do not change
+    /// it.
     group: Marked<RaftGroup>,
     pub(super) machine: Machine,
-    /// The state in the snapshot on disk, decoded at startup and not yet handed out by the group.
+    /// The state from the snapshot on disk, decoded at startup. It is installed when the group
+    /// delivers that snapshot.
     preloaded: Option<Box<Machine>>,
     limits: QueueLimits,
     arrivals: Arrivals,
     clock: ShardClock,
     lead: Option<Lead>,
-    /// The latest term in which it led. Entries of that term were proposed by this replica.
+    /// The latest term in which this replica led. It proposed the entries of that term.
     led: Option<Term>,
-    /// To whom it was handing over at the last check.
+    /// The target of the leadership transfer at the last check.
     handing_over_to: Option<NodeId>,
     effects: Vec<Effect>,
-    /// What was applied when memory was last given back.
+    /// The applied index at the last compaction of the in-memory log.
     given_back_at: Index,
 }
 
@@ -85,13 +88,13 @@ impl ShardReplica {
         Some((lead, &self.machine, &self.group))
     }
 
-    /// The same, to propose entries.
+    /// Like `leading`, but with mutable access to the Raft group for proposing entries.
     pub(super) fn leading_to_propose(&mut self) -> Option<(&mut Lead, &Machine, &mut RaftGroup)> {
         let lead = self.lead.as_mut().filter(|lead| lead.serves())?;
         Some((lead, &self.machine, &mut self.group))
     }
 
-    /// The link to `peer` was established.
+    /// Handles a new link to `peer`.
     pub(super) fn on_peer_up(&mut self, peer: NodeId) {
         if let Some(lead) =
             self.lead.as_mut().filter(|_| self.group.followers().any(|follower| follower == peer))
@@ -100,18 +103,18 @@ impl ShardReplica {
         }
     }
 
-    /// The term in which it leads and serves.
+    /// The current term, if this replica leads and serves.
     pub(super) fn serving_since(&self) -> Option<Term> {
         self.lead.as_ref().filter(|lead| lead.serves()).map(Lead::term)
     }
 
-    /// Shard time, as a leader would put it into an entry.
+    /// The current shard time, as a leader would stamp it on an entry.
     pub(super) fn time(&self, now: Instant, wall: WallTime) -> WallTime {
         self.clock.time(self.machine.time(), now, wall)
     }
 
-    /// The wall clock shows `wall`, and was ahead of shard time by `recorded`. Returns by how much
-    /// it is now.
+    /// Returns the current offset of the wall clock `wall` from shard time. `recorded` is the
+    /// offset stored on disk.
     pub(super) fn look_at_wall(
         &mut self,
         now: Instant,
@@ -121,8 +124,8 @@ impl ShardReplica {
         self.clock.look(self.machine.time(), now, wall, recorded)
     }
 
-    /// All of it, for the node's snapshot. The machine is apart, and still to be encoded, unless
-    /// another one is about to take its place.
+    /// Captures this replica for the node's snapshot. The shard state is returned separately,
+    /// frozen but not yet encoded. It is `None` if a Raft snapshot is about to replace it.
     pub(super) fn whole(&self) -> (Recorded, Option<FrozenMachine>) {
         let mut machine = None;
         let recorded = self.group.replica(|| {
@@ -132,72 +135,77 @@ impl ShardReplica {
         (recorded, machine)
     }
 
-    /// Whether a follower needs a copy of the machine.
+    /// Whether a follower needs a snapshot.
     pub(super) fn wants_copy(&self) -> bool {
         self.group.wants_machine()
     }
 
-    /// The machine for a follower: its place, itself, and about how many bytes it has.
+    /// Starts a snapshot for a follower. Returns its log position, the frozen shard state, and its
+    /// approximate size in bytes.
     pub(super) fn begin_offer(&mut self) -> (Base, FrozenMachine, u64) {
         (self.group.begin_offer(), self.machine.freeze(), self.machine.size())
     }
 
-    /// Handles a message of another replica.
+    /// Handles a Raft message from another replica.
     ///
     /// # Errors
-    /// Why the message was refused. Nothing was changed then.
+    /// If the message is rejected. The replica is then unchanged.
     pub(super) fn step(&mut self, from: NodeId, message: &Bytes) -> Result<(), StepError> {
-        // Its entries are all that is in it, and are needed at the same time.
+        // The entries can share the message's buffer without copying: they make up nearly all of
+        // it, and are freed together.
         format::sharing(message, || self.group.step(from, message))
     }
 
-    /// Whether it must be advanced again in this turn.
+    /// Whether the replica must be advanced again in this event-loop turn.
     pub(super) fn is_unsaid(&self) -> bool {
         self.group.is_unsaid()
     }
 
-    /// Takes the next step to move the group that it leads where it is assigned. True if it is there.
+    /// As leader, takes the next reconfiguration step towards the assignment `wanted`. Returns true
+    /// once the group matches it.
     pub(super) fn steer(&mut self, wanted: &Assignment) -> bool {
         self.group.steer(&wanted.replicas, wanted.epoch)
     }
 
-    /// Whether the lead can be handed over without anything coming twice. If not, it soon can.
+    /// Pauses unlogged publishes, and returns whether all are answered, so that a leadership
+    /// transfer causes no retries.
     pub(super) fn is_quiet(&mut self) -> bool {
         self.lead.as_mut().is_none_or(Lead::is_quiet)
     }
 
-    /// Its part of the log.
+    /// The replica's Raft node.
     pub(super) fn group(&self) -> &RaftGroup {
         &self.group
     }
 
-    /// Its part of the log, to change it.
+    /// The replica's Raft node, for modification. Marks it dirty.
     pub(super) fn group_mut(&mut self) -> &mut RaftGroup {
         &mut self.group
     }
 
-    /// Ends the replica, and records that.
+    /// Removes the replica from this node, and records the removal in the WAL.
     pub(super) fn give_up(self, log: &mut NodeLog) {
         self.group.into_inner().give_up(log);
     }
 
-    /// Whether [`ShardReplica::advance`] has nothing to do until something new happens.
+    /// Whether [`ShardReplica::advance`] has nothing to do until the next input.
     pub(super) fn is_settled(&self, log: &NodeLog) -> bool {
         let is_settled = !self.group.is_marked() || self.group.is_settled(log);
         is_settled && !self.lead.as_ref().is_some_and(Lead::is_to_propose)
     }
 
-    /// [`ShardReplica::advance`] has nothing to do.
+    /// Clears the dirty flag, once [`ShardReplica::advance`] has nothing to do.
     pub(super) fn rest(&mut self) {
         self.group.remove_mark();
     }
 
-    /// Some of its records are on disk.
+    /// Marks the replica dirty, because some of its WAL records have become durable.
     pub(super) fn on_persisted(&mut self) {
         self.group.mark();
     }
 
-    /// Records what is new, sends what may be sent, and applies what is committed.
+    /// Appends new Raft state to the WAL, sends the messages that are ready, and applies committed
+    /// entries.
     pub(super) fn advance(
         &mut self,
         log: &mut NodeLog,
@@ -209,7 +217,7 @@ impl ShardReplica {
         if has_moved {
             self.advance_group(log, gateway, around, out);
         }
-        // What was published before a subscription leaves before its answer.
+        // Flush earlier unlogged publishes before answering a SUBSCRIBE.
         if let Some(lead) = self.lead.as_mut().filter(|lead| lead.serves()) {
             let time = self.clock.time(self.machine.time(), gateway.now(), gateway.wall());
             lead.pass_on(&self.group, time, out);
@@ -223,7 +231,8 @@ impl ShardReplica {
         }
     }
 
-    /// Records and sends what the group has to, and begins or ends the leader's work.
+    /// Processes the Raft group's pending writes and messages, and creates or drops the leader
+    /// state.
     fn advance_group(
         &mut self,
         log: &mut NodeLog,
@@ -289,8 +298,8 @@ impl ShardReplica {
         }
     }
 
-    /// Notices that a hand-over has begun or failed. After a failure, gateways must repeat what was
-    /// refused.
+    /// Detects the start or the failure of a leadership transfer. After a failure, gateways must
+    /// resend the refused requests.
     fn follow_hand_over(
         &mut self,
         gateway: &mut Gateway,
@@ -316,7 +325,7 @@ impl ShardReplica {
         } else if chunks.is_empty() {
             Machine::new(self.shard, self.placement)
         } else {
-            // Only readable ones were accepted.
+            // The snapshot was validated before it was stored.
             Machine::restore(chunks, self.placement).expect("a machine that is here can be read")
         };
     }
@@ -329,12 +338,12 @@ impl ShardReplica {
         around: &Surroundings<'_>,
         out: &mut Vec<Addressed>,
     ) {
-        // Only readable ones were accepted.
+        // The entry was validated before it was stored.
         let entry = local::decode_entry(data).expect("an entry that is here can be read");
         let mut effects = std::mem::take(&mut self.effects);
         let verdict = self.machine.apply(&entry, &mut effects);
-        // Every replica records why a message was dropped, so that the record survives any of them.
-        // Only the replica that proposed the entry counts it.
+        // Every replica logs why a message was dropped, so that the event survives the loss of any
+        // one node. Only the replica that proposed the entry counts it in the metrics.
         let counts = self.led == Some(term);
         for effect in &effects {
             if let Effect::Dropped { client_id, message, reason } = effect {
@@ -349,7 +358,8 @@ impl ShardReplica {
         self.effects = effects;
     }
 
-    /// Time has passed. Returns whether this replica leads, and has something to do that is not in the log.
+    /// Advances the timers by `elapsed`. Returns whether this replica leads and has frames to send
+    /// apart from Raft messages.
     pub(super) fn on_tick(
         &mut self,
         elapsed: Elapsed,
@@ -361,7 +371,7 @@ impl ShardReplica {
         if !heartbeats.speak_for(self.shard, group) && !group.pass_quietly(elapsed.ticks) {
             self.group.tick_in_step(elapsed.ticks, elapsed.beats);
         }
-        // What a leader keeps depends on its followers too.
+        // A leader's log compaction also depends on the progress of its followers.
         if self.group.applied() != self.given_back_at || self.lead.is_some() {
             self.given_back_at = self.group.applied();
             self.group.unmarked().give_back(self.machine.size());
@@ -373,18 +383,18 @@ impl ShardReplica {
         self.lead.as_ref().is_some_and(Lead::has_work)
     }
 
-    /// `leader` still leads.
+    /// Handles a coalesced heartbeat from `leader`.
     pub(super) fn hear_again(&mut self, leader: NodeId) {
         self.group.unmarked().hear_again(leader);
     }
 
-    /// Whether nothing hangs on the next tick.
+    /// Whether the replica is idle enough to skip the next tick.
     pub(super) fn is_calm(&self, gateway: &Gateway) -> bool {
         let soon = self.time(gateway.now(), gateway.wall()) + 2 * TICK;
         self.group.is_calm() && self.lead.as_ref().is_none_or(|lead| lead.is_calm(&self.machine, soon))
     }
 
-    /// The link to a member is lost.
+    /// Handles the loss of the link to `peer`.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.group.unreachable(peer);
         if let Some(lead) = &mut self.lead {
@@ -393,7 +403,7 @@ impl ShardReplica {
     }
 }
 
-/// What a program of this level can apply of a shard's log.
+/// The validator for a shard's entries and snapshots, for a binary of feature level `program`.
 pub(super) fn reader(program: Level) -> Reader {
     Reader {
         program,

@@ -1,4 +1,4 @@
-//! The replicas that a node has, and which of them may have something to do: most turns concern few.
+//! The shard replicas on this node, with dirty tracking: most event-loop turns affect only a few.
 
 use super::frame::Addressed;
 use super::heartbeats::Heartbeats;
@@ -12,13 +12,13 @@ use crate::session::Gateway;
 use crate::shard::ShardSet;
 use std::collections::BTreeMap;
 
-/// The replicas of a node. One that was changed is advanced in the same turn.
+/// The shard replicas on this node. A modified replica is advanced in the same event-loop turn.
 #[derive(Default)]
 pub(super) struct Replicas {
     all: BTreeMap<ShardId, ShardReplica>,
-    /// What may have something to do.
+    /// The dirty set: replicas that may need to be advanced.
     stirred: ShardSet,
-    /// What may have to make a copy of its machine, for a replica that is behind.
+    /// Replicas that may need to prepare a snapshot for a lagging follower.
     copied: ShardSet,
 }
 
@@ -37,40 +37,41 @@ impl Replicas {
         Some(replica)
     }
 
-    /// Some records of this shard are on disk.
+    /// Marks a replica dirty, because some of its WAL records have become durable.
     pub(super) fn on_persisted(&mut self, shard: ShardId) {
         self.get_mut(shard).into_iter().for_each(ShardReplica::on_persisted);
     }
 
-    /// Whether one of them may have something to do.
+    /// Whether any replica is dirty.
     pub(super) fn are_stirred(&self) -> bool {
         !self.stirred.is_empty()
     }
 
-    /// All of them, in the order of their shards.
+    /// Iterates over all replicas in shard order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (ShardId, &ShardReplica)> {
         self.all.iter().map(|(shard, replica)| (*shard, replica))
     }
 
-    /// All of them, for changes that leave them nothing to do.
+    /// Iterates mutably over all replicas without marking them dirty.
     pub(super) fn look_after(&mut self) -> impl Iterator<Item = (ShardId, &mut ShardReplica)> {
         self.all.iter_mut().map(|(shard, replica)| (*shard, replica))
     }
 
-    /// All of them, to change them.
+    /// Iterates mutably over all replicas, and marks them dirty.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (ShardId, &mut ShardReplica)> {
         self.stirred = self.all.keys().copied().collect();
         self.all.iter_mut().map(|(shard, replica)| (*shard, replica))
     }
 
-    /// `leader` still leads these shards.
+    /// Handles a coalesced heartbeat from `leader` for `shards`.
     pub(super) fn hear_again(&mut self, leader: NodeId, shards: ShardSet) {
         for shard in shards.iter() {
             self.all.get_mut(&shard).into_iter().for_each(|replica| replica.hear_again(leader));
         }
     }
 
-    /// Time has passed. Returns whether nothing hangs on the next tick.
+    /// Advances the timers of all replicas. Returns whether all are idle enough to skip the next
+    /// tick.
     pub(super) fn on_tick(
         &mut self,
         log: &NodeLog,
@@ -98,8 +99,8 @@ impl Replicas {
         self.all.remove(&shard)
     }
 
-    /// Records what is new, sends what may be sent, and applies what is committed. True if that must be
-    /// done again in this turn.
+    /// Advances the dirty replicas: appends to the WAL, sends messages, and applies committed
+    /// entries. Returns true if another pass is needed in this event-loop turn.
     pub(super) fn advance(
         &mut self,
         log: &mut NodeLog,
@@ -124,7 +125,7 @@ impl Replicas {
         unsaid
     }
 
-    /// The first replica that has to make a copy of its machine.
+    /// The first replica that needs to prepare a snapshot for a follower.
     pub(super) fn next_copied(&mut self) -> Option<(ShardId, &mut ShardReplica)> {
         let next = self.copied.iter().find(|shard| self.get(*shard).is_some_and(ShardReplica::wants_copy));
         if next.is_none() {

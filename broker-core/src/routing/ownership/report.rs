@@ -1,4 +1,5 @@
-//! Publishes this node's own counters, in the shards of their topics, like messages of its clients.
+//! Reports on the shards that this node leads, and publishes the node's `$SYS` statistics through
+//! the shards of their topics.
 
 use super::Ownership;
 use crate::base::ids::{NodeId, ShardId};
@@ -9,19 +10,19 @@ use crate::view::health::GroupHealth;
 use crate::view::{ShardHeld, ShardView};
 
 impl Ownership {
-    /// What the shards hold that this node leads.
+    /// The totals over the shards that this node leads.
     pub fn led(&self) -> Led {
         self.led_machines().fold(Led::default(), |sum, machine| sum.and(Led::of(machine)))
     }
 
-    /// The machines of the shards that this node leads.
+    /// The applied state of each shard that this node leads.
     pub fn led_machines(&self) -> impl Iterator<Item = &Machine> {
         let led = self.replicas.iter().filter(|(_, replica)| replica.serving_since().is_some());
         led.map(|(_, replica)| &replica.machine)
     }
 
-    /// All shards, as this node knows them. `held` says what there is to see of the machines of those
-    /// that it leads.
+    /// This node's view of all shards. `held` summarizes the state of each shard that the node
+    /// leads.
     pub fn shards(&self, held: fn(&Machine) -> ShardHeld) -> Vec<ShardView> {
         self.placement.all().map(|shard| self.shard_view(shard, held)).collect()
     }
@@ -38,12 +39,12 @@ impl Ownership {
         ShardView { shard, leader: if held.is_some() { Some(self.node) } else { leader }, term, held }
     }
 
-    /// Whether a shard has not answered yet to an earlier report.
+    /// Whether part of an earlier `$SYS` report is still unanswered.
     pub fn is_reporting(&self) -> bool {
         self.edge.is_reporting()
     }
 
-    /// Publishes the node's counters.
+    /// Publishes the node's `$SYS` statistics.
     pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
         self.edge.report(messages, gateway.now());
     }

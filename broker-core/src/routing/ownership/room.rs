@@ -1,10 +1,12 @@
-//! A member's behaviour while disk space is low, on this node or on others.
+//! A member's behaviour while disk space is low, on this node or on its peers.
 //!
-//! Members tell each other their [`DiskStatus`]. Every gateway refuses publishes for a shard unless a
-//! majority of its replicas has space. So the reserves remain for consumers and snapshots.
+//! Members exchange their [`DiskStatus`]. Every gateway refuses publishes for a shard unless a
+//! majority of its replicas has space. This keeps the disk reserve for consumer progress and
+//! snapshots.
 //!
-//! A full member hands over what it leads. Its clients are still served, because other members write
-//! for them. As a follower it stops storing messages, and catches up later: see [`follower`].
+//! A member with a full disk transfers its leaderships. Its clients are still served, because other
+//! members store their entries. As a follower it stops storing messages, and catches up later: see
+//! [`follower`].
 
 mod follower;
 
@@ -21,31 +23,33 @@ use crate::shard::Op;
 use crate::storage::Room;
 use std::collections::BTreeMap;
 
-/// Another member whose disk has become full has this long to hand over its shards. Then publishes
-/// for them are refused.
+/// Grace period in which a peer whose disk has become full can transfer its leaderships.
+/// Afterwards, publishes for the shards that it still leads are refused.
 const HAND_OVER_GRACE: Duration = Duration::from_secs(1);
-/// A credit of at least this size counts as unlimited.
+/// A credit (the allowed bytes of in-flight publishes) of at least this size counts as unlimited.
 const CREDIT_BYTES_MAX: u64 = 2 << 30;
 /// A credit is rounded down to this many significant bits, so that it seldom changes.
 const CREDIT_BITS: u32 = 3;
-/// Publishes in flight may overshoot into this fraction of the remaining space.
+/// In-flight publishes may overshoot the unreserved space by the remaining space divided by this
+/// number.
 const OVERSHOOT_SHARE: u64 = 8;
 
-/// The status of a member that has reported none.
+/// The default status of a member that has reported none: unlimited space.
 static AMPLE: DiskStatus = DiskStatus { is_full: false, credit_bytes: u64::MAX, stalled: BTreeMap::new() };
 
-/// The disks of this member and of the linked ones.
+/// The disk status of this node and of its connected peers.
 #[derive(Debug)]
 pub(super) struct Disks {
     own: DiskStatus,
-    /// The status of each member that has reported another than [`AMPLE`].
+    /// The status of each peer whose status differs from [`AMPLE`].
     peers: BTreeMap<NodeId, DiskStatus>,
-    /// The status that each member was sent last, unless that was [`AMPLE`].
+    /// The status last sent to each peer, unless that was [`AMPLE`].
     sent: BTreeMap<NodeId, DiskStatus>,
     /// The links and the version of the directory from which the gateway's limits were derived.
     /// `None` after a status has changed.
     limits_basis: Option<(Vec<NodeId>, u64)>,
-    /// Bytes accepted in this turn. The groups record them only at its end.
+    /// Bytes accepted in this event-loop turn. The groups append them to the WAL only when the turn
+    /// ends.
     accepted_bytes: u64,
 }
 
@@ -57,7 +61,8 @@ impl Default for Disks {
 }
 
 impl Disks {
-    /// The link to a member is lost. Both sides report again on the next link.
+    /// Discards the status exchanged with a disconnected peer. Both sides report again on the next
+    /// link.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.peers.remove(&peer);
         self.sent.remove(&peer);
@@ -70,7 +75,7 @@ impl Disks {
 }
 
 impl Ownership {
-    /// How much the log can still take.
+    /// Handles the driver's report of the free disk space for the WAL.
     pub fn set_room(&mut self, now: Instant, room: Room, gateway: &mut Gateway) {
         self.allowance.set(room).into_iter().for_each(|event| gateway.event(event));
         let is_full = self.allowance.is_short();
@@ -87,16 +92,16 @@ impl Ownership {
         self.update_limits();
     }
 
-    /// There was no room for the last snapshot.
+    /// Handles the report that the last snapshot was abandoned for lack of disk space.
     pub fn on_snapshot_given_up(&mut self) {
         self.snapshots.end(false);
     }
 
-    /// A member has reported the state of its disk.
+    /// Handles a peer's disk status.
     pub(super) fn on_disk_status(&mut self, peer: NodeId, status: DiskStatus, now: Instant) {
         match (self.disks.of_peer(peer).is_full, status.is_full) {
             (false, true) => drop(self.edge.admission.full_leaders.insert(peer, now + HAND_OVER_GRACE)),
-            // The member may have declined to take over while it was full.
+            // Retry the leadership transfers, which the peer may have declined while it was full.
             (true, false) if self.disks.own.is_full => self.avoid_leading(Some(now)),
             _ => {}
         }
@@ -108,7 +113,8 @@ impl Ownership {
         self.update_limits();
     }
 
-    /// Ends the turn: sends this member's status to those that do not have it.
+    /// Sends this node's disk status to the peers that do not have it yet. Called at the end of
+    /// each event-loop turn.
     pub(super) fn share_disk_status(&mut self, gateway: &mut Gateway) {
         self.disks.accepted_bytes = 0;
         let basis = self.disks.limits_basis.as_ref();
@@ -155,7 +161,8 @@ impl Ownership {
         })
     }
 
-    /// Takes `bytes` of disk space for work that is under way. False if even the reserve is used up.
+    /// Claims `bytes` of disk space for work in progress, which may use the reserve. Returns false
+    /// if the reserve is exhausted too.
     pub(super) fn take_disk_space(&mut self, bytes: u64) -> bool {
         let has_room = self.allowance.may_go_on(bytes, self.pending_bytes());
         if has_room {
@@ -164,7 +171,7 @@ impl Ownership {
         has_room
     }
 
-    /// Bytes that will be written, but that the driver does not know yet.
+    /// Accepted bytes that have not been passed to the driver yet.
     fn pending_bytes(&self) -> u64 {
         self.disks.accepted_bytes.max(self.log.unwritten_bytes())
     }
@@ -181,7 +188,7 @@ fn shard_limit(replicas: usize, mut reachable: Vec<&DiskStatus>) -> Option<(bool
     (is_full || credit_bytes < u64::MAX).then_some((is_full, credit_bytes))
 }
 
-/// The credit to report for so many available bytes.
+/// The credit to report when `bytes` are available.
 fn credit(bytes: u64) -> u64 {
     if bytes >= CREDIT_BYTES_MAX {
         return u64::MAX;
@@ -190,7 +197,7 @@ fn credit(bytes: u64) -> u64 {
     bytes >> dropped_bits << dropped_bits
 }
 
-/// How many bytes of the log a request needs, roughly.
+/// The approximate WAL size of a request, in bytes.
 pub(super) fn bytes_of(op: &Op) -> u64 {
     let message = match op {
         Op::Publish(publish) | Op::PublishAgain { publish, .. } => publish.message.size(),

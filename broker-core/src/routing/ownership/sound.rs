@@ -1,4 +1,4 @@
-//! Checks frames of other members before anything is done with them: their sender may be wrong.
+//! Validates frames from peers before they are handled, because the sender may be faulty.
 
 use super::frame::{Frame, VolatileTarget};
 use super::validate::is_valid_directory;
@@ -7,8 +7,8 @@ use crate::cluster::{META, Placement};
 use crate::shard::{Attachment, GatewayId, Op, ShardSet, Verdict};
 
 impl Frame {
-    /// Whether everything that the frame names can exist, and belongs to the sender where only the
-    /// sender may name it.
+    /// Whether all shard IDs and counters in the frame are in range, and a gateway's request names
+    /// the sender's own gateway.
     pub(super) fn is_sound(&self, sender: NodeId, placement: Placement) -> bool {
         let is_shard = |shard: ShardId| shard.0 < placement.shards();
         let is_group = |group: ShardId| is_shard(group) || group == META;
@@ -92,7 +92,7 @@ impl Frame {
     }
 }
 
-/// Whether there are positions for so many items from `first` on, and one behind them.
+/// Whether the position after `items` items starting at `first` does not overflow.
 fn has_room(first: Position, items: usize) -> bool {
     first.0.checked_add(items as u64).is_some()
 }

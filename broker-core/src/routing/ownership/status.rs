@@ -1,4 +1,4 @@
-//! The reports that members send about themselves.
+//! The status reports that members send to their peers.
 
 use crate::base::ids::{NodeId, ShardId};
 use crate::replication::configuration::Configuration;
@@ -8,20 +8,21 @@ use std::collections::BTreeMap;
 /// The facts about a member that its peers cannot observe.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Status {
-    /// The sender, and the members to which it is linked.
+    /// The sender and its connected peers.
     pub(super) linked: Vec<NodeId>,
     /// The groups that the sender leads and serves, with their configurations.
     pub(super) led: BTreeMap<ShardId, Configuration>,
 }
 
-/// The state of a member's disk, as other members see it.
+/// The disk space status that a member reports to its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DiskStatus {
-    /// Whether the member wants no new messages.
+    /// Whether the member is too low on disk space to accept new messages.
     pub(super) is_full: bool,
     /// How many bytes of publishes a gateway may have in flight. A status takes time to arrive, and
     /// a burst must not exhaust the reserve meanwhile.
     pub(super) credit_bytes: u64,
-    /// The shards whose entries the member drops, each with the size of its state there.
+    /// The shards whose appends the member drops for lack of space, each with the size of its local
+    /// state in bytes.
     pub(super) stalled: BTreeMap<ShardId, u64>,
 }

@@ -1,27 +1,27 @@
-//! When a member looks after what passes with time.
+//! Schedules a member's periodic tick.
 //!
-//! Leaders send heartbeats in every other tick. While nothing hangs on the ticks in between, they are taken
-//! together with the next: so an idle member wakes half as often.
+//! Leaders send heartbeats on every second tick. While the node is idle, the tick in between is
+//! merged into the next one, which halves the number of wake-ups.
 
 use crate::base::time::Instant;
 use crate::replication::raft::TICK;
 
-/// What has passed since a member looked last.
+/// The time that has elapsed since the last processed tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Elapsed {
-    /// One tick, or two.
+    /// The number of ticks: 1, or 2 if a tick was skipped.
     pub(super) ticks: u32,
-    /// Whether leaders send heartbeats now.
+    /// Whether leaders send heartbeats on this tick.
     pub(super) beats: bool,
 }
 
-/// When a member looks next.
+/// The tick schedule of a member.
 #[derive(Debug)]
 pub(super) struct Ticks {
     next: Instant,
-    /// Whether leaders send heartbeats then.
+    /// Whether leaders send heartbeats on the next tick.
     beats: bool,
-    /// The tick before that, if it is taken together with it.
+    /// The deadline of the skipped tick, if one is merged into the next.
     left_out: Option<Instant>,
 }
 
@@ -34,8 +34,8 @@ impl Ticks {
         self.next
     }
 
-    /// What has passed, if it is time. It does not matter how late this is: a node that stood still must
-    /// not take its own pause for the leader's silence.
+    /// Returns the elapsed ticks if the deadline has passed. Lateness adds no ticks: a node that
+    /// was paused must not mistake its own pause for a leader failure.
     pub(super) fn pass(&mut self, now: Instant) -> Option<Elapsed> {
         if self.next > now {
             return None;
@@ -46,7 +46,7 @@ impl Ticks {
         Some(elapsed)
     }
 
-    /// Nothing hangs on the next tick. If it has no heartbeats, it is taken together with the one after it.
+    /// Skips the next tick unless it carries heartbeats. Called when the node is idle.
     pub(super) fn rest(&mut self) {
         if !self.beats {
             self.left_out = Some(self.next);
@@ -54,7 +54,7 @@ impl Ticks {
         }
     }
 
-    /// Something hangs on single ticks again.
+    /// Reinstates the skipped tick, if its deadline has not passed yet.
     pub(super) fn end_rest(&mut self, now: Instant) {
         if let Some(left_out) = self.left_out.take().filter(|left_out| *left_out > now) {
             (self.next, self.beats) = (left_out, false);

@@ -1,5 +1,5 @@
-//! Frames that may wait a little. They go with the next frame to their member, or with the next
-//! heartbeats: each frame on its own would wake that member once more.
+//! Piggybacks low-priority Raft messages on the next frame to the same peer, or on the next
+//! heartbeats. Sent separately, each would cost the peer an extra wake-up.
 
 use super::frame::Frame;
 use crate::base::ids::NodeId;
@@ -9,12 +9,13 @@ use crate::session::Gateway;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Frames that wait for company, by the member that they are for, as they are sent.
+/// The deferred frames for each peer, already encoded.
 #[derive(Debug, Default)]
 pub(super) struct Unhurried(BTreeMap<NodeId, Vec<Bytes>>);
 
 impl Unhurried {
-    /// Sends `frame` and what has waited for it, or has it wait.
+    /// Defers `frame` if it has low priority. Otherwise sends the peer's deferred frames, then
+    /// `frame`.
     pub(super) fn send(&mut self, to: NodeId, frame: &Frame, gateway: &mut Gateway) {
         let bytes = frame.encode();
         if matches!(frame, Frame::Raft { message, .. } if raft::may_wait(message)) {
@@ -27,7 +28,7 @@ impl Unhurried {
         gateway.output(Output::SendPeer { peer: to, frame: bytes });
     }
 
-    /// Sends all that waits.
+    /// Sends all deferred frames.
     pub(super) fn send_all(&mut self, gateway: &mut Gateway) {
         while let Some((&to, _)) = self.0.first_key_value() {
             self.send_to(to, gateway);
@@ -40,7 +41,7 @@ impl Unhurried {
         }
     }
 
-    /// The link to a member is lost, with all that was to go over it.
+    /// Discards the deferred frames for a peer whose link is lost.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.0.remove(&peer);
     }

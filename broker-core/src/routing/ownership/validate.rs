@@ -1,7 +1,7 @@
 //! Validates stored or received state before a member uses it.
 //!
-//! Checksums catch damage on the way. These checks catch well-formed bytes with impossible values,
-//! which would otherwise be stored and cause a panic at every start.
+//! Checksums catch corruption in storage or transit. These checks catch well-formed bytes with
+//! impossible values, which would otherwise be stored and cause a panic at every start.
 
 use super::MemberOpenError;
 use crate::base::format::Unreadable;
@@ -13,7 +13,8 @@ use crate::shard::Machine;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Whether a directory names only groups that its cluster has, and its counters can advance.
+/// Whether a directory has a valid shard count, assigns only existing groups, and has counters that
+/// cannot overflow.
 pub(super) fn is_valid_directory(directory: &Directory) -> bool {
     let (shards, _) = directory.shape();
     let mut assignments = directory.assignments().iter();

@@ -1,4 +1,4 @@
-//! A member of a cluster as an [`Architecture`].
+//! Implements [`Architecture`] for a cluster member.
 
 use super::Ownership;
 use crate::base::ids::{NodeId, WriteId};

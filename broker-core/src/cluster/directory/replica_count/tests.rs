@@ -95,7 +95,7 @@ fn lowering_removes_the_replicas_of_unreachable_members_first() {
     for node in [2, 4] {
         directory.apply(&MetaOp::Change(Change::Leave(NodeId(node)))).expect("three are left");
     }
-    // At most the one move towards a dead member is still open.
+    // At most one replica is left on a dead member, from a move that cannot settle.
     assert!(directory.held(NodeId(2)) + directory.held(NodeId(4)) <= 1);
     run_plan(&mut directory, &[2, 4]);
     assert!(directory.is_at_rest());

@@ -10,14 +10,14 @@ use crate::replication::Receipt;
 use crate::routing::allowance::{ENTRY_BYTES, deletes_retained};
 use std::collections::BTreeMap;
 
-/// The disk space of the shards, and the publishes that are on their way to them.
+/// The disk space limits of the shards, and the sizes of in-flight publishes.
 #[derive(Debug, Default)]
 pub(in crate::routing::ownership) struct Admission {
-    /// The members whose disks are full, and from when on publishes for the shards that they lead are
-    /// refused.
+    /// The members whose disks are full, each with the time from which publishes to the shards that
+    /// it leads are refused.
     pub(in crate::routing::ownership) full_leaders: BTreeMap<NodeId, Instant>,
-    /// For each shard with limited space: whether it is full, and how many bytes of publishes may
-    /// be unanswered.
+    /// For each shard with limited space: whether it is full, and the maximum bytes of unanswered
+    /// publishes.
     pub(in crate::routing::ownership) limits: BTreeMap<ShardId, (bool, u64)>,
     /// The sizes of unanswered publishes. They are tracked only while there are limits.
     in_flight: BTreeMap<ConnId, BTreeMap<PacketId, u64>>,
@@ -39,7 +39,7 @@ impl Admission {
         (is_full && !deletes_retained(message)) || self.in_flight_bytes + bytes_of(message) > credit_bytes
     }
 
-    /// A publish is on its way to its shard.
+    /// Counts an accepted publish as in flight.
     pub(super) fn on_accepted(&mut self, receipt: &Receipt, message: &Message) {
         if let Some(id) = receipt.publish_id().filter(|_| !self.limits.is_empty()) {
             *self.in_flight.entry(receipt.conn()).or_default().entry(id).or_default() += bytes_of(message);
@@ -47,7 +47,7 @@ impl Admission {
         }
     }
 
-    /// A publish is answered.
+    /// Releases the in-flight bytes of an answered publish.
     pub(super) fn on_answered(&mut self, receipt: &Receipt) {
         let Some(publishes) = self.in_flight.get_mut(&receipt.conn()) else { return };
         self.in_flight_bytes -= receipt.publish_id().and_then(|id| publishes.remove(&id)).unwrap_or(0);
@@ -56,7 +56,7 @@ impl Admission {
         }
     }
 
-    /// A connection has ended.
+    /// Releases the in-flight bytes of a closed connection.
     pub(super) fn on_closed(&mut self, conn: ConnId) {
         self.in_flight_bytes -= self.in_flight.remove(&conn).map_or(0, |sizes| sizes.values().sum::<u64>());
     }

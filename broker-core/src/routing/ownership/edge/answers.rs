@@ -1,4 +1,4 @@
-//! What shards answer becomes packets for clients: the last step of a request.
+//! Turns the answers of shards into packets for clients. This is the last step of a request.
 
 use super::super::frame::Addressed;
 use super::Edge;
@@ -52,15 +52,16 @@ impl Edge {
         match ticket {
             OnAnswer::Silent | OnAnswer::Report => {}
             OnAnswer::Attach { receipt, claim, named, attach } => match verdict {
-                // Another connection attached first. It must end before this one can attach.
+                // Another connection attached first, or this was the probe before an attach with a
+                // will. Start over with the session's current attachment.
                 Verdict::AttachedSince { .. } if gateway.is_attaching(receipt.conn()) => {
                     gateway.set_will_in_doubt(receipt.conn(), false);
                     self.begin_attach(receipt, claim, attach, out);
                 }
                 Verdict::NotOwner { owner } => {
                     gateway.refuse_stranger(receipt, committed, &owner);
-                    // When the level rose, the question may have stopped a connection that should
-                    // not have been stopped.
+                    // During a feature level upgrade, an `AskSession` without a user may have
+                    // frozen the owner's connection. Close it, so that it does not stay frozen.
                     gateway.abandon_attach(&attach.client_id);
                 }
                 Verdict::AttachedSince { .. } => gateway.abandon_attach(&attach.client_id),
@@ -116,7 +117,8 @@ impl Edge {
         }
     }
 
-    /// A publish is stored, or was refused. Its answer waits for those of earlier publishes.
+    /// Records a shard's verdict on a publish. The acknowledgement is sent after those of the
+    /// connection's earlier publishes.
     fn on_published(
         &mut self,
         conn: ConnId,
@@ -137,7 +139,7 @@ impl Edge {
                 client.turns.finish(turn, Some((committed, Answer::Reason(reason))));
                 self.take_turns(conn, gateway);
             }
-            // QoS 0 has no answer.
+            // QoS 0 is not acknowledged.
             None => {
                 client.answered_qos0(shard);
                 gateway.waited_for_log(conn);
@@ -146,7 +148,8 @@ impl Edge {
         self.let_go(conn, gateway.now());
     }
 
-    /// A shard was asked about a publish that is refused. `was_taken`: it has the message.
+    /// Handles a shard's answer about a refused QoS 2 publish. `was_taken` means that the shard
+    /// accepted the publish on an earlier connection.
     fn on_refused(
         &mut self,
         conn: ConnId,
@@ -170,7 +173,7 @@ impl Edge {
         }
     }
 
-    /// Sends the answers to a connection's publishes that are next in order.
+    /// Sends a connection's publish acknowledgements in order, up to the first unanswered publish.
     pub(super) fn take_turns(&mut self, conn: ConnId, gateway: &mut Gateway) {
         while let Some((receipt, answer)) = self.clients.get_mut(&conn).and_then(|client| client.turns.next())
         {
@@ -183,7 +186,7 @@ impl Edge {
     }
 }
 
-/// The reason code for a publisher. `None`: another connection has its session.
+/// The reason code for the publisher, or `None` if another connection has taken over its session.
 fn publish_reason(verdict: &Verdict) -> Option<ReasonCode> {
     match verdict {
         Verdict::Accepted { matched } => Some(effects::accepted(*matched)),

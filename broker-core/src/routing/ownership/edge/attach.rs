@@ -1,13 +1,14 @@
-//! Connections that are asking for their session.
+//! Attaches new connections to their sessions.
 //!
-//! An attach is a compare-and-set. The gateway asks which attachment the session had last, and the
-//! shard applies the attach only if that is still so. So a CONNECT that was held up behind a
-//! partition, and whose client has meanwhile connected elsewhere, takes nothing over. If the client
-//! still waits, the gateway tries again.
+//! An attach is a compare-and-set. The gateway asks for the session's most recent attachment (its
+//! incarnation and connection epoch), and the shard applies the attach only if that is unchanged.
+//! So a CONNECT that was delayed by a partition cannot take the session from a client that has
+//! since connected elsewhere. If the delayed client is still waiting, the gateway retries.
 //!
 //! A CONNECT with a will first probes the shard. A leader that has lost its quorum still appends
 //! entries for a while, and they may commit long after the client was refused. The will would then
-//! be published. So it is sent only to a shard that has committed an entry since the CONNECT came.
+//! be published. So the will is sent only to a shard that has committed an entry since the CONNECT
+//! arrived.
 
 use super::super::frame::{Addressed, Frame};
 use super::Edge;
@@ -24,7 +25,7 @@ use crate::session::confirm::Answer;
 use crate::shard::{Attach, Attachment, Claim, Expected, OldConnection, Op, Owner, ShardSet, Verdict};
 use bytestring::ByteString;
 
-/// The condition of a probe. It is never met, because the epochs of connections begin at 1.
+/// The precondition of a probe. It is never met, because connection epochs start at 1.
 const NEVER: Expected = Expected::Last(Some(Attachment { incarnation: Incarnation(0), epoch: Epoch(0) }));
 
 impl Edge {
@@ -40,8 +41,8 @@ impl Edge {
         if attach.will.is_none() {
             return self.begin_attach(receipt, claim, attach, out);
         }
-        // The probe is an attach that changes nothing. Its verdict has the real attach begin, as
-        // after any attach whose condition was not met.
+        // The probe is an attach whose precondition always fails, so it changes nothing. That
+        // failure triggers the usual retry, which sends the real attach.
         let probe = Attach {
             client_id: attach.client_id.clone(),
             will: None,
@@ -52,7 +53,7 @@ impl Edge {
         self.request_attach(Box::new(probe), Arriving { receipt, claim, attach }, now);
     }
 
-    /// Asks which attachment the session had last.
+    /// Starts an attach by asking the shard for the session's most recent attachment.
     pub(super) fn begin_attach(
         &mut self,
         receipt: Receipt,
@@ -77,12 +78,13 @@ impl Edge {
         }
     }
 
-    /// `shard` has a new leader: asks again.
+    /// Resends the unanswered session queries to the new leader of `shard`.
     pub(super) fn ask_again(&mut self, shard: ShardId, out: &mut Vec<Addressed>) {
         self.repeat_questions(Some(shard), out);
     }
 
-    /// Repeats the unanswered questions to one shard, or to all.
+    /// Resends the unanswered session queries to the shard `only`, or to all shards if it is
+    /// `None`.
     fn repeat_questions(&mut self, only: Option<ShardId>, out: &mut Vec<Addressed>) {
         let all = self.arriving.values().map(|arriving| (&arriving.attach.client_id, &arriving.claim));
         let wanted = all.filter(|(client_id, _)| {
@@ -95,7 +97,7 @@ impl Edge {
         }
     }
 
-    /// Repeats unanswered questions, and forgets connections that are gone.
+    /// Drops the pending attaches of closed connections, and resends the remaining session queries.
     pub(super) fn look_after_arriving(&mut self, gateway: &mut Gateway, out: &mut Vec<Addressed>) {
         let gone = self.arriving.extract_if(.., |(_, conn), _| !gateway.is_attaching(*conn));
         let left: Vec<ByteString> = gone.map(|(_, arriving)| arriving.attach.client_id).collect();
@@ -105,8 +107,8 @@ impl Edge {
         self.repeat_questions(None, out);
     }
 
-    /// The shard has said which attachment the session had last. The connections that wait for it
-    /// may attach, or only those of `user` if one is named.
+    /// Handles the answer to a session query: requests the attach for each waiting connection of
+    /// `client_id`. If `user` is given, only that user's connections proceed.
     pub(in crate::routing::ownership) fn on_session_is(
         &mut self,
         client_id: &ByteString,
@@ -123,7 +125,7 @@ impl Edge {
         }
     }
 
-    /// Requests the attach, if the client still waits for it.
+    /// Requests the attach, unless the connection has closed in the meantime.
     fn attach(&mut self, arriving: Arriving, last: Option<Attachment>, gateway: &mut Gateway) {
         let Arriving { receipt, claim, mut attach } = arriving;
         if !gateway.is_attaching(receipt.conn()) {
@@ -136,7 +138,7 @@ impl Edge {
         self.request_attach(attach.clone(), Arriving { receipt, claim, attach }, gateway.now());
     }
 
-    /// Sends `sent` to the session's shard, for the connection `arriving`.
+    /// Sends `sent`, which is the probe or the real attach of `arriving`, to the session's shard.
     fn request_attach(&mut self, sent: Box<Attach>, arriving: Arriving, now: Instant) {
         let Arriving { receipt, claim, attach } = arriving;
         let shard = self.placement.session_shard(&attach.client_id);
@@ -145,8 +147,8 @@ impl Edge {
         self.request(shard, op, OnAnswer::Attach { receipt, claim, named, attach }, now);
     }
 
-    /// Gives the session of a connection to its user, if it was attached before sessions had
-    /// owners.
+    /// Records `user` as the owner of a session that was attached before the cluster's feature
+    /// level supported session owners.
     pub(in crate::routing::ownership) fn own(&mut self, session: Attachment, user: Owner, now: Instant) {
         self.request(session.incarnation.shard(), Op::Own { session, user }, OnAnswer::Silent, now);
     }
@@ -165,8 +167,8 @@ impl Edge {
             gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::QuotaExceeded));
             return;
         };
-        // An answer that had to wait for a will can come behind that of a later attach. Then its
-        // connection is gone.
+        // An answer that was delayed by a will can arrive after the answer to a later attach. Its
+        // connection is closed by then.
         if !self.has_later(session) {
             self.clients.insert(conn, ClientState::new(session, touched));
             if let Some(earlier) = self.conns.insert(session.incarnation, conn) {
@@ -177,7 +179,7 @@ impl Edge {
         self.feed(session, consuming, gateway, out);
     }
 
-    /// Asks these shards for the queues that they have for a session.
+    /// Asks the leaders of `shards` to stream their queues for `session`.
     pub(super) fn feed(
         &mut self,
         session: Attachment,

@@ -1,4 +1,4 @@
-//! The gateway's state for a connected client, apart from its connection.
+//! The routing state that a gateway keeps for each connected client.
 
 use super::passages::PublishWay;
 use super::turns::{PublishTurn, Turns};
@@ -9,49 +9,52 @@ use crate::shard::{Attach, Attachment, Claim, Passage, Publish, ShardSet};
 use crate::topic::TopicFilter;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// A publish that was not sent to its shard yet.
+/// A publish that waits to be sent to its shard.
 #[derive(Debug)]
 pub(super) struct HeldPublish {
     pub(super) shard: ShardId,
     pub(super) publish: Publish,
     pub(super) turn: Option<PublishTurn>,
-    /// As what it was to pass, and may have been handed out.
+    /// Set if the publish was already sent unlogged and may have been delivered. Subscriber
+    /// gateways use it for deduplication.
     pub(super) passage: Option<Passage>,
 }
 
-/// A QoS 2 publish that is refused, unless a shard has taken it on an earlier connection.
+/// A QoS 2 publish that will be refused, unless a shard accepted it on an earlier connection.
 #[derive(Debug)]
 pub(super) struct RefusedPublish {
     pub(super) reason: ReasonCode,
-    /// The shards that have not said yet whether they had its identifier.
+    /// The number of shards that have not yet reported whether they hold its packet identifier.
     pub(super) remaining: usize,
 }
 
-/// One connected client.
+/// The routing state of one connected client.
 #[derive(Debug)]
 pub(super) struct ClientState {
     pub(super) session: Attachment,
-    /// Shards that may hold packet identifiers of its QoS 2 publishes, as recorded.
+    /// The shards that the session record lists as possibly holding its QoS 2 packet identifiers.
     pub(super) touched: ShardSet,
-    /// Shards that are being recorded as such.
+    /// The shards for which an `Op::Touch` was sent, to add them to `touched`.
     pub(super) touching: ShardSet,
-    /// The shards of QoS 2 publishes that were seen on this connection and not released.
+    /// The shard of each unreleased QoS 2 publish received on this connection.
     pub(super) inbound: BTreeMap<PacketId, ShardId>,
-    /// The number of unanswered PUBRELs by identifier. A PUBLISH that uses the identifier again
-    /// waits for their answers. Otherwise a PUBCOMP for the old message would be taken for its own.
+    /// The number of unanswered PUBRELs per packet identifier. A PUBLISH that reuses the identifier
+    /// waits for them. Otherwise the client would match the old PUBCOMP to the new message.
     pub(super) releasing: BTreeMap<PacketId, u32>,
-    /// QoS 2 publishes that are being refused.
+    /// Refused QoS 2 publishes for which the shards in `touched` are being queried.
     pub(super) refusals: BTreeMap<PublishTurn, RefusedPublish>,
     pub(super) held: VecDeque<HeldPublish>,
     pub(super) turns: Turns,
-    /// The number of unanswered QoS 0 publishes by shard: those with RETAIN, and those behind them.
+    /// The number of unanswered logged QoS 0 publishes per shard. A QoS 0 publish is logged if it
+    /// has RETAIN or follows an unanswered logged one.
     pub(super) unanswered_qos0: BTreeMap<ShardId, u32>,
-    /// How its publishes go to each shard.
+    /// Per shard, the state that selects the logged or the unlogged path for this client's
+    /// publishes.
     pub(super) ways: Vec<(ShardId, PublishWay)>,
-    /// Filters that the hubs hear for it.
+    /// The filters that this client has subscribed to through the gateway's hub queues.
     pub(super) hears: BTreeSet<TopicFilter>,
-    /// Whether it was closed because a publish could not be stored. Then what it sent after that
-    /// does not count either.
+    /// Whether the connection was closed because a publish could not be stored. Its later publishes
+    /// are then ignored too.
     pub(super) cut_off: bool,
 }
 
@@ -73,7 +76,7 @@ impl ClientState {
         }
     }
 
-    /// How its publishes go to a shard.
+    /// The publish path state for `shard`, created on first use.
     pub(super) fn way(&mut self, shard: ShardId) -> &mut PublishWay {
         let at = self.ways.iter().position(|(to, _)| *to == shard).unwrap_or_else(|| {
             self.ways.push((shard, PublishWay::default()));
@@ -82,7 +85,7 @@ impl ClientState {
         &mut self.ways[at].1
     }
 
-    /// A PUBREL is answered.
+    /// Counts the answer to a PUBREL for `id`.
     pub(super) fn released(&mut self, id: PacketId) {
         let count = self.releasing.get_mut(&id).expect("what is answered was counted");
         *count -= 1;
@@ -91,7 +94,7 @@ impl ClientState {
         }
     }
 
-    /// A shard has answered one of its QoS 0 publishes.
+    /// Counts the answer to a logged QoS 0 publish to `shard`.
     pub(super) fn answered_qos0(&mut self, shard: ShardId) {
         let count = self.unanswered_qos0.get_mut(&shard).expect("what is answered was counted");
         *count -= 1;
@@ -101,7 +104,7 @@ impl ClientState {
     }
 }
 
-/// A connection whose attach is not requested yet.
+/// A connection whose attach has not completed yet.
 #[derive(Debug)]
 pub(super) struct Arriving {
     pub(super) receipt: Receipt,

@@ -1,4 +1,5 @@
-//! Answers that need the answers of several shards.
+//! Scatter-gather state for acknowledgements that combine the answers of several shards: SUBACK,
+//! UNSUBACK and PUBCOMP.
 
 use crate::base::ids::{ConnId, PacketId, ShardId};
 use crate::codec::ReasonCode;
@@ -8,21 +9,22 @@ use crate::shard::{Attachment, ShardSet};
 use crate::topic::TopicFilter;
 use std::collections::BTreeMap;
 
-/// What one shard was asked for.
+/// The kind of request that was sent to one shard.
 #[derive(Debug)]
 pub(super) enum GatherPart {
-    /// PUBREL.
+    /// The release of a QoS 2 packet identifier after PUBREL.
     Release,
-    /// The filters at these places of a SUBSCRIBE or UNSUBSCRIBE.
+    /// The filters at these indices of a SUBSCRIBE or UNSUBSCRIBE, which the session's shard
+    /// stores.
     Machine(Vec<usize>),
-    /// That a hub hears a filter.
+    /// A clean session's subscription, which adds a filter to the gateway's hub queue.
     Hear { filter: TopicFilter, tag: u64 },
-    /// Where the hub's queue ends for an UNSUBSCRIBE.
+    /// A query for the hub queue position at which a clean session's UNSUBSCRIBE takes effect.
     LastHeard,
 }
 
 impl GatherPart {
-    /// Whether it concerns the hub's queue.
+    /// Whether the request concerns the hub queue.
     pub(super) fn is_hear(&self) -> bool {
         matches!(self, GatherPart::Hear { .. } | GatherPart::LastHeard)
     }
@@ -36,7 +38,7 @@ enum GatherKind {
     Reasons(Vec<Option<ReasonCode>>),
 }
 
-/// An answer that is not complete yet.
+/// An acknowledgement that still waits for answers from shards.
 #[derive(Debug)]
 pub(super) struct Gather {
     receipt: Receipt,
@@ -47,18 +49,18 @@ pub(super) struct Gather {
     ends: Vec<TopicFilter>,
 }
 
-/// An answer that is complete.
+/// An acknowledgement that is complete and ready to send.
 #[derive(Debug)]
 pub(super) struct Done {
     pub(super) receipt: Receipt,
     pub(super) session: Attachment,
     pub(super) committed: Committed,
     pub(super) answer: Answer,
-    /// The identifier, if it answers a PUBREL.
+    /// The released packet identifier, if this is a PUBCOMP.
     pub(super) released: Option<PacketId>,
     /// Shards that now have a queue for the session.
     pub(super) feeds: ShardSet,
-    /// Subscriptions of a clean session that end with it.
+    /// The clean-session subscriptions to remove when the UNSUBACK is sent.
     pub(super) ends: Vec<TopicFilter>,
 }
 
@@ -68,52 +70,52 @@ impl Gather {
         Gather { receipt, session, remaining: shards, kind, feeds: ShardSet::default(), ends: Vec::new() }
     }
 
-    /// SUBACK or UNSUBACK for this many filters.
+    /// Starts a SUBACK or UNSUBACK with `filters` reason codes.
     pub(super) fn filters(receipt: Receipt, session: Attachment, filters: usize) -> Self {
         let kind = GatherKind::Reasons(vec![None; filters]);
         Gather { receipt, session, remaining: 0, kind, feeds: ShardSet::default(), ends: Vec::new() }
     }
 
-    /// Expects the answers of so many more shards.
+    /// Adds `shards` to the number of outstanding answers.
     pub(super) fn expect(&mut self, shards: usize) {
         self.remaining += shards;
     }
 
-    /// These shards will have a queue for the session.
+    /// Records the shards that will have a queue for the session once the SUBSCRIBE is applied.
     pub(super) fn will_feed(&mut self, shards: Vec<ShardId>) {
         self.feeds = self.feeds.union(shards.into_iter().collect());
     }
 
-    /// These subscriptions end when the answer is complete.
+    /// Records the subscriptions to remove when the UNSUBACK is complete.
     pub(super) fn will_end(&mut self, filters: Vec<TopicFilter>) {
         self.ends = filters;
     }
 
-    /// Sets the reason code of the filter at `place`.
+    /// Sets the reason code of the filter at index `place`.
     pub(super) fn settle(&mut self, place: usize, reason: ReasonCode) {
         if let GatherKind::Reasons(reasons) = &mut self.kind {
             reasons[place] = Some(reason);
         }
     }
 
-    /// A shard has released the identifier.
+    /// Records whether a shard held the released packet identifier.
     pub(super) fn released(&mut self, was_known: bool) {
         if let GatherKind::Release { known, .. } = &mut self.kind {
             *known |= was_known;
         }
     }
 
-    /// One of the shards has answered.
+    /// Counts one shard's answer.
     pub(super) fn answered(&mut self) {
         self.remaining -= 1;
     }
 
-    /// The connection that waits.
+    /// The connection that waits for the acknowledgement.
     pub(super) fn conn(&self) -> ConnId {
         self.receipt.conn()
     }
 
-    /// Its session.
+    /// The session attachment of the waiting connection.
     pub(super) fn session(&self) -> Attachment {
         self.session
     }
@@ -141,7 +143,7 @@ impl Gather {
     }
 }
 
-/// All answers that are not complete yet.
+/// All incomplete acknowledgements of a gateway.
 #[derive(Debug, Default)]
 pub(super) struct Gathers {
     next: u64,
@@ -159,13 +161,14 @@ impl Gathers {
         self.open.get_mut(&number)
     }
 
-    /// Removes an answer if it is complete. `committed` belongs to its last part.
+    /// Removes and returns an acknowledgement if it is complete. `committed` is the token of its
+    /// last part.
     pub(super) fn take_complete(&mut self, number: u64, committed: Committed) -> Option<Done> {
         self.open.get(&number).filter(|gather| gather.is_complete())?;
         self.open.remove(&number).map(|gather| gather.finish(committed))
     }
 
-    /// Abandons an answer. Returns the connection that waited for it.
+    /// Abandons an acknowledgement. Returns the connection that was waiting for it.
     pub(super) fn give_up(&mut self, number: u64) -> Option<ConnId> {
         self.open.remove(&number).map(|gather| gather.conn())
     }

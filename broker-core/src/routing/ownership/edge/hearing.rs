@@ -1,4 +1,5 @@
-//! What clean sessions get from shards, through the queue that each shard has for this node's hub.
+//! Subscriptions of clean sessions. Each shard delivers their messages through the hub queue, which
+//! is one queue for all clean sessions of this gateway.
 
 use super::super::frame::{Addressed, Frame, HubItem};
 use super::Edge;
@@ -13,7 +14,7 @@ use crate::shard::{GatewayId, Op};
 use crate::topic::TopicFilter;
 use std::ops::RangeToInclusive;
 
-/// After so many positions of a hub's queue the shard is told about the progress.
+/// The gateway reports its progress to the shard after consuming this many hub queue positions.
 const HEARD_STEP: u64 = 64;
 
 impl Edge {
@@ -43,7 +44,8 @@ impl Edge {
             let part = GatherPart::Hear { filter: filter.clone(), tag };
             self.request(shard, op, OnAnswer::Part { gather, part }, now);
             if !new {
-                // It is already heard for this client: the shard counts the requests.
+                // The client already has this subscription. The shard reference-counts filters, so
+                // undo the extra reference.
                 self.request(shard, Op::Unhear { filter: filter.clone() }, OnAnswer::Silent, now);
             }
         }
@@ -58,20 +60,20 @@ impl Edge {
         }
     }
 
-    /// Stops hearing a filter for one client. Messages that were published before must still come.
-    /// To find where they end in the hub's queue, the filter is requested once more.
+    /// Removes one client's subscription to `filter`. Messages published earlier must still be
+    /// delivered, so the filter is subscribed once more to learn the current end of the hub queue.
     pub(super) fn end_hearing(&mut self, gather: u64, filter: &TopicFilter, now: Instant) {
         for shard in self.shards_of(filter) {
             self.next_tag += 1;
             let op = Op::Hear { filter: filter.clone(), retained: false, tag: self.next_tag };
             self.request(shard, op, OnAnswer::Part { gather, part: GatherPart::LastHeard }, now);
         }
-        // Once for that request, and once for the subscription.
+        // Release two references: one for the request above, and one for the subscription.
         self.unhear(filter, now);
         self.unhear(filter, now);
     }
 
-    /// Asks a new leader for the hub's queue, from where the last one had come.
+    /// Asks the shard's leader to stream the hub queue from the next undelivered position.
     pub(super) fn ask_for_hub(&mut self, shard: ShardId, out: &mut Vec<Addressed>) {
         let stream = self.stream(shard);
         if let Some((next, to)) = stream.hub_next.zip(stream.requests.leader()) {
@@ -79,7 +81,8 @@ impl Edge {
         }
     }
 
-    /// A shard has answered a subscription.
+    /// Counts the answer to a hub subscription. Resumes the hub queue once a new leader has
+    /// answered all that were outstanding.
     pub(super) fn on_hear_answered(&mut self, shard: ShardId, out: &mut Vec<Addressed>) {
         let stream = self.stream(shard);
         if stream.unanswered_hears > 0 {
@@ -90,7 +93,8 @@ impl Edge {
         }
     }
 
-    /// The shard lets the hub hear `filter` from a position of its queue on.
+    /// Handles a confirmed hub subscription: `filter` takes effect at position `from` of the hub
+    /// queue.
     pub(super) fn will_hear(
         &mut self,
         conn: ConnId,
@@ -113,8 +117,8 @@ impl Edge {
         self.follow_hub(shard, gateway);
     }
 
-    /// Carries out what was waiting for the hub's queue to come this far: subscriptions begin, and
-    /// others end.
+    /// Activates the subscriptions, and completes the UNSUBSCRIBEs, whose hub queue position has
+    /// been reached.
     pub(super) fn follow_hub(&mut self, shard: ShardId, gateway: &mut Gateway) {
         let Some(next) = self.stream(shard).hub_next else { return };
         self.begin_hearing(shard, next, gateway);
@@ -132,8 +136,8 @@ impl Edge {
         }
     }
 
-    /// The hub's queue has reached `next`. Subscriptions that begin there count from now on.
-    /// Earlier messages were sent to them as retained ones, if they wanted those.
+    /// Activates the subscriptions that start at or before hub queue position `next`. Of earlier
+    /// messages they receive only the retained ones, if they asked for them.
     fn begin_hearing(&mut self, shard: ShardId, next: Position, gateway: &mut Gateway) {
         for (_, (conn, filter)) in self.stream(shard).beginning.extract_if(reached(next), |_, _| true) {
             gateway.hub_hear(conn, &filter, shard, Way::Queued);
@@ -141,7 +145,7 @@ impl Edge {
         }
     }
 
-    /// Messages for clean sessions, from the hub's queue.
+    /// Delivers hub queue items to clean sessions.
     pub(in crate::routing::ownership) fn on_hub_push(
         &mut self,
         shard: ShardId,
@@ -183,7 +187,7 @@ impl Edge {
     }
 }
 
-/// The keys of all that waits for a position of the hub's queue up to `next`.
+/// The range of all keys whose hub queue position is at most `next`.
 fn reached(next: Position) -> RangeToInclusive<(Position, u64)> {
     ..=(next, u64::MAX)
 }

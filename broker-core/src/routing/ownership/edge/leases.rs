@@ -1,4 +1,4 @@
-//! Leases: a shard keeps what it holds for this gateway while the gateway renews its lease there.
+//! Gateway leases. A shard keeps a gateway's state only while the gateway renews its lease there.
 
 use super::super::frame::{Addressed, Frame};
 use super::Edge;
@@ -9,13 +9,13 @@ use crate::session::Gateway;
 use crate::shard::GatewayId;
 use std::collections::BTreeSet;
 
-/// How long a gateway keeps serving without a renewed lease, counted from sending the last renewal
-/// that was confirmed. Then it closes the clients that depend on the shard: two seconds before the
-/// shard may drop it.
+/// How long a gateway keeps serving without a renewed lease, measured from the send time of the
+/// last confirmed renewal. It then closes the clients that depend on the shard, two seconds before
+/// the shard may drop the gateway.
 const GATEWAY_LEASE: Duration = Duration::from_secs(8);
 
 impl Edge {
-    /// A shard's leader has confirmed this gateway's lease.
+    /// Handles a leader's confirmation of a lease renewal.
     pub(in crate::routing::ownership) fn on_renewed(
         &mut self,
         shard: ShardId,
@@ -30,7 +30,7 @@ impl Edge {
         }
     }
 
-    /// Gives up shards that have not confirmed the lease for too long.
+    /// Checks all leases, and closes the clients that depend on a shard whose lease has expired.
     pub(in crate::routing::ownership) fn look_after_leases(&mut self, gateway: &mut Gateway) {
         for shard in self.placement.clone().all() {
             let stream = self.stream(shard);
@@ -42,7 +42,8 @@ impl Edge {
         }
     }
 
-    /// Renews the leases with all shards.
+    /// Renews the lease with each shard in use. Also reports hub queue progress and resends session
+    /// queries.
     pub(in crate::routing::ownership) fn renew(&mut self, gateway: &mut Gateway, out: &mut Vec<Addressed>) {
         let at = gateway.now();
         self.look_after_arriving(gateway, out);
@@ -61,9 +62,9 @@ impl Edge {
         }
     }
 
-    /// The shard has dropped this gateway, or may have. Closes every client that depends on the
-    /// shard (its session is there, it hears topics there, or it waits for an answer from there),
-    /// and begins the next generation.
+    /// Handles an expired or rejected lease. Closes every client that depends on the shard (for its
+    /// session, a subscription or a pending answer), and starts a new generation of the request
+    /// stream.
     pub(super) fn lose(&mut self, shard: ShardId, gateway: &mut Gateway) {
         let mut lost: BTreeSet<ConnId> = BTreeSet::new();
         for (conn, client) in &self.clients {

@@ -1,5 +1,5 @@
-//! The gateway's side of a cluster: what clients ask becomes requests to shards (`publish`,
-//! `subscribe`, `attach`), those are sent to the leaders (`requests`), and what comes back becomes
+//! The gateway's client of the shards. It turns client intents into shard requests (`publish`,
+//! `subscribe`, `attach`), sends them to the leaders (`requests`), and turns the answers into MQTT
 //! packets (`answers`).
 
 mod admission;
@@ -41,13 +41,13 @@ use std::rc::Rc;
 use stream::{OnAnswer, RequestStream};
 use yields::Yields;
 
-/// The gateway part of a member.
+/// The state of a gateway as a client of all shards.
 #[derive(Debug)]
 pub(super) struct Edge {
     placement: Placement,
     /// One stream of requests for each shard.
     streams: Vec<RequestStream>,
-    /// To which shards there may be something to send: requests, and what may pass.
+    /// Dirty sets: the shards that may have unsent requests, and unsent unlogged publishes.
     requesting: ShardSet,
     passing: ShardSet,
     clients: BTreeMap<ConnId, ClientState>,
@@ -55,20 +55,21 @@ pub(super) struct Edge {
     gathers: Gathers,
     next_tag: u64,
     passed_here: PassedHere,
-    /// Connections whose attach is not requested yet.
+    /// Connections that wait for the answer to `AskSession` before they can request their attach.
     arriving: BTreeMap<(ByteString, ConnId), Arriving>,
-    /// Connections that were closed for another one of their client, until the leader is told.
+    /// Connections that a leader has asked to close for a session takeover, until `Yielded` is
+    /// sent.
     yields: Yields,
-    /// Whether this life is on disk. Before that the gateway requests nothing.
+    /// Whether the current boot epoch is durable. The gateway sends no requests before that.
     pub(super) alive: bool,
-    /// The level of the cluster.
+    /// The cluster's feature level.
     pub(super) level: Level,
-    /// Which publishes are refused for lack of disk space.
+    /// Admission control that refuses publishes when disk space is low.
     pub(super) admission: Admission,
 }
 
 impl Edge {
-    /// For this life of `node`, in a cluster of this level.
+    /// Creates the state for boot epoch `life` of `node`, in a cluster at feature level `level`.
     pub(super) fn new(node: NodeId, life: u64, placement: Placement, level: Level) -> Self {
         let gateway = GatewayId { node, life, generation: 0 };
         let streams = placement.all().map(|_| RequestStream::new(gateway)).collect();
@@ -101,7 +102,7 @@ impl Edge {
         self.requesting.is_empty() && self.passing.is_empty() && !self.yields.has_changed()
     }
 
-    /// Permission to answer where no request is needed.
+    /// A `Committed` token for an answer that does not depend on a log entry.
     fn at_once(&self) -> Committed {
         self.streams[0].requests.at_once()
     }
@@ -157,8 +158,7 @@ impl Edge {
         );
     }
 
-    /// The connection with this attachment is gone. Filters that only it needed are no longer
-    /// heard.
+    /// Drops the state of a closed connection, and releases its hub subscriptions at the shards.
     fn forget_client(&mut self, session: Attachment, now: Instant) {
         // A later connection of the session may already be here.
         if !self.has(session) {
@@ -186,19 +186,20 @@ impl Edge {
         self.placement.all().filter(|shard| which.contains(*shard)).collect()
     }
 
-    /// Whether a connection here has this attachment.
+    /// Whether `session` is the attachment of a local connection.
     fn has(&self, session: Attachment) -> bool {
         let current = self.conns.get(&session.incarnation).and_then(|conn| self.clients.get(conn));
         current.is_some_and(|client| client.session == session)
     }
 
-    /// Whether a connection here has a later attachment of the session.
+    /// Whether a local connection holds the same session with a higher epoch.
     fn has_later(&self, session: Attachment) -> bool {
         let current = self.conns.get(&session.incarnation).and_then(|conn| self.clients.get(conn));
         current.is_some_and(|client| client.session.epoch > session.epoch)
     }
 
-    /// Another connection has the session: closes this one.
+    /// Closes the local connection `session`, because another connection has taken over its
+    /// session.
     pub(super) fn evict(&mut self, session: Attachment, gateway: &mut Gateway) {
         if self.has(session) {
             self.forget_client(session, gateway.now());
@@ -206,8 +207,8 @@ impl Edge {
         }
     }
 
-    /// Delivers QoS 0 to the connections named. Messages for connections that are gone are
-    /// returned.
+    /// Delivers a QoS 0 message to `targets` and, if `live` is set, to matching clean sessions.
+    /// Returns the targets whose connections are closed.
     pub(super) fn on_volatile(
         &mut self,
         shard: ShardId,

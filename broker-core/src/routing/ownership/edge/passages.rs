@@ -1,4 +1,4 @@
-//! What a gateway remembers of publishes that may need no entry.
+//! The publishing gateway's bookkeeping for unlogged publishes, which bypass the Raft log.
 
 use super::turns::PublishTurn;
 use crate::base::ids::{ConnId, NodeId};
@@ -6,46 +6,49 @@ use crate::base::time::Instant;
 use crate::shard::Publish;
 use std::collections::{BTreeSet, VecDeque};
 
-/// How the publishes of one connection go to one shard: as entries, or without. They would overtake
-/// each other, so none is sent in one way while one is unanswered that went in the other.
+/// Selects the logged or the unlogged path for one connection's publishes to one shard. To preserve
+/// order, no publish is sent on one path while another is unanswered on the other path.
 #[derive(Debug, Default)]
 pub(super) struct PublishWay {
-    /// Unanswered ones that are entries.
+    /// The number of unanswered logged publishes.
     pub(super) entries: u32,
-    /// Unanswered ones that are not.
+    /// The number of unanswered unlogged publishes.
     pub(super) passing: u32,
-    /// The term of the leader that has last applied an entry. Another leader wants an entry first.
+    /// The leader's term when a logged publish was last answered. The first publish to each new
+    /// leader must be logged.
     known_in: u64,
-    /// The next one may not pass before.
+    /// The earliest time at which the unlogged path may be used again.
     from: Option<Instant>,
 }
 
 impl PublishWay {
-    /// Whether the next publish goes without an entry, if it can.
+    /// Whether the next publish may take the unlogged path, provided that the message qualifies.
     pub(super) fn may_pass(&self, leadership: (Option<NodeId>, u64), now: Instant) -> bool {
         leadership.0.is_some() && leadership.1 == self.known_in && self.from.is_none_or(|from| from <= now)
     }
 
-    /// One that was to pass must be an entry. The next ones may not pass before `from`.
+    /// Records that an unlogged publish falls back to the log, and disables the unlogged path until
+    /// `from`.
     pub(super) fn on_taken_back(&mut self, from: Option<Instant>) {
         self.passing -= 1;
         self.known_in = 0;
         self.from = from.or(self.from);
     }
 
-    /// Another leader may let pass what the former one refused, perhaps only because it handed over.
+    /// Clears the backoff on a leader change. The previous leader may have refused an unlogged
+    /// publish only because it was transferring leadership.
     pub(super) fn on_leader(&mut self) {
         self.from = None;
     }
 
-    /// An entry was applied.
+    /// Records that a logged publish was answered in `term`.
     pub(super) fn on_entry(&mut self, term: u64) {
         self.entries = self.entries.checked_sub(1).expect("what is answered was counted");
         self.known_in = term;
     }
 }
 
-/// A publish that was handed to the leader, or is to be.
+/// An unlogged publish that was sent to the leader, or is about to be.
 #[derive(Debug)]
 pub(super) struct Handed {
     pub(super) conn: ConnId,
@@ -54,16 +57,17 @@ pub(super) struct Handed {
     pub(super) since: Instant,
 }
 
-/// The publishes from this gateway to one shard that may need no entry, numbered from 0.
+/// The unlogged publishes from this gateway to one shard, numbered from 0.
 #[derive(Debug, Default)]
 pub(super) struct Passages {
-    /// In order, from the first unanswered one on.
+    /// The publishes in order, starting at the oldest unanswered one. Answered slots are `None`.
     open: VecDeque<Option<Handed>>,
-    /// The number of the first of them.
+    /// The number of the first publish in `open`.
     first: u64,
-    /// How many of them the leader was not sent yet.
+    /// How many publishes at the end of `open` have not been sent yet.
     unsent: usize,
-    /// Those that were sent, and must be entries. Somebody may have got them already.
+    /// The numbers of publishes that were sent unlogged and are being retried through the log. Some
+    /// subscribers may already have received them.
     repeated: BTreeSet<u64>,
 }
 
@@ -82,7 +86,7 @@ impl Passages {
         handed
     }
 
-    /// Takes back all that are not answered, with the numbers of those that the leader was sent.
+    /// Removes and returns all unanswered publishes, each with its number if it was already sent.
     pub(super) fn take_all(&mut self) -> Vec<(Option<u64>, Handed)> {
         let sent = self.open.len() - std::mem::take(&mut self.unsent);
         let first = self.first;
@@ -91,32 +95,32 @@ impl Passages {
         numbers.zip(self.open.drain(..)).filter_map(|(number, handed)| Some((number, handed?))).collect()
     }
 
-    /// Since when the oldest of them is unanswered.
+    /// The time at which the oldest unanswered publish was queued.
     pub(super) fn waits_since(&self) -> Option<Instant> {
         self.open.front()?.as_ref().map(|handed| handed.since)
     }
 
-    /// A publish that was sent becomes an entry.
+    /// Records that an already sent publish is being retried through the log.
     pub(super) fn repeat(&mut self, number: u64) {
         self.repeated.insert(number);
     }
 
-    /// That entry is answered, or will not be asked for.
+    /// Records that the logged retry of a publish was answered or abandoned.
     pub(super) fn settled(&mut self, number: u64) {
         self.repeated.remove(&number);
     }
 
-    /// All below this number have been answered, with or without an entry.
+    /// The number below which all publishes are answered, on either path.
     pub(super) fn answered(&self) -> u64 {
         self.repeated.first().map_or(self.first, |repeated| self.first.min(*repeated))
     }
 
-    /// Whether the leader was not sent all of them.
+    /// Whether any publish has not been sent to the leader yet.
     pub(super) fn has_unsent(&self) -> bool {
         self.unsent > 0
     }
 
-    /// What the leader was not sent yet, with the number of the first.
+    /// Marks the unsent publishes as sent. Returns the number of the first one, and the publishes.
     pub(super) fn take_unsent(&mut self) -> (u64, impl Iterator<Item = &Publish>) {
         let sent = self.open.len() - std::mem::take(&mut self.unsent);
         let unsent = self.open.range(sent..).flatten();

@@ -1,5 +1,5 @@
-//! What clean sessions here have got without an entry. If such a publish comes again as an entry, they
-//! do not get it twice.
+//! Deduplicates unlogged publishes at the subscriber's gateway. If a delivered publish is retried
+//! through the Raft log, clean sessions must not receive it twice.
 
 use super::Edge;
 use crate::base::ids::{NodeId, ShardId};
@@ -7,25 +7,26 @@ use crate::shard::{GatewayId, Passage};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The publishes of one gateway to one shard that were handed out here.
+/// The locally delivered unlogged publishes from one gateway to one shard.
 #[derive(Debug)]
 struct Passed {
     from: GatewayId,
-    /// In order. Those that cannot come again are not kept.
+    /// Publish numbers in ascending order. Numbers that can no longer be retried are removed.
     numbers: VecDeque<u64>,
 }
 
-/// What was handed out here, by shard and publisher's node.
+/// The locally delivered unlogged publishes, by shard and publisher's node.
 #[derive(Debug, Default)]
 pub(super) struct PassedHere(BTreeMap<(ShardId, NodeId), Passed>);
 
 impl PassedHere {
-    /// A message is about to be handed out. False if it was before.
+    /// Records the delivery of a message. Returns false if it is a duplicate.
     fn note(&mut self, shard: ShardId, passage: Passage) -> bool {
         let Passage { gateway: from, number } = passage;
         let new = || Passed { from, numbers: VecDeque::new() };
         let passed = self.0.entry((shard, from.node)).or_insert_with(new);
-        // The shard takes no entry of an earlier gateway any more.
+        // The shard rejects retries from an earlier boot epoch or generation of the gateway, so
+        // only the latest is tracked.
         match passed.from.cmp(&from) {
             Ordering::Less => *passed = new(),
             Ordering::Equal => {}
@@ -45,7 +46,7 @@ impl PassedHere {
         })
     }
 
-    /// Nothing below this number comes again.
+    /// Discards the numbers below `answered`, which can no longer be retried.
     fn forget(&mut self, shard: ShardId, from: GatewayId, answered: u64) {
         if let Some(passed) = self.0.get_mut(&(shard, from.node)).filter(|passed| passed.from == from) {
             while passed.numbers.pop_front_if(|number| *number < answered).is_some() {}
@@ -54,12 +55,13 @@ impl PassedHere {
 }
 
 impl Edge {
-    /// A message is about to be handed out without an entry. False if it was before.
+    /// Records the delivery of an unlogged message. Returns false if it is a duplicate.
     pub(in crate::routing::ownership) fn on_passed_here(&mut self, shard: ShardId, passage: Passage) -> bool {
         self.passed_here.note(shard, passage)
     }
 
-    /// Gateways have the answers to all their publishes below these numbers.
+    /// Discards deduplication state: each listed gateway has the answers to all its publishes below
+    /// the given number.
     pub(in crate::routing::ownership) fn forget_passed(
         &mut self,
         shard: ShardId,
@@ -70,7 +72,7 @@ impl Edge {
         }
     }
 
-    /// Whether a message that comes as an entry was handed out here before.
+    /// Whether a message from the hub queue was already delivered here as an unlogged publish.
     pub(in crate::routing::ownership) fn has_passed(&self, shard: ShardId, passage: Passage) -> bool {
         self.passed_here.has(shard, passage)
     }

@@ -1,5 +1,6 @@
-//! Publishes of QoS 1 and 2 that may need no entry. The shard's leader decides that, and answers either
-//! that the message has come to all who hear it, or that it must become an entry after all.
+//! Sends QoS 1 and 2 publishes on the unlogged path, which bypasses the Raft log. The shard's
+//! leader either confirms that all subscriber gateways have the message, or has the gateway retry
+//! it through the log.
 
 use super::super::frame::{Addressed, Frame, Passing};
 use super::super::lead::portions;
@@ -16,16 +17,16 @@ use crate::session::Gateway;
 use crate::session::confirm::Answer;
 use crate::shard::{GatewayId, Op, Passage};
 
-/// After a publish that had to become an entry, for how long those of its connection to that shard
-/// are entries at once.
+/// Backoff after an unlogged publish falls back to the log. For this long, the connection's
+/// publishes to that shard are logged directly.
 const ENTRIES_FOR: Duration = Duration::from_secs(10);
-/// The leader answers sooner. What is unanswered for so long was answered by a hearer, and the answer was
-/// lost.
+/// Timeout for an unlogged publish. The leader's own timeout is shorter, so this one expires when
+/// the answer was delegated to a subscriber gateway and then lost.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 impl Edge {
-    /// Sends the first publish that a connection holds back, which is for `shard`. False if it must
-    /// wait for earlier ones that go in another way.
+    /// Sends a connection's first held publish, which must be for `shard`. Returns false if it has
+    /// to wait for unanswered publishes on the other path (logged or unlogged).
     pub(super) fn send_next(&mut self, conn: ConnId, shard: ShardId, now: Instant) -> bool {
         let leadership = self.stream(shard).requests.leadership();
         let can_pass = self.level >= Level::OWNED_SESSIONS;
@@ -58,7 +59,7 @@ impl Edge {
         true
     }
 
-    /// Sends what may pass, once a turn.
+    /// Sends the queued unlogged publishes to their leaders, batched per event-loop turn.
     pub(in crate::routing::ownership) fn send_passages(&mut self, wall: WallTime, out: &mut Vec<Addressed>) {
         for shard in std::mem::take(&mut self.passing).iter() {
             let stream = &mut self.streams[usize::from(shard.0)];
@@ -80,7 +81,7 @@ impl Edge {
         }
     }
 
-    /// A shard's leader has answered publishes that were to pass.
+    /// Handles the answers to unlogged publishes: acknowledges each, or retries it through the log.
     pub(in crate::routing::ownership) fn on_passed(
         &mut self,
         shard: ShardId,
@@ -112,7 +113,7 @@ impl Edge {
         }
     }
 
-    /// Takes back what is unanswered for too long.
+    /// Retries timed-out unlogged publishes through the Raft log.
     pub(in crate::routing::ownership) fn look_after_passages(&mut self, now: Instant) {
         for shard in self.placement.all() {
             let stream = &self.streams[usize::from(shard.0)];
@@ -123,9 +124,9 @@ impl Edge {
         }
     }
 
-    /// The shard has another leader, or the link to it was lost meanwhile, or an answer was: nobody knows
-    /// what became of the publishes that were handed to it. So they are entries now, and the next ones of
-    /// their connections at least until `from`.
+    /// Retries all unanswered unlogged publishes to `shard` through the log. Their outcome is
+    /// unknown after a leader change, a reconnect or a timeout. Their connections keep to the
+    /// logged path at least until `from`.
     pub(super) fn take_back(&mut self, shard: ShardId, from: Option<Instant>, now: Instant) {
         for (number, handed) in self.stream(shard).passages.take_all() {
             let conn = handed.conn;
@@ -134,8 +135,9 @@ impl Edge {
         }
     }
 
-    /// A publish that was to pass goes back to its place among those that are not sent. `number`: the
-    /// leader was sent it. The next ones of its connection to that shard may not pass before `from`.
+    /// Puts an unlogged publish back among its connection's held publishes, in the original order.
+    /// `number` is set if it was already sent. The connection keeps to the logged path for this
+    /// shard until `from`.
     fn hold_again(&mut self, shard: ShardId, (number, handed): (Option<u64>, Handed), from: Option<Instant>) {
         let Handed { conn, turn, publish, .. } = handed;
         if !self.clients.contains_key(&conn) {

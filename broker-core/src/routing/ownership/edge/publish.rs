@@ -1,4 +1,4 @@
-//! PUBLISH and PUBREL become requests to shards.
+//! Turns PUBLISH and PUBREL into shard requests.
 
 use super::super::frame::{Addressed, Frame};
 use super::Edge;
@@ -46,8 +46,8 @@ impl Edge {
         let message = Rc::new(Rc::unwrap_or_clone(message).owned());
         let Some(client) = self.clients.get_mut(&conn) else { return };
         if message.qos == QoS::AtMostOnce {
-            // Behind a publish with RETAIN it must wait for its turn, as that one does.
-            // [MQTT-4.6.0-6]
+            // To preserve order, a QoS 0 publish that follows an unanswered one with RETAIN is
+            // logged too. [MQTT-4.6.0-6]
             if !message.retain && !client.unanswered_qos0.contains_key(&shard) {
                 let wall = gateway.wall();
                 if let Some(to) = self.stream(shard).requests.leader() {
@@ -64,9 +64,9 @@ impl Edge {
         self.let_go(conn, gateway.now());
     }
 
-    /// Sends the publishes of a connection that nothing holds back. Before a QoS 2 publish of a
-    /// durable session goes to a shard, it must be on record that the shard may hold its
-    /// identifier.
+    /// Sends a connection's held publishes in order, until one has to wait. Before a durable
+    /// session's QoS 2 publish goes to a shard, the session's shard must have committed that this
+    /// shard may hold its packet identifier.
     pub(super) fn let_go(&mut self, conn: ConnId, now: Instant) {
         loop {
             let Some(client) = self.clients.get_mut(&conn) else { return };
@@ -93,12 +93,13 @@ impl Edge {
         }
     }
 
-    /// Whether a QoS 2 publish with this identifier went to a shard, and is not released.
+    /// Whether an unreleased QoS 2 publish with this packet identifier was sent to a shard.
     pub(super) fn has_taken(&self, conn: ConnId, id: PacketId) -> bool {
         self.clients.get(&conn).is_some_and(|client| client.inbound.contains_key(&id))
     }
 
-    /// Sends an answer without effect, in order with the other answers of the connection.
+    /// Acknowledges a publish that needs no shard request, in order with the connection's other
+    /// publishes.
     pub(super) fn answer_in_turn(&mut self, receipt: Receipt, reason: ReasonCode, gateway: &mut Gateway) {
         let (conn, committed) = (receipt.conn(), self.at_once());
         match self.clients.get_mut(&conn).filter(|client| !client.turns.is_empty()) {
@@ -111,9 +112,9 @@ impl Edge {
         }
     }
 
-    /// Refuses a QoS 2 publish of a durable session. If a shard took it on an earlier connection, it
-    /// is answered as taken, and the identifier stays in use until PUBREL: the client may never get
-    /// this answer, and send the message again.
+    /// Refuses a QoS 2 publish of a durable session, unless a shard accepted it on an earlier
+    /// connection. In that case it is acknowledged as successful, and the packet identifier stays
+    /// in use until PUBREL: the client may miss this answer too and resend the message.
     pub(super) fn refuse_unless_taken(
         &mut self,
         receipt: Receipt,
@@ -134,7 +135,7 @@ impl Edge {
         let shards: Vec<ShardId> = client.touched.iter().collect();
         client.refusals.insert(turn, RefusedPublish { reason, remaining: shards.len() });
         gateway.wait_for_log(conn);
-        // Programs of the first level can only ask by releasing it.
+        // At feature level 1, the only way to query a packet identifier is to release it.
         let asks = self.level >= Level::OWNED_SESSIONS;
         for shard in shards {
             let op = if asks { Op::AskTaken { session, id } } else { Op::Release { session, id } };
@@ -153,7 +154,7 @@ impl Edge {
         let Some(client) = self.clients.get_mut(&receipt.conn()) else { return };
         let shards: Vec<ShardId> = match client.inbound.remove(&id) {
             Some(shard) => vec![shard],
-            // PUBREL does not name a topic: it goes wherever the identifier can be.
+            // PUBREL carries no topic, so send it to every shard that may hold the identifier.
             None => client.touched.iter().collect(),
         };
         if shards.is_empty() {
@@ -177,8 +178,9 @@ impl Edge {
             && self.admission.refuses(shard, leader, message, now)
     }
 
-    /// Refuses a publish. A client that cannot be told loses its connection. Otherwise it would
-    /// take the message for acknowledged, and the message would be lost.
+    /// Refuses a publish for lack of disk space. A client that cannot receive an error reason code
+    /// is disconnected. Otherwise it would treat the message as acknowledged, and the message would
+    /// be lost.
     pub(super) fn refuse_publish(
         &mut self,
         conn: ConnId,
@@ -204,7 +206,7 @@ impl Edge {
         }
     }
 
-    /// Publishes the node's counters.
+    /// Publishes the node's `$SYS` statistics.
     pub(in crate::routing::ownership) fn report(&mut self, messages: Vec<Message>, now: Instant) {
         for message in messages {
             let shard = self.placement.topic_shard(&message.topic);
@@ -214,7 +216,7 @@ impl Edge {
         }
     }
 
-    /// Whether a shard has not answered yet to an earlier report.
+    /// Whether part of an earlier `$SYS` report is still unanswered.
     pub(in crate::routing::ownership) fn is_reporting(&self) -> bool {
         let mut tickets = self.streams.iter().flat_map(|stream| stream.requests.tickets());
         tickets.any(|ticket| matches!(ticket, OnAnswer::Report))

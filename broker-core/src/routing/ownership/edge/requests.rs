@@ -1,4 +1,4 @@
-//! Sends requests to the leaders of their shards, and again when a shard has another leader.
+//! Sends requests to the leaders of their shards, and resends them after a leader change.
 
 use super::super::frame::{Addressed, Frame};
 use super::Edge;
@@ -10,7 +10,8 @@ use crate::session::mirror::Wanted;
 use crate::shard::Attachment;
 
 impl Edge {
-    /// `node` leads `shard` and serves. Unanswered requests are sent to it again, then the feeds.
+    /// Handles the announcement that `node` leads `shard`. Resends the unanswered requests, then
+    /// asks it to resume the session queues and the hub queue.
     pub(in crate::routing::ownership) fn on_leads(
         &mut self,
         node: NodeId,
@@ -41,7 +42,7 @@ impl Edge {
         }
     }
 
-    /// The link to a member is lost.
+    /// Handles the loss of the link to `node`.
     pub(in crate::routing::ownership) fn on_peer_down(&mut self, node: NodeId) {
         for stream in &mut self.streams {
             stream.requests.on_link_down(node);

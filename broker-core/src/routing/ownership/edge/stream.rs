@@ -11,16 +11,16 @@ use crate::shard::{Attach, Attachment, Claim, GatewayId, Op, Passage};
 use crate::topic::TopicFilter;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What to do when a request is answered.
+/// The context needed to handle the answer to a request.
 #[derive(Debug)]
 pub(super) enum OnAnswer {
-    /// Nothing.
+    /// The answer is ignored.
     Silent,
-    /// It was a report of the node's counters.
+    /// A publish of the node's `$SYS` statistics.
     Report,
-    /// CONNECT. `named`: the shard knows the client's user.
+    /// CONNECT. `named` is set if the request included the client's user.
     Attach { receipt: Receipt, claim: Claim, named: bool, attach: Box<Attach> },
-    /// The end of a connection. Its client may wait for it.
+    /// A disconnect. `receipt` is set if the client waits for it to be committed.
     Detach { session: Attachment, receipt: Option<Receipt> },
     /// PUBLISH.
     Publish {
@@ -30,24 +30,25 @@ pub(super) enum OnAnswer {
         id: Option<PacketId>,
         passage: Option<Passage>,
     },
-    /// The release of the identifier of a QoS 2 publish that is refused.
+    /// A query whether a shard holds the packet identifier of a refused QoS 2 publish.
     Refusal { conn: ConnId, session: Attachment, turn: PublishTurn },
-    /// Recording that QoS 2 publishes may go to `shard`.
+    /// A request to record in the session that `shard` may hold its QoS 2 packet identifiers.
     Touch { conn: ConnId, session: Attachment, shard: ShardId },
-    /// A part of a combined answer.
+    /// One part of an acknowledgement that combines the answers of several shards.
     Part { gather: u64, part: GatherPart },
-    /// Progress of a session's queue. PUBREL or the next message may wait for it.
+    /// Delivery progress in a session's queue. A PUBREL or the next message may wait for the
+    /// answer.
     Progress { session: Attachment, receipt: Option<Receipt> },
 }
 
 impl OnAnswer {
-    /// Whether it is a subscription of a clean session, or the end of one.
+    /// Whether the request belongs to a SUBSCRIBE or UNSUBSCRIBE of a clean session.
     pub(super) fn is_hear(&self) -> bool {
         matches!(self, OnAnswer::Part { part, .. } if part.is_hear())
     }
 }
 
-/// The receivers of retained messages in a hub's queue.
+/// The subscriber that receives the retained messages with one tag in a hub queue.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tag {
     pub(super) conn: ConnId,
@@ -55,35 +56,35 @@ pub(super) struct Tag {
     pub(super) subscription_id: Option<u32>,
 }
 
-/// One generation of the stream to one shard.
+/// The request stream to one shard. A new generation replaces it when the lease is lost.
 #[derive(Debug)]
 pub(super) struct RequestStream {
     pub(super) gateway: GatewayId,
     pub(super) requests: Upstream<Op, OnAnswer>,
-    /// Publishes that may need no entry.
+    /// The unlogged publishes to this shard.
     pub(super) passages: Passages,
-    /// When the shard was first asked for something. From then on the gateway renews its lease
-    /// there.
+    /// When the first request was queued. From then on the gateway renews its lease with the shard.
     pub(super) used_since: Option<Instant>,
-    /// When the last renewal was sent that the shard's leader has confirmed.
+    /// The send time of the last lease renewal that the leader confirmed.
     pub(super) renewed_at: Option<Instant>,
     /// The last request that the shard had applied when it confirmed a renewal.
     pub(super) applied: u64,
-    /// The next position of the hub's queue. `None` until the hub hears something.
+    /// The next position to consume from the hub queue. `None` until the first hub subscription.
     pub(super) hub_next: Option<Position>,
-    /// The leader was lost, and its successor is asked for the hub's queue when it has answered so many
-    /// more subscriptions. The last one may have applied them already: then messages count for them
-    /// that must not come before the answer.
+    /// After a leader change, the number of hub subscriptions that must be answered before the hub
+    /// queue is resumed. The previous leader may have applied them, and their messages must not
+    /// arrive before their answers.
     pub(super) unanswered_hears: usize,
-    /// How much of the hub's queue the shard knows to be delivered.
+    /// The hub queue position last reported to the shard as delivered.
     pub(super) hub_told: Position,
-    /// Subscriptions that count from a position of the hub's queue on, which has not come yet. By
-    /// position and tag.
+    /// Subscriptions that start at a hub queue position that has not been reached yet, by position
+    /// and tag.
     pub(super) beginning: BTreeMap<(Position, u64), (ConnId, TopicFilter)>,
-    /// Combined answers that wait for a position of the hub's queue, and how many of their parts do.
+    /// UNSUBACKs that wait for a hub queue position, by position and gather ID, each with the
+    /// number of waiting parts.
     pub(super) ending: BTreeMap<(Position, u64), usize>,
     pub(super) tags: BTreeMap<u64, Tag>,
-    /// Tags that are no longer needed from a position of the hub's queue on.
+    /// Entries of `tags` to remove when the hub queue reaches the given position.
     pub(super) tags_end: BTreeSet<(Position, u64)>,
 }
 
@@ -111,16 +112,16 @@ impl RequestStream {
         self.requests.request(op, ticket);
     }
 
-    /// A publish that was to pass, and became an entry, is answered or given up.
+    /// Records that the logged retry of an unlogged publish was answered or abandoned.
     pub(super) fn settled(&mut self, passage: Option<Passage>) {
         if let Some(passage) = passage.filter(|passage| passage.gateway == self.gateway) {
             self.passages.settled(passage.number);
         }
     }
 
-    /// The shard's leader has applied the requests up to `last`. If that is no more than at the
-    /// last renewal, a leader has not taken what came next (it was handing over, or full): it is
-    /// sent again. What had come after all is known by its number.
+    /// Records that the leader has applied the requests up to `last`. Without progress since the
+    /// previous renewal, the later requests are resent: a leader may have dropped them during a
+    /// leadership transfer or while full. The shard deduplicates by sequence number.
     pub(super) fn note_applied(&mut self, last: u64) {
         if last == self.applied {
             self.requests.resend_from(last + 1);
@@ -128,7 +129,7 @@ impl RequestStream {
         self.applied = last;
     }
 
-    /// Tells the shard how far its hub's queue was heard.
+    /// Reports to the shard how far the hub queue has been delivered.
     pub(super) fn tell_heard(&mut self, now: Instant) {
         if let Some(upto) = self.hub_next.filter(|next| *next > self.hub_told) {
             self.hub_told = upto;
@@ -136,8 +137,8 @@ impl RequestStream {
         }
     }
 
-    /// The gateway was dropped by the shard, or must take itself for dropped: begins the next
-    /// generation and gives back what was never answered.
+    /// Starts the next generation after the shard has dropped this gateway, or may have. Returns
+    /// the contexts of the unanswered requests.
     pub(super) fn begin_anew(&mut self) -> Vec<OnAnswer> {
         let generation = self.gateway.generation + 1;
         let gateway = GatewayId { generation, ..self.gateway };

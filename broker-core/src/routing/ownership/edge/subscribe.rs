@@ -1,5 +1,5 @@
-//! SUBSCRIBE and UNSUBSCRIBE become requests to every shard that they concern. The client gets one
-//! answer when all of those have answered.
+//! Turns SUBSCRIBE and UNSUBSCRIBE into requests to every affected shard. The client receives one
+//! acknowledgement when all of them have answered.
 
 use super::super::frame::Addressed;
 use super::Edge;
@@ -17,7 +17,7 @@ use crate::shard::{Attachment, Op, ReadRules, ShardSet, Verdict};
 use crate::topic::TopicFilter;
 
 impl Edge {
-    /// Tells the session's shard which topics the session may read.
+    /// Sends the session's read permissions to its shard.
     pub(super) fn on_read_rules(
         &mut self,
         conn: ConnId,
@@ -175,8 +175,8 @@ impl Edge {
         }
     }
 
-    /// Sends the answer of a gather if it is complete. Returns the shards that now have a queue for
-    /// the session.
+    /// Sends the acknowledgement of `gather` if it is complete. Returns the session and the shards
+    /// that now have a queue for it.
     pub(super) fn finish_gather(
         &mut self,
         gather: u64,

@@ -1,22 +1,22 @@
-//! Sends the answers to publishes of one connection in the order of its packets, whichever shards
-//! answer first. \[MQTT-4.6.0-2, -3\]
+//! Sends a connection's publish acknowledgements in the order of its PUBLISH packets, regardless of
+//! the order in which shards answer. \[MQTT-4.6.0-2, -3\]
 
 use crate::replication::{Committed, Receipt};
 use crate::session::confirm::Answer;
 use std::collections::VecDeque;
 
-/// The place of a publish among those of its connection.
+/// The sequence number of a publish within its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PublishTurn(u64);
 
 #[derive(Debug)]
 struct PublishPlace {
     receipt: Receipt,
-    /// The answer, once it is known. The inner `None`: there is none.
+    /// The outcome, once known. `Some(None)` means that no acknowledgement is sent.
     answer: Option<Option<(Committed, Answer)>>,
 }
 
-/// Unanswered publishes of one connection.
+/// The unacknowledged publishes of one connection, in order.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     first: u64,
@@ -24,13 +24,14 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    /// Takes the next place.
+    /// Appends a publish and returns its sequence number.
     pub(super) fn take(&mut self, receipt: Receipt) -> PublishTurn {
         self.places.push_back(PublishPlace { receipt, answer: None });
         PublishTurn(self.first + self.places.len() as u64 - 1)
     }
 
-    /// The answer is known. `None` if there is none, because the connection is being closed.
+    /// Records the answer to a publish. `None` means no acknowledgement, because the connection is
+    /// closing.
     pub(super) fn finish(&mut self, turn: PublishTurn, answer: Option<(Committed, Answer)>) {
         let index = turn.0.checked_sub(self.first).and_then(|index| usize::try_from(index).ok());
         if let Some(place) = index.and_then(|index| self.places.get_mut(index)) {
@@ -38,14 +39,14 @@ impl Turns {
         }
     }
 
-    /// The next answer in order, if it is known.
+    /// Removes and returns the oldest publish if its answer is known.
     pub(super) fn next(&mut self) -> Option<(Receipt, Option<(Committed, Answer)>)> {
         let place = self.places.pop_front_if(|place| place.answer.is_some())?;
         self.first += 1;
         Some((place.receipt, place.answer.expect("it was just looked at")))
     }
 
-    /// Whether everything is answered.
+    /// Whether no publish is waiting for its acknowledgement.
     pub(super) fn is_empty(&self) -> bool {
         self.places.is_empty()
     }

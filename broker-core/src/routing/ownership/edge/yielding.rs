@@ -1,5 +1,5 @@
-//! Closes connections whose clients have connected elsewhere, and tells the leader when everything
-//! that they leave behind is on record.
+//! The old gateway's side of a session takeover. It closes the old connection, and notifies the
+//! leader once that connection's delivery progress and detach are committed.
 
 use super::super::frame::{Addressed, Frame};
 use super::Edge;
@@ -9,7 +9,7 @@ use crate::session::Gateway;
 use crate::shard::Attachment;
 
 impl Edge {
-    /// The client of a session is about to attach again: its connection here ends.
+    /// Handles `Yield`: closes the local connection of a client that is reconnecting.
     pub(in crate::routing::ownership) fn on_yield(
         &mut self,
         session: Attachment,
@@ -22,7 +22,8 @@ impl Edge {
         self.yields.ask(session, to);
     }
 
-    /// Tells about attachments that have ended. Their last requests must have been sent before.
+    /// Sends `Yielded` for the connections that have finished closing. Their last requests must
+    /// already have been sent.
     pub(in crate::routing::ownership) fn tell_yielded(
         &mut self,
         gateway: &Gateway,
@@ -32,7 +33,8 @@ impl Edge {
             return;
         }
         for session in self.yields.take_changed() {
-            // What the client has sent before it left may still have to take effect.
+            // The client state remains while packets received before the close are still being
+            // processed.
             if !self.has(session) {
                 let leaders = self.yields.finish(session).into_iter();
                 out.extend(leaders.map(|to| Addressed { to, frame: Frame::Yielded { session } }));
@@ -42,7 +44,7 @@ impl Edge {
 }
 
 impl OnAnswer {
-    /// The attachment, if its end waits for this answer.
+    /// The connection whose `Yielded` frame must wait for this answer, if any.
     pub(super) fn of_session(&self) -> Option<Attachment> {
         match self {
             OnAnswer::Progress { session, .. } | OnAnswer::Detach { session, .. } => Some(*session),

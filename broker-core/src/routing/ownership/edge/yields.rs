@@ -1,5 +1,5 @@
-//! Tracks the connections that a leader has asked this gateway to end, until their last requests
-//! are answered. Only attachments whose state has changed are examined again.
+//! Tracks the connections that a leader has asked this gateway to close, until their last requests
+//! are answered. Only connections whose state has changed are checked again.
 
 use crate::base::ids::NodeId;
 use crate::shard::Attachment;
@@ -9,29 +9,29 @@ use std::collections::btree_map::Entry;
 /// Pending `Yield` frames, and the requests that delay their answers.
 #[derive(Debug, Default)]
 pub(super) struct Yields {
-    /// The leaders that wait for the end of each attachment.
+    /// For each connection, the leaders that wait for it to close.
     leaders: BTreeMap<Attachment, Vec<NodeId>>,
-    /// The number of unanswered progress and detach requests of each attachment.
+    /// The number of unanswered progress and detach requests of each connection.
     unanswered: BTreeMap<Attachment, u32>,
-    /// Attachments in `leaders` that may have ended.
+    /// The connections in `leaders` that may have finished closing.
     changed: Vec<Attachment>,
 }
 
 impl Yields {
-    /// `leader` waits for the end of `session`.
+    /// Records that `leader` waits for the connection `session` to close.
     pub(super) fn ask(&mut self, session: Attachment, leader: NodeId) {
         self.leaders.entry(session).or_default().push(leader);
         self.changed.push(session);
     }
 
-    /// Counts a request, if the end of an attachment waits for its answer.
+    /// Counts a request that delays the `Yielded` frame for `session`. Does nothing for `None`.
     pub(super) fn on_request(&mut self, session: Option<Attachment>) {
         if let Some(session) = session {
             *self.unanswered.entry(session).or_default() += 1;
         }
     }
 
-    /// A request that was given to [`Yields::on_request`] is answered or abandoned.
+    /// Records that a request counted by [`Yields::on_request`] was answered or abandoned.
     pub(super) fn on_answer(&mut self, session: Option<Attachment>) {
         let Some(Entry::Occupied(mut count)) = session.map(|session| self.unanswered.entry(session)) else {
             return;
@@ -43,25 +43,25 @@ impl Yields {
         }
     }
 
-    /// Has `session` examined again, if a leader waits for its end.
+    /// Schedules `session` to be checked again, if a leader waits for it to close.
     pub(super) fn note_changed(&mut self, session: Attachment) {
         if self.leaders.contains_key(&session) {
             self.changed.push(session);
         }
     }
 
-    /// Whether an attachment is to be examined.
+    /// Whether any connection needs to be checked.
     pub(super) fn has_changed(&self) -> bool {
         !self.changed.is_empty()
     }
 
-    /// Takes the attachments that are to be examined.
+    /// Takes the connections that need to be checked.
     pub(super) fn take_changed(&mut self) -> Vec<Attachment> {
         std::mem::take(&mut self.changed)
     }
 
-    /// The connection of `session` is closed. Returns the leaders to tell, or none while one of its
-    /// requests is unanswered.
+    /// Returns the leaders to notify that the connection `session` has closed. The list is empty
+    /// while one of its requests is unanswered.
     pub(super) fn finish(&mut self, session: Attachment) -> Vec<NodeId> {
         if self.unanswered.contains_key(&session) {
             return Vec::new();

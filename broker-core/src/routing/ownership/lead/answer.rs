@@ -1,4 +1,5 @@
-//! When an entry is applied, its gateway gets the answer, and other nodes get what follows from it.
+//! The leader's handling of applied entries: it answers the requester and sends the entry's effects
+//! to other nodes.
 
 use super::super::frame::{Addressed, Frame};
 use super::outbox::is_confirmed;
@@ -11,7 +12,8 @@ use crate::shard::machine::due::RETIRED_KEPT;
 use crate::shard::{Attachment, Effect, Entry, GatewayId, Machine, Op, Producer, Stamp, Verdict};
 
 impl Lead {
-    /// An entry was applied. Answers the gateway that asked for it, and sends out its effects.
+    /// Handles an applied entry: answers the gateway or shard that requested it, and sends its
+    /// effects.
     #[expect(clippy::too_many_arguments, reason = "an entry, what came of it, and who is to be told")]
     pub(in crate::routing::ownership) fn on_applied(
         &mut self,
@@ -33,7 +35,7 @@ impl Lead {
             Op::GatewayLost(lost) => {
                 gateway.event(Event::GatewayDropped { shard: self.shard, node: lost.node });
             }
-            // The queue has a new beginning, so its span ends later.
+            // Progress moves the send window forward, so more of the queue can be pushed.
             Op::Progress { session, .. } => drop(self.ready.insert(session.incarnation)),
             Op::Hear { .. } => self.passing.note_subscription(),
             Op::Heard { .. } => {
@@ -41,17 +43,18 @@ impl Lead {
             }
             _ => {}
         }
-        // The old connection is told that it has lost the session, before the new one is answered.
+        // Evict the old connection before answering the new one.
         for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Evicted { .. })) {
             self.carry_out(effect, machine, gateway, out);
         }
         let again = self.is_late(entry) || term != self.term;
         if again {
-            // QoS 0 that an earlier leader may have handed out, or that would come behind newer
-            // messages of its publisher.
+            // Drop QoS 0 messages that an earlier leader may have delivered, or that would arrive
+            // after newer messages of the same publisher.
             effects.retain(|effect| !matches!(effect, Effect::Live { .. } | Effect::Volatile { .. }));
         }
-        // A subscriber that this entry adds gets messages that were due before it as retained ones.
+        // Send QoS 0 messages before the answer. Otherwise a subscriber that this entry adds would
+        // receive them both live and as retained messages.
         for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Live { .. })) {
             self.carry_out(effect, machine, gateway, out);
         }
@@ -67,7 +70,8 @@ impl Lead {
         }
     }
 
-    /// Whether a later connection of the publisher has sent QoS 0 here, which is not recorded.
+    /// Whether the entry is a stale publish: a later connection of the same client has already
+    /// published here, possibly with QoS 0, which the log does not show.
     fn is_late(&mut self, entry: &Entry) -> bool {
         let Some(publish) = entry.op.publish() else { return false };
         let late = !self.authors.admit(&publish.message.publisher, publish.session, entry.at, RETIRED_KEPT);
@@ -77,7 +81,7 @@ impl Lead {
         late
     }
 
-    /// The first entry of the term is applied.
+    /// Starts serving, once the first entry of the term is applied.
     fn begin(
         &mut self,
         machine: &Machine,
@@ -91,7 +95,7 @@ impl Lead {
         self.announce(around, out);
     }
 
-    /// Announces the leader.
+    /// Announces this leader to all connected nodes, itself included.
     pub(super) fn announce(&self, around: &Surroundings<'_>, out: &mut Vec<Addressed>) {
         for member in around.linked {
             out.push(Addressed { to: *member, frame: Frame::Leads { shard: self.shard, term: self.term.0 } });
@@ -114,9 +118,9 @@ impl Lead {
         }
     }
 
-    /// Sends an answer. If it had to wait for a will, its connection may have lost the session
-    /// meanwhile. The gateway could not be told so before it knew the attachment, so it is told
-    /// now.
+    /// Sends an answer. If an attach was delayed by a will, its connection may have lost the
+    /// session in the meantime. The gateway could not act on an eviction before it knew the
+    /// attachment, so `Evicted` follows the answer.
     pub(super) fn push_answer(
         &self,
         gateway: GatewayId,
@@ -144,7 +148,7 @@ impl Lead {
         out: &mut Vec<Addressed>,
     ) {
         match effect {
-            // QoS 1 and 2 name no receivers here: those are in the queues.
+            // `hearers` is empty for QoS 1 and 2, which are delivered through the queues.
             Effect::Live { message, hearers } => self.push_live(&message, &hearers, machine.time(), out),
             Effect::Ready(session) => drop(self.ready.insert(session)),
             Effect::Bound(session) => drop(self.ready.insert(session.incarnation)),
@@ -165,13 +169,13 @@ impl Lead {
             }
             Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
             Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
-            // Every replica records that.
+            // Every replica logs dropped messages when it applies the entry.
             Effect::Dropped { .. } => {}
         }
     }
 }
 
-/// Whether the session is connected like this, through this gateway.
+/// Whether `session` is the session's current attachment, and is connected through `gateway`.
 fn has_now(gateway: GatewayId, session: Attachment, machine: &Machine) -> bool {
     let record = machine.session(session.incarnation);
     record.is_some_and(|record| record.attachment() == session && record.gateway == Some(gateway))

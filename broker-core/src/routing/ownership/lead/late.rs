@@ -1,9 +1,9 @@
-//! QoS 0 for a session whose connection cannot get it yet.
+//! Buffers QoS 0 messages for sessions whose new connection is not ready to receive them.
 //!
-//! CONNACK waits only for the session's shard. Until this shard, the topic's, has applied the
-//! attach too, and the gateway has asked for the queue, QoS 0 for the session has nowhere to go. So
-//! it is kept for as long as that takes when nothing is at fault. Messages that were handed to an
-//! earlier connection which was gone are returned, and go first.
+//! CONNACK waits only for the session's shard. The topic's shard cannot deliver QoS 0 to the
+//! session until it has applied the attach too, and the gateway has requested the queue. Messages
+//! are buffered long enough to cover that gap in a healthy cluster. Messages that were sent to an
+//! already closed connection are returned by its gateway, and are delivered first.
 
 use super::super::frame::{Addressed, Frame, Place, VolatileTarget};
 use super::Lead;
@@ -14,26 +14,26 @@ use crate::shard::{Attachment, GatewayId, Machine};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-/// How long a message is kept, and how long an earlier gateway may take to answer.
+/// How long a message is buffered, and the timeout for the previous gateway's answer to `Recall`.
 const KEPT: Duration = Duration::from_secs(1);
-/// How many messages are kept for one session.
+/// Maximum number of buffered messages per session.
 const OF_SESSION_MAX: usize = 256;
-/// How many messages are kept for all sessions. Most sessions without a connection are not about to
-/// have one, and nobody knows which. When full, keep the newest.
+/// Maximum number of buffered messages over all sessions. The leader cannot tell which few of the
+/// offline sessions are about to reconnect. At the limit, the oldest message is dropped.
 const OF_ALL_MAX: usize = 16_384;
 
-/// A message that waits.
+/// A buffered QoS 0 message.
 #[derive(Debug)]
 struct LateMessage {
     place: Place,
     since: Instant,
-    /// The shard time at that moment. The message's expiry refers to it.
+    /// The shard time at `since`. The message's expiry is relative to this clock.
     at: WallTime,
     message: Rc<Message>,
     target: VolatileTarget,
 }
 
-/// An earlier connection of a session. Messages that it did not get may still be returned.
+/// A previous connection of a session. Its gateway may still return undelivered messages.
 #[derive(Clone, Copy, Debug)]
 struct Earlier {
     session: Attachment,
@@ -47,25 +47,25 @@ impl Earlier {
     }
 }
 
-/// Messages that wait for their sessions to be connected.
+/// The QoS 0 messages buffered for sessions that may be reconnecting.
 #[derive(Debug, Default)]
 pub(super) struct Late {
-    /// In the order in which they are to be sent. No session has an empty queue.
+    /// The messages of each session, in delivery order. No queue is empty.
     waiting: BTreeMap<Incarnation, VecDeque<LateMessage>>,
     count: usize,
-    /// When each message began to wait, and for which session, in that order. Messages that are
-    /// gone may still be listed.
+    /// The buffering time and the session of each message, oldest first. May still list messages
+    /// that have been removed.
     order: VecDeque<(Instant, Incarnation)>,
-    /// The last connection of each session.
+    /// The recently closed connection of each session that has not been recalled yet.
     left: BTreeMap<Incarnation, Earlier>,
-    /// Connections that were asked to return what they did not get. Until they answer, the
-    /// session's next connection gets nothing.
+    /// Previous connections whose gateways were sent `Recall`. No QoS 0 is sent to the session's
+    /// next connection until they answer.
     recalled: BTreeMap<Incarnation, Earlier>,
 }
 
 impl Late {
-    /// Keeps a message for a while; nobody was promised it. When full, keep the newest: they are
-    /// most likely to have been published after the session's CONNACK.
+    /// Buffers a message on a best-effort basis. At a limit the oldest message is dropped, because
+    /// newer ones are more likely to have been published after the session's CONNACK.
     pub(super) fn keep(
         &mut self,
         place: Place,
@@ -103,8 +103,8 @@ impl Late {
         }
     }
 
-    /// A connection no longer gets the session's messages. If it never got any, because an earlier
-    /// one was not finished, it has nothing to return.
+    /// Records that a connection has lost its session. It is ignored while a still earlier
+    /// connection is pending: it then received no messages, and has none to return.
     pub(super) fn note_left(&mut self, session: Attachment, gateway: GatewayId, now: Instant) {
         let earlier = self.left.get(&session.incarnation).is_some_and(|earlier| earlier.is_recent(now));
         if !earlier && !self.is_recalling(session.incarnation) {
@@ -113,7 +113,8 @@ impl Late {
         }
     }
 
-    /// Whether messages returned by this connection are older than everything that a later one got.
+    /// Whether messages returned by this connection can still be delivered in order, because no
+    /// later connection has been sent any.
     fn is_in_time(&self, session: Attachment, bound: Option<Attachment>) -> bool {
         let of = |earlier: &Earlier| earlier.session == session;
         match self.recalled.get(&session.incarnation) {
@@ -122,8 +123,8 @@ impl Late {
         }
     }
 
-    /// Whether nothing may be sent to the session directly, because older messages wait or may be
-    /// returned.
+    /// Whether new messages for the session must be buffered, because older ones are buffered or
+    /// may still be returned.
     pub(super) fn goes_first(&self, session: Incarnation) -> bool {
         self.waiting.contains_key(&session) || self.left.contains_key(&session) || self.is_recalling(session)
     }
@@ -132,8 +133,8 @@ impl Late {
         self.recalled.contains_key(&session)
     }
 
-    /// The session is connected. Returns its earlier connection, if that must be asked for what it
-    /// did not get.
+    /// Starts the recall when a session has reconnected. Returns the previous connection, if its
+    /// gateway must be asked for undelivered messages.
     fn recall(&mut self, session: Incarnation, linked: &[NodeId], now: Instant) -> Option<Earlier> {
         let asked = |earlier: &Earlier| earlier.is_recent(now) && linked.contains(&earlier.node);
         let earlier = self.left.remove(&session).filter(asked)?;
@@ -141,14 +142,15 @@ impl Late {
         Some(earlier)
     }
 
-    /// The gateway of an earlier connection has returned everything. True if that was awaited.
+    /// Ends the recall of a previous connection. Returns true if the answer was expected.
     fn on_recalled(&mut self, node: NodeId, session: Attachment) -> bool {
         let awaited = |earlier: &Earlier| earlier.node == node && earlier.session == session;
         let done = self.recalled.get(&session.incarnation).is_some_and(awaited);
         done && self.recalled.remove(&session.incarnation).is_some()
     }
 
-    /// The gateway cannot be reached. Returns the sessions that no longer wait for it.
+    /// Cancels the recalls from an unreachable peer. Returns the sessions that were waiting for
+    /// them.
     pub(in crate::routing::ownership) fn on_peer_down(&mut self, peer: NodeId) -> Vec<Incarnation> {
         self.left.retain(|_, earlier| earlier.node != peer);
         self.give_up(|earlier| earlier.node == peer)
@@ -164,8 +166,7 @@ impl Late {
         waiting.into_iter().filter(move |waiting| now.saturating_since(waiting.since) < KEPT)
     }
 
-    /// Drops what was kept for too long. Returns the sessions that no longer wait for an earlier
-    /// connection.
+    /// Drops expired messages and times out recalls. Returns the sessions whose recall timed out.
     pub(super) fn on_timer(&mut self, now: Instant) -> Vec<Incarnation> {
         self.forget_old(now);
         self.left.retain(|_, earlier| earlier.is_recent(now));
@@ -180,9 +181,8 @@ impl Late {
 }
 
 impl Lead {
-    /// A session is connected, as far as this shard knows, and its gateway has asked for its queue.
-    /// Sends what waits for it. If an earlier connection may not have got everything, its gateway
-    /// is asked first.
+    /// Sends the buffered messages of a session that is connected and whose gateway has requested
+    /// its queue. If a previous connection may have undelivered messages, recalls them first.
     pub(super) fn push_late(
         &mut self,
         session: Attachment,
@@ -207,7 +207,7 @@ impl Lead {
         }
     }
 
-    /// A gateway returns messages for connections that are gone.
+    /// Buffers a message that a gateway has returned because the target connections are closed.
     pub(in crate::routing::ownership) fn on_returned(
         &mut self,
         place: Place,
@@ -229,7 +229,8 @@ impl Lead {
         }
     }
 
-    /// A gateway has returned everything that this connection did not get.
+    /// Handles `Recalled`: the gateway has returned all messages that this connection did not
+    /// receive.
     pub(in crate::routing::ownership) fn on_recalled(&mut self, from: NodeId, session: Attachment) {
         if self.late.on_recalled(from, session) {
             self.ready.insert(session.incarnation);

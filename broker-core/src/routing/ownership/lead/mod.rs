@@ -1,5 +1,5 @@
-//! The work of a shard's leader: it answers requests, pushes queues, brings the outbox to other
-//! shards, and keeps the leases of gateways.
+//! The leader-only work of a shard: answering requests, pushing queues to gateways, forwarding the
+//! outbox to other shards, and tracking gateway leases.
 
 mod answer;
 mod late;
@@ -28,15 +28,16 @@ pub(super) use takeover::Question;
 use takeover::Takeovers;
 use waiting::WaitingAnswers;
 
-/// What a leader knows of the rest of the cluster.
+/// A leader's view of the rest of the cluster.
 pub(super) struct Surroundings<'a> {
-    /// The leader of each shard, as far as known, and its term.
+    /// The last known leader of each shard, and its term.
     pub(super) leaders: &'a [(Option<NodeId>, u64)],
-    /// This node, and all nodes that it has a link to.
+    /// This node and all connected peers.
     pub(super) linked: &'a [NodeId],
 }
 
-/// The state of a leader. It begins empty: everything durable is in the machine.
+/// The volatile state of a shard's leader. It starts empty in each term, because everything durable
+/// is in the replicated shard state.
 #[derive(Debug)]
 pub(super) struct Lead {
     shard: ShardId,
@@ -48,15 +49,17 @@ pub(super) struct Lead {
     ready: BTreeSet<Incarnation>,
     hub_feeds: BTreeMap<GatewayId, HubFeed>,
     hubs_ready: BTreeSet<GatewayId>,
-    /// The next outbox number to send to each shard.
+    /// The next outbox sequence number to send to each shard.
     outbox_next: BTreeMap<ShardId, u64>,
     outbox_ready: BTreeSet<ShardId>,
-    /// When the outbox to a shard was last sent from its beginning, or partly confirmed.
+    /// When the outbox to each shard last made progress, was retransmitted, or was found fully
+    /// confirmed.
     outbox_moved: BTreeMap<ShardId, Instant>,
     confirmed: BTreeMap<ShardId, u64>,
-    /// How much of that was proposed to be recorded.
+    /// For each shard, the confirmed sequence number up to which trimming the outbox has been
+    /// proposed.
     trimmed: BTreeMap<ShardId, u64>,
-    /// The node that sent the last entry of another shard's outbox.
+    /// For each other shard, the node that last forwarded an entry of its outbox.
     forwarders: BTreeMap<ShardId, NodeId>,
     waiting: WaitingAnswers,
     heard: BTreeMap<GatewayId, Instant>,
@@ -65,18 +68,19 @@ pub(super) struct Lead {
     tick_proposed: bool,
     /// Whether a follower has reconnected since the last [`Op::Tick`](crate::shard::Op::Tick).
     follower_needs_time: bool,
-    /// The level that was proposed for the machine.
+    /// The highest feature level that this leader has proposed for the shard.
     raised: Level,
     rotation: u64,
-    /// Who has lately published QoS 0 without RETAIN, which is not recorded.
+    /// The latest connection of each recent publisher. It fences QoS 0 publishes without RETAIN,
+    /// which are not logged.
     authors: Authors,
     takeovers: Takeovers,
-    /// How many QoS 0 messages were handed out or kept.
+    /// The number of QoS 0 messages sent or buffered in this term.
     handed_out: u64,
-    /// QoS 0 for sessions whose connection cannot get it yet.
+    /// QoS 0 messages buffered for sessions whose new connection is not ready yet.
     late: Late,
     refused: Refused,
-    /// QoS 1 and 2 that need no entry.
+    /// The state of unlogged QoS 1 and 2 publishes.
     passing: Passing,
 }
 
@@ -119,18 +123,20 @@ impl Lead {
         self.term
     }
 
-    /// Whether everything that was ever acknowledged is applied here.
+    /// Whether the first entry of this term is applied, and with it every entry that was ever
+    /// acknowledged.
     pub(super) fn serves(&self) -> bool {
         self.serves
     }
 
-    /// Whether nothing hangs on the next tick. Nothing is due before `soon`.
+    /// Whether the next tick can be skipped: the leader serves normally, and no shard timer expires
+    /// by `soon`.
     pub(super) fn is_calm(&self, machine: &Machine, soon: WallTime) -> bool {
         let is_due = machine.next_due().is_some_and(|at| at <= soon);
         self.serves && !is_due && !self.refused.is_all() && !self.passing.is_closed()
     }
 
-    /// Whether there is something to hand out, to ask or to answer.
+    /// Whether the leader has frames to send.
     pub(super) fn has_work(&self) -> bool {
         let has_ready =
             !self.ready.is_empty() || !self.hubs_ready.is_empty() || !self.outbox_ready.is_empty();
@@ -146,7 +152,8 @@ impl Lead {
         self.proposed = proposed;
     }
 
-    /// The link to a member is lost. It will ask again for what it needs.
+    /// Handles the loss of the link to `peer`. The peer requests its queues again after
+    /// reconnecting.
     pub(in crate::routing::ownership) fn on_peer_down(&mut self, peer: NodeId) {
         self.feeds.retain(|_, feed| feed.to != peer);
         self.hub_feeds.retain(|_, feed| feed.to != peer);
@@ -155,7 +162,7 @@ impl Lead {
         self.passing.on_peer_down(peer);
     }
 
-    /// `shard` has a new leader. Everything that it has not confirmed is sent again.
+    /// Handles a new leader of `shard` by resending the unconfirmed part of the outbox to it.
     pub(in crate::routing::ownership) fn on_leads(&mut self, shard: ShardId) {
         self.outbox_next.remove(&shard);
         self.outbox_ready.insert(shard);

@@ -1,4 +1,4 @@
-//! Messages between shards.
+//! Forwards a shard's replicated outbox to other shards, and receives their outbox entries.
 
 use super::super::frame::{Addressed, Frame};
 use super::waiting::Condition;
@@ -9,23 +9,24 @@ use crate::replication::raft::RaftGroup;
 use crate::shard::{Entry, Machine, Op, PeerOp, Producer, Stamp};
 use std::collections::BTreeMap;
 
-/// How many entries of the outbox are in flight to one shard at most. The rest waits here. In a
-/// burst it would otherwise fill the links, and delay heartbeats and lease renewals.
+/// Maximum number of outbox entries in flight to one shard. Without this window a burst would fill
+/// the links, and delay heartbeats and lease renewals.
 const IN_FLIGHT_MAX: u64 = 64;
 
-/// Whether `shard` has applied the outbox up to `upto`. `confirmed` is what shards told this leader.
+/// Whether `shard` has applied the outbox up to `upto`. `confirmed` holds the acknowledgements that
+/// this leader has received.
 pub(super) fn is_confirmed(
     confirmed: &BTreeMap<ShardId, u64>,
     (shard, upto): Condition,
     machine: &Machine,
 ) -> bool {
     let told = confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
-    // What is recorded as confirmed has left the outbox.
+    // Entries whose confirmation is committed have been removed from the outbox.
     told || machine.outbox(shard, 0).next().is_none_or(|(first, _)| first > upto)
 }
 
 impl Lead {
-    /// Tells the leader of another shard how much of its outbox was applied here.
+    /// Reports to the leader of shard `from` how far its outbox has been applied here.
     pub(super) fn confirm(&mut self, from: ShardId, machine: &Machine, out: &mut Vec<Addressed>) {
         let upto = machine.last_of(Producer::Shard(from));
         if let Some(to) = self.forwarders.get(&from) {
@@ -59,8 +60,8 @@ impl Lead {
         }
     }
 
-    /// Another shard has applied a part of this one's outbox. Answers that waited for it may be
-    /// sent.
+    /// Handles the confirmation that shard `by` has applied the outbox up to `upto`, and sends the
+    /// answers that were waiting for it.
     pub(in crate::routing::ownership) fn on_confirmed(
         &mut self,
         by: ShardId,
@@ -73,7 +74,7 @@ impl Lead {
         if *confirmed < upto {
             *confirmed = upto;
             self.outbox_moved.insert(by, now);
-            // There is room in the window again.
+            // The in-flight window has moved forward.
             self.outbox_ready.insert(by);
         }
         let is_met = |condition| is_confirmed(&self.confirmed, condition, machine);

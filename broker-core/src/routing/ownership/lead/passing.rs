@@ -1,14 +1,13 @@
-//! Publishes of QoS 1 and 2 that only clean sessions hear. No queue has to outlive anything for them, so
-//! they pass without an entry.
+//! The leader's side of unlogged publishes: QoS 1 and 2 messages whose only subscribers are clean
+//! sessions. No durable queue needs them, so they bypass the Raft log.
 //!
-//! Such a message is answered when
-//! - each gateway that hears it has it, and
-//! - a majority of the replicas still follows this leader. Another leader could have let somebody
-//!   subscribe of whom this one does not know.
+//! An unlogged publish is acknowledged when both conditions hold:
+//! - Every subscriber gateway has received the message.
+//! - A quorum still follows this leader. A newer leader could have accepted other subscriptions.
 //!
-//! Where one of these fails, or takes long, the publish becomes an entry. So does the first one of
-//! each connection: an entry tells the replicas, and the next leader, that the client's earlier
-//! connections may publish no more.
+//! If a condition fails or times out, the publisher's gateway retries through the log. The first
+//! publish of each connection is also logged, because that entry fences the client's earlier
+//! connections on all replicas and future leaders.
 
 use super::super::frame::{Addressed, Frame, Passed, Passing as Publish, Provided};
 use super::Lead;
@@ -24,62 +23,67 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-/// After this long all are asked whether they follow, and not only as many as are needed.
+/// After this delay the leader asks all voters to confirm its leadership, instead of a minimal
+/// quorum.
 const OTHERS_ASKED_AFTER: Duration = Duration::from_millis(50);
-/// A message that is not answered after this long becomes an entry.
+/// Timeout after which an unconfirmed publish falls back to the log.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// A connection that has not published for at least this long begins with an entry again.
+/// A connection that has been idle for one to two of these periods must log its next publish.
 const KNOWN_FOR: Duration = Duration::from_secs(60);
 
-/// A message that was handed out. It is kept until its gateway has the answer.
+/// An unlogged message that was sent to its subscriber gateways. It is tracked until the
+/// publisher's gateway has the answer.
 #[derive(Debug)]
 struct Handed {
     place: u64,
     since: Instant,
     number: u64,
     session: Attachment,
-    /// How many subscriptions there had been.
+    /// The value of `Passing::subscriptions` when the message was sent.
     subscriptions: u64,
     hearers: Vec<GatewayId>,
     is_answered: bool,
-    /// Whether its only hearer is asked to answer it.
+    /// Whether the only subscriber gateway was asked to answer the publisher's gateway directly.
     is_delegated: bool,
 }
 
-/// What passes without an entry.
+/// The leader's state for unlogged publishes.
 #[derive(Debug, Default)]
 pub(super) struct Passing {
-    /// Connections of which an entry was applied in this term, and that have had to write none
-    /// since.
+    /// The connections that may publish unlogged: one of their logged publishes was applied in this
+    /// term, and no unlogged one has been refused since.
     known: BTreeSet<Attachment>,
-    /// Those that have not published since `turned_at`.
+    /// The previous generation of `known`: connections that have not published since `turned_at`.
     known_before: BTreeSet<Attachment>,
     turned_at: Option<Instant>,
-    /// Whether nothing passes until the next tick, because another replica is to lead.
+    /// Whether unlogged publishes are refused until the next tick, to prepare a leadership
+    /// transfer.
     is_closed: bool,
-    /// How many subscriptions of clean sessions were applied in this term.
+    /// The number of clean-session subscriptions applied in this term.
     subscriptions: u64,
-    /// How many messages were handed out.
+    /// The sequence number of the last unlogged message, counted from 1 in each term.
     last: u64,
-    /// Up to which of them members were asked whether they follow.
+    /// The last sequence number for which confirmations have been requested.
     asked: u64,
     pushes: BTreeMap<NodeId, Push>,
-    /// Below which number each gateway has the answers to all its publishes.
+    /// For each gateway, the number below which it has the answers to all its publishes.
     answered_below: BTreeMap<GatewayId, u64>,
-    /// By the gateway that they came from, in order.
+    /// The tracked messages by publisher's gateway, in order.
     handed: BTreeMap<GatewayId, VecDeque<Handed>>,
-    /// Up to which message each gateway has said that it has them, and each replica that it follows.
+    /// The last sequence number that each node has confirmed: as a subscriber gateway in `heard`,
+    /// and as a replica that follows this leader in `voted`.
     heard: BTreeMap<NodeId, u64>,
     voted: BTreeMap<NodeId, u64>,
-    /// Whether all are asked next, because somebody has not said so in time.
+    /// Whether the next round asks all voters, because a confirmation is overdue or a `Vouch` was
+    /// declined.
     asks_all: bool,
     answers: BTreeMap<GatewayId, Answers>,
 }
 
-/// Messages for a member, in this turn.
+/// The batch of unlogged messages for one node in this event-loop turn.
 #[derive(Debug, Default)]
 struct Push {
-    /// The gateways that they come from.
+    /// The publishers' gateways, which `messages` refer to by index.
     from: Vec<GatewayId>,
     messages: Vec<Passed>,
 }
@@ -99,30 +103,32 @@ impl Push {
 #[derive(Debug, Default)]
 struct Answers {
     of: Vec<(u64, Option<bool>)>,
-    /// Under which condition they hold.
+    /// The condition that the publisher's gateway must check before it uses the answers.
     provided: Option<Provided>,
 }
 
 impl Passing {
-    /// An entry with a publish of this connection was applied.
+    /// Allows unlogged publishes from this connection, after one of its logged publishes was
+    /// applied.
     pub(super) fn know(&mut self, session: Attachment) {
         self.known.insert(session);
     }
 
-    /// A clean session has subscribed.
+    /// Counts a new clean-session subscription.
     pub(super) fn note_subscription(&mut self) {
         self.subscriptions += 1;
     }
 
-    /// Whether a new subscriber could get the next message of this connection before an earlier one.
-    /// That one was handed out before it subscribed, and may still become an entry.
+    /// Whether a new subscriber could receive this connection's next message out of order. That is
+    /// possible while an earlier message, sent before the subscription, may still be retried
+    /// through the log.
     fn could_overtake(&self, from: GatewayId, session: Attachment) -> bool {
         let earlier = |handed: &&Handed| handed.subscriptions < self.subscriptions;
         let handed = self.handed.get(&from).into_iter().flatten();
         handed.take_while(earlier).any(|handed| handed.session == session)
     }
 
-    /// A gateway has the answers to all below this number.
+    /// Stops tracking the publishes of `from` below `answered`, whose answers it has received.
     fn forget_answered(&mut self, from: GatewayId, answered: u64) {
         self.answered_below.insert(from, answered);
         if let Some(handed) = self.handed.get_mut(&from) {
@@ -134,8 +140,8 @@ impl Passing {
         self.known.contains(&session) || (self.known_before.remove(&session) && self.known.insert(session))
     }
 
-    /// The next publishes of this connection are entries too, until one is applied. Otherwise they
-    /// could overtake this one.
+    /// Makes the gateway retry a publish through the log. The connection's next publishes are
+    /// refused too until a logged one is applied. Otherwise they could overtake the retry.
     fn refuse(&mut self, from: GatewayId, number: u64, session: Attachment) {
         self.known.remove(&session);
         self.known_before.remove(&session);
@@ -158,29 +164,31 @@ impl Passing {
         }
     }
 
-    /// The link to a member is lost: nobody knows what it has got.
+    /// Handles the loss of the link to `peer`. It may have missed messages, so unanswered publishes
+    /// with subscribers there fall back to the log.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.heard.remove(&peer);
         self.voted.remove(&peer);
         self.pushes.remove(&peer);
-        // What it has published itself comes again, as entries.
+        // The peer retries its own publishes through the log.
         self.handed.retain(|from, _| from.node != peer);
         self.answered_below.retain(|from, _| from.node != peer);
         self.refuse_handed(|handed| handed.hearers.iter().any(|gateway| gateway.node == peer));
     }
 
-    /// Whether there is something to hand out, to ask or to answer.
+    /// Whether there are messages, confirmation requests or answers to send.
     pub(super) fn has_work(&self) -> bool {
         let pushes = || self.pushes.values().any(|push| !push.messages.is_empty());
         self.asks_all || !self.answers.is_empty() || pushes()
     }
 
-    /// Whether nothing passes until the next tick.
+    /// Whether unlogged publishes are refused until the next tick.
     pub(super) fn is_closed(&self) -> bool {
         self.is_closed
     }
 
-    /// Lets nothing pass until the next tick. Returns whether everything is answered that has.
+    /// Refuses unlogged publishes until the next tick. Returns whether all earlier ones are
+    /// answered.
     fn close(&mut self) -> bool {
         self.is_closed = true;
         self.handed.values().flatten().all(|handed| handed.is_answered)
@@ -200,8 +208,9 @@ impl Passing {
         }
     }
 
-    /// Answers what every gateway has that hears it, if a majority follows. The publisher's gateway can
-    /// say both of its own node when it gets the answer, behind the message.
+    /// Answers the publishes that all subscriber gateways and a quorum have confirmed. The
+    /// publisher's node need not confirm: it receives the answer after the message, and checks the
+    /// `Provided` condition itself.
     fn settle(&mut self, group: &RaftGroup) {
         let own = group.node();
         let (heard, voted) = (&self.heard, &self.voted);
@@ -209,7 +218,7 @@ impl Passing {
             node == own || by.get(&node).is_some_and(|upto| *upto >= place)
         };
         for (from, handed) in &mut self.handed {
-            // The last place that a majority has confirmed, and the same if the publisher's node does.
+            // The last sequence number that a quorum has confirmed, counting `with` as confirmed.
             let confirmed = |with: Option<NodeId>| {
                 let follows = |upto: u64| {
                     let agrees = |node| Some(node) == with || reached(voted, node, upto);
@@ -242,8 +251,8 @@ impl Passing {
         }
     }
 
-    /// Has the answers to new messages given by the only node that hears them, if this leader and that
-    /// node are a majority. That saves the way back.
+    /// Delegates the answer to a new publish to its only subscriber gateway, if that node and this
+    /// leader form a quorum. This saves one network hop.
     fn delegate(&mut self, group: &RaftGroup) -> BTreeMap<(NodeId, GatewayId), Vec<u64>> {
         let (own, since) = (group.node(), self.asked);
         let mut delegated: BTreeMap<_, Vec<u64>> = BTreeMap::new();
@@ -263,8 +272,8 @@ impl Passing {
         delegated
     }
 
-    /// Whom to ask whether they follow: those that hear what is not answered, and as many replicas as
-    /// make a majority. Those are first that have said so last.
+    /// Selects the nodes to ask for confirmation: the subscriber gateways of unanswered publishes,
+    /// and enough voters for a quorum. Voters with the most recent confirmations are preferred.
     fn next_to_ask(&mut self, group: &RaftGroup) -> Vec<NodeId> {
         let (own, since) = (group.node(), std::mem::replace(&mut self.asked, self.last));
         let asks_all = std::mem::take(&mut self.asks_all);
@@ -295,7 +304,8 @@ impl Passing {
 }
 
 impl Lead {
-    /// Handles publishes of a gateway that may need no entry.
+    /// Handles a gateway's unlogged publishes: queues each for its subscriber gateways, or refuses
+    /// it.
     pub(in crate::routing::ownership) fn on_pass(
         &mut self,
         group: &RaftGroup,
@@ -327,13 +337,14 @@ impl Lead {
         }
     }
 
-    /// Another replica is to lead: from now on everything becomes an entry. Returns whether all that
-    /// has passed is answered. The rest would have to come again, as entries.
+    /// Prepares a leadership transfer by refusing unlogged publishes until the next tick. Returns
+    /// whether all earlier ones are answered. Any others would be retried through the log after the
+    /// transfer.
     pub(in crate::routing::ownership) fn is_quiet(&mut self) -> bool {
         self.passing.close()
     }
 
-    /// The gateways that hear a message. `None` if it needs an entry.
+    /// The subscriber gateways of a message, or `None` if the message must be logged.
     fn pass(
         &mut self,
         group: &RaftGroup,
@@ -349,7 +360,7 @@ impl Lead {
             && machine.admits(session)
             && self.authors.admit(&message.publisher, session, time, RETIRED_KEPT);
         let hearers = machine.only_hearers(&message.topic).filter(|_| may)?;
-        // What is in a hub's queue goes first.
+        // To preserve order, each gateway's hub queue must have been pushed completely.
         let is_next = |gateway: &GatewayId| {
             let feed = self.hub_feeds.get(gateway);
             feed.zip(machine.hub(*gateway)).is_some_and(|(feed, hub)| feed.next == hub.tail())
@@ -357,7 +368,7 @@ impl Lead {
         hearers.iter().all(is_next).then_some(hearers)
     }
 
-    /// A member follows this leader, and has got what was handed out before it was asked.
+    /// Handles a node's confirmation of this leader, which covers the messages up to `upto`.
     pub(in crate::routing::ownership) fn on_following(
         &mut self,
         from: NodeId,
@@ -375,7 +386,7 @@ impl Lead {
         }
     }
 
-    /// The only hearer cannot answer these publishes. So all are asked, and this leader answers.
+    /// Handles a declined `Vouch`. The leader asks all voters and answers these publishes itself.
     pub(in crate::routing::ownership) fn on_not_vouched(
         &mut self,
         term: u64,
@@ -389,7 +400,8 @@ impl Lead {
         }
     }
 
-    /// Hands out what passes, asks who follows, and answers.
+    /// Sends the queued unlogged messages, the requests for confirmation, and the answers that are
+    /// ready.
     pub(in crate::routing::ownership) fn pass_on(
         &mut self,
         group: &RaftGroup,
@@ -434,7 +446,7 @@ impl Lead {
     }
 }
 
-/// Divides what is to be sent so that no frame is much larger than [`PUSH_BYTES`].
+/// Splits `items` into batches, so that no frame is much larger than [`PUSH_BYTES`].
 pub(in crate::routing::ownership) fn portions<T>(
     items: Vec<T>,
     size: impl Fn(&T) -> u64,
@@ -449,7 +461,7 @@ pub(in crate::routing::ownership) fn portions<T>(
         };
         match items.as_slice().iter().take_while(fits).count() {
             0 => None,
-            // Most often this is all, in the memory that it has.
+            // Common case: everything fits into one batch, which reuses the allocation.
             all if all == items.len() => Some(std::mem::take(&mut items).collect()),
             some => Some(items.by_ref().take(some).collect()),
         }

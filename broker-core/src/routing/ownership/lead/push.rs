@@ -1,4 +1,4 @@
-//! Pushes the queues of sessions and hubs to gateways.
+//! Pushes session queues and hub queues (one per gateway, for all its clean sessions) to gateways.
 
 use super::super::frame::{Addressed, Frame, HubItem};
 use super::{Lead, Surroundings};
@@ -8,24 +8,25 @@ use crate::session::mirror::Pushed;
 use crate::shard::machine::read::Pending;
 use crate::shard::{Attachment, GatewayId, Machine};
 
-/// The most positions in one push.
+/// Maximum number of items in one push frame.
 const PUSH_ITEMS: usize = 64;
-/// The most bytes of messages in one push, unless the first message is larger.
+/// A push frame is closed once its messages reach this many bytes.
 pub(super) const PUSH_BYTES: u64 = 256 << 10;
-/// How many positions of a hub's queue are pushed before the gateway reports progress.
+/// Flow control window of a hub queue: the maximum number of positions pushed beyond the gateway's
+/// committed progress.
 const HUB_SPAN: u64 = 1_024;
 
-/// A queue that is being pushed to a gateway.
+/// The cursor of a session queue that is being pushed to a gateway.
 #[derive(Debug)]
 pub(super) struct QueuePush {
     pub(super) session: Attachment,
     pub(super) to: NodeId,
     pub(super) next: Option<Position>,
-    /// The end of the span that the gateway knows.
+    /// The end of the send window, as last sent to the gateway.
     pub(super) end: Position,
 }
 
-/// A hub's queue that is being pushed.
+/// The cursor of a hub queue that is being pushed to its gateway.
 #[derive(Debug)]
 pub(super) struct HubFeed {
     pub(super) to: NodeId,
@@ -33,15 +34,15 @@ pub(super) struct HubFeed {
 }
 
 impl Lead {
-    /// A gateway asks for the queue of a session. It gets it once the session is bound to this
-    /// attachment.
+    /// Handles a gateway's request for a session's queue. Pushing starts once this shard has bound
+    /// the session to that connection.
     pub(in crate::routing::ownership) fn on_feed(
         &mut self,
         from: NodeId,
         session: Attachment,
         next: Option<Position>,
     ) {
-        // The gateway of an earlier connection may have been slow.
+        // Ignore a delayed request from an earlier connection.
         if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session > session) {
             return;
         }
@@ -49,7 +50,7 @@ impl Lead {
         self.ready.insert(session.incarnation);
     }
 
-    /// A gateway asks for its hub's queue.
+    /// Handles a gateway's request for its hub queue.
     pub(in crate::routing::ownership) fn on_hub_feed(
         &mut self,
         from: NodeId,
@@ -60,7 +61,7 @@ impl Lead {
         self.hubs_ready.insert(gateway);
     }
 
-    /// Pushes what is new in queues and outboxes, and sends answers that were waiting.
+    /// Pushes new items of queues and outboxes, and sends the answers that have become ready.
     pub(in crate::routing::ownership) fn push_all(
         &mut self,
         machine: &Machine,

@@ -1,14 +1,14 @@
-//! Requests that a leader had to refuse, because it was handing over and still leads, or because
-//! too much is not committed.
+//! Tracks the requests that a leader refuses during a leadership transfer, or as backpressure when
+//! too much is uncommitted or its disk is full.
 //!
-//! Nothing is appended during a hand-over. If there is a new leader, it announces itself, and
-//! gateways send everything again. If there is none, nobody would notice for seconds. The same
-//! holds when there is room again.
+//! No entry is appended during a transfer. If it succeeds, the new leader announces itself and the
+//! gateways resend their requests. If it fails, or when backpressure ends, this leader must trigger
+//! the resend, or the requests would stall for seconds.
 //!
-//! After the first refusal everything is refused until there is room for much. Otherwise small
-//! requests would always take the place of large ones. Requests behind a refused one are not
-//! appended either. Each rejection would trigger a full resend, and the resends would use up the
-//! room, without end.
+//! After the first refusal, all requests are refused until the uncommitted bytes drop to half of
+//! the limit. Otherwise small requests would starve large ones. Requests that follow a refused one
+//! are not appended either: each would be rejected as out of order and trigger a full resend, and
+//! the resends would keep the log at its limit forever.
 
 use super::super::frame::{Addressed, Frame};
 use super::{Lead, Surroundings};
@@ -16,69 +16,71 @@ use crate::replication::raft::RaftGroup;
 use crate::shard::{GatewayId, Verdict};
 use std::collections::BTreeMap;
 
-/// What was refused.
+/// The leader's record of refused requests.
 #[derive(Debug, Default)]
 pub(super) struct Refused {
-    /// For each gateway the first refused request, until it comes again.
+    /// For each gateway, the sequence number of its first refused request, until that request is
+    /// accepted.
     first: BTreeMap<GatewayId, u64>,
-    /// Whether everything is refused.
+    /// Whether all requests are currently refused.
     all: bool,
-    /// Whether that has ended, and gateways are not told yet.
+    /// Whether requests can be accepted again, and the gateways have yet to be notified.
     over: bool,
 }
 
 impl Refused {
-    /// Whether nothing is accepted.
+    /// Whether all requests are currently refused.
     pub(super) fn is_all(&self) -> bool {
         self.all
     }
 
-    /// Whether a request comes behind a refused one. `applied` is the last request of its gateway
-    /// that is applied.
+    /// Whether an earlier request of the gateway is still refused, so that `sequence` must be
+    /// dropped. `applied` is the gateway's last applied request.
     pub(super) fn is_before(&mut self, from: GatewayId, sequence: u64, applied: u64) -> bool {
-        // The request was accepted when it came before.
+        // The refused request was a duplicate of one that has been applied.
         if self.first.get(&from).is_some_and(|first| *first <= applied) {
             self.first.remove(&from);
         }
         self.first.get(&from).is_some_and(|first| *first < sequence)
     }
 
-    /// An entry of another shard's outbox was refused.
+    /// Records that an entry of another shard's outbox was refused.
     pub(super) fn note_forward(&mut self) {
         self.all = true;
     }
 
-    /// A request was refused.
+    /// Records that a gateway's request was refused.
     pub(super) fn note(&mut self, from: GatewayId, sequence: u64) {
         self.all = true;
-        // Older lives of the node request nothing more.
+        // Earlier boot epochs and generations of this node's gateway send no more requests.
         self.first.retain(|gateway, _| gateway.node != from.node || *gateway >= from);
         let first = self.first.entry(from).or_insert(sequence);
         *first = sequence.min(*first);
     }
 
-    /// A request was accepted.
+    /// Records that a gateway's request was accepted.
     pub(super) fn forget(&mut self, from: GatewayId, sequence: u64) {
         if self.first.get(&from) == Some(&sequence) {
             self.first.remove(&from);
         }
     }
 
-    /// Called each tick. Refusing ends only at a tick: requests that are repeated and refused again
-    /// within one turn would never let it end.
+    /// Checks whether requests can be accepted again. This happens only once per tick. Otherwise
+    /// requests could be resent and refused endlessly within one event-loop turn.
     pub(super) fn on_timer(&mut self, group: &RaftGroup) {
         self.over |= self.all && group.handing_over_to().is_none() && group.has_room();
     }
 
-    /// Whether refusing has ended, and gateways must be told.
+    /// Whether requests can be accepted again, and the gateways must be notified.
     pub(super) fn is_over(&self) -> bool {
         self.over
     }
 }
 
 impl Lead {
-    /// The hand-over has failed, or there is room again. Tells gateways from which request on to
-    /// ask again, and other shards to send again what is not confirmed.
+    /// Resumes accepting requests after a failed leadership transfer or backpressure. Makes each
+    /// gateway resend from its first refused request, and other shards resend their unconfirmed
+    /// outbox entries.
     pub(in crate::routing::ownership) fn go_on(
         &mut self,
         around: &Surroundings<'_>,

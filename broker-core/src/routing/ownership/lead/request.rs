@@ -1,4 +1,4 @@
-//! The request of a gateway becomes an entry of the shard's log.
+//! Proposes a gateway's request as an entry of the shard's Raft log.
 
 use super::super::clock::moved;
 use super::Lead;
@@ -52,7 +52,7 @@ impl Lead {
     }
 }
 
-/// Proposes an entry. False if it was refused.
+/// Proposes an entry. Returns false if the Raft group refuses it.
 pub(in crate::routing::ownership) fn propose(group: &mut RaftGroup, entry: &Entry) -> bool {
     group.propose(local::encode_entry(entry)).is_ok()
 }

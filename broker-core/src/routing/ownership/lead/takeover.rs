@@ -1,5 +1,5 @@
-//! Takes a session over from another connection. That one ends first, with everything that it
-//! leaves behind on record. Then the new one may attach.
+//! The leader's side of a session takeover. The old connection is closed, and its delivery progress
+//! and detach are committed, before the new connection attaches.
 
 use super::super::frame::{Addressed, Frame};
 use super::Lead;
@@ -10,31 +10,32 @@ use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
-/// How long CONNECT waits for a linked gateway that does not answer.
+/// How long a CONNECT waits for the old connection's gateway, if that is connected but does not
+/// answer.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// A question about a client's session, and the user who asks if the gateway has named one.
+/// A query for a client's session, with the connecting user if the gateway sent one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::routing::ownership) struct Question {
     pub(in crate::routing::ownership) client_id: ByteString,
     pub(in crate::routing::ownership) claim: Option<Claim>,
 }
 
-/// A gateway that has asked for a session's last attachment, and waits until that has ended.
+/// The session queries of one gateway that wait for the old connection to close.
 #[derive(Debug)]
 struct Asking {
     questions: Vec<Question>,
-    /// The node of the attachment that must end.
+    /// The node of the old connection.
     node: NodeId,
     since: Instant,
 }
 
-/// Questions that wait.
+/// The pending session queries.
 #[derive(Debug, Default)]
 pub(super) struct Takeovers {
-    /// By the attachment that must end, and the node that asks.
+    /// The blocked queries, by old connection and querying node.
     waiting: BTreeMap<(Attachment, NodeId), Asking>,
-    /// Questions that can be answered now.
+    /// The queries that are ready to be answered, each with the querying node.
     over: Vec<(NodeId, Question)>,
 }
 
@@ -47,27 +48,29 @@ impl Takeovers {
         self.over.extend(over);
     }
 
-    /// Whether there are questions that can be answered.
+    /// Whether any query is ready to be answered.
     pub(super) fn has_ended(&self) -> bool {
         !self.over.is_empty()
     }
 
-    /// A gateway that cannot be reached finds out by itself that it has lost its connections.
+    /// Drops the queries from `peer`, and stops waiting for its connections to close. An
+    /// unreachable gateway closes them itself when its lease expires, or is evicted after
+    /// reconnecting.
     pub(in crate::routing::ownership) fn on_peer_down(&mut self, peer: NodeId) {
         self.waiting.retain(|(_, asker), _| *asker != peer);
         self.end(.., |asking| asking.node == peer);
     }
 
-    /// Called each tick.
+    /// Unblocks the queries that have timed out. Called each tick.
     pub(super) fn on_timer(&mut self, now: Instant) {
         self.end(.., |asking| now.saturating_since(asking.since) >= PATIENCE);
     }
 }
 
 impl Lead {
-    /// A gateway asks which attachment a client's session had last. If a reachable gateway still
-    /// has the session, it is asked to end the connection, and the answer waits. If the session
-    /// belongs to another user, nothing ends.
+    /// Handles a query for the most recent attachment of a client's session. If the session is
+    /// connected through a reachable gateway, that gateway is asked to close the connection, and
+    /// the answer waits. No connection is closed if the session belongs to another user.
     pub(in crate::routing::ownership) fn on_ask_session(
         &mut self,
         asker: NodeId,
@@ -94,13 +97,13 @@ impl Lead {
         }
     }
 
-    /// A gateway no longer has this connection, and what it left behind is on record.
+    /// Handles `Yielded`: the old connection is closed, and its last requests are committed.
     pub(in crate::routing::ownership) fn on_yielded(&mut self, from: NodeId, session: Attachment) {
         let of_it = (session, NodeId(0))..=(session, NodeId(u32::MAX));
         self.takeovers.end(of_it, |asking| asking.node == from);
     }
 
-    /// Answers the questions that need not wait any more.
+    /// Answers the session queries that are no longer blocked.
     pub(super) fn answer_askers(&mut self, machine: &Machine, out: &mut Vec<Addressed>) {
         let shard = self.shard;
         for (to, Question { client_id, claim }) in std::mem::take(&mut self.takeovers.over) {

@@ -1,4 +1,4 @@
-//! Hands QoS 0 without a log entry to connected subscribers.
+//! Delivers QoS 0 messages to connected subscribers, without storing them in a queue.
 
 use super::super::clock::moved;
 use super::super::frame::{Addressed, Frame, Place, VolatileTarget};
@@ -39,7 +39,7 @@ impl Lead {
         }
     }
 
-    /// Sends the QoS 0 of an entry to one session.
+    /// Sends or buffers a QoS 0 message that an applied entry has produced for one session.
     pub(super) fn push_volatile(
         &mut self,
         (session, retain, subscription_ids): (Incarnation, bool, Vec<u32>),
@@ -61,7 +61,7 @@ impl Lead {
         }
     }
 
-    /// Sends QoS 0 without RETAIN to everybody who is connected.
+    /// Delivers a QoS 0 publish without RETAIN to all connected subscribers, bypassing the log.
     pub(in crate::routing::ownership) fn on_volatile(
         &mut self,
         session: Attachment,
@@ -71,7 +71,7 @@ impl Lead {
         machine: &Machine,
         out: &mut Vec<Addressed>,
     ) {
-        // A message of an earlier connection of its publisher can come late.
+        // Drop a delayed message from an earlier connection of the publisher.
         if !self.authors.admit(&message.publisher, session, time, RETIRED_KEPT) {
             return;
         }
@@ -102,8 +102,8 @@ impl Lead {
     }
 }
 
-/// The connection of a session and its node, as far as this shard knows, if the gateway is known to
-/// have it.
+/// The session's latest attachment known to this shard, and its node if that gateway has requested
+/// the queue. `None` if the shard does not know the session.
 fn reached(
     session: Incarnation,
     machine: &Machine,
@@ -111,7 +111,7 @@ fn reached(
 ) -> Option<(Attachment, Option<NodeId>)> {
     let held = machine.participant(session)?;
     let epoch = held.bound.map_or(held.epoch, |bound| bound.epoch);
-    // Until it asks for the queue, the gateway may not know that the connection is its own.
+    // Until the gateway requests the queue, it may not have received the answer to its attach.
     let fed = feeds.get(&session).filter(|feed| held.is_bound(feed.session));
     Some((Attachment { incarnation: session, epoch }, fed.map(|feed| feed.to)))
 }

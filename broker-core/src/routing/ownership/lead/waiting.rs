@@ -7,10 +7,10 @@ use crate::base::ids::ShardId;
 use crate::shard::GatewayId;
 use std::collections::BTreeMap;
 
-/// A shard, and the outbox number that it must have confirmed.
+/// A shard, and the outbox sequence number that it must have confirmed.
 pub(super) type Condition = (ShardId, u64);
 
-/// A gateway, and the number of its request.
+/// A gateway, and the sequence number of its request.
 pub(super) type Request = (GatewayId, u64);
 
 /// The waiting answers of one leader.
@@ -38,7 +38,8 @@ impl WaitingAnswers {
         false
     }
 
-    /// `shard` has confirmed more. Returns the requests whose conditions are all met now.
+    /// Handles a new confirmation from `shard`. Returns the requests whose conditions are all met
+    /// now.
     pub(super) fn release(&mut self, shard: ShardId, is_met: &impl Fn(Condition) -> bool) -> Vec<Request> {
         let mut released = Vec::new();
         while let Some(first) = self.by_shard.get_mut(&shard).and_then(BTreeMap::first_entry)

@@ -1,5 +1,5 @@
-//! What a leader does as time passes: due sessions and wills, leases of gateways, unconfirmed
-//! outboxes.
+//! The leader's periodic work: session expiry and delayed wills, gateway leases, and outbox
+//! retransmission.
 
 use super::super::frame::{Addressed, Frame};
 use super::Lead;
@@ -10,21 +10,23 @@ use crate::replication::raft::RaftGroup;
 use crate::shard::machine::due::ALIVE_INTERVAL;
 use crate::shard::{Attachment, Entry, GatewayId, Machine, Op, Producer};
 
-/// A gateway that is silent for so long is dropped.
+/// The lease duration. A gateway that has sent nothing for this long is dropped.
 const LEASE: Duration = Duration::from_secs(10);
-/// After a planned transfer the old leader may believe for this much longer that it leads, and
-/// confirm leases. After an election, silence comes first.
+/// Extra lease time at the start of a term. After a leadership transfer, the old leader may keep
+/// confirming leases for this long. An ordinary election is preceded by an election timeout
+/// instead.
 const TAKEN_OVER: Duration = Duration::from_secs(1);
-/// While an expiry depends on the end of a connection, an entry is written at least this often.
+/// Maximum interval between entries while a session's expiry depends on its disconnect time. After
+/// a crash, the last entry bounds that time.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
-/// If another shard has confirmed nothing for so long, its outbox is sent again: its leader was
-/// handing over, or full.
+/// Retransmission timeout of the outbox. The other shard's leader drops forwarded entries during a
+/// leadership transfer or while it is full.
 const FORWARD_AGAIN: Duration = Duration::from_secs(2);
 
 const _: () = assert!(ALIVE_PERIOD.as_nanos() < ALIVE_INTERVAL.as_nanos());
 
 impl Lead {
-    /// A gateway renews its lease.
+    /// Handles a gateway's lease renewal.
     pub(in crate::routing::ownership) fn on_renew(
         &mut self,
         gateway: GatewayId,
@@ -33,7 +35,7 @@ impl Lead {
         now: Instant,
         out: &mut Vec<Addressed>,
     ) {
-        // A gateway that was dropped has no state here any more, and must learn that.
+        // A dropped gateway has no state here. It gets no confirmation, so its lease expires.
         let last = machine.last_of(Producer::Gateway(gateway));
         if last > 0 {
             self.heard.insert(gateway, now);
@@ -42,7 +44,7 @@ impl Lead {
         }
     }
 
-    /// A gateway lists its attachments. It is told which of them have lost their session.
+    /// Checks the connections that a gateway lists, and evicts those that have lost their session.
     pub(in crate::routing::ownership) fn on_holds(
         &self,
         from: NodeId,
@@ -64,8 +66,8 @@ impl Lead {
         self.follower_needs_time = true;
     }
 
-    /// Called each tick: handles what is due, drops silent gateways, and records what is to be
-    /// recorded. `level` is that of the cluster.
+    /// Called each tick. Handles timeouts, retransmits outboxes, and proposes entries for expiry,
+    /// expired leases, outbox trimming, and a rise to the cluster's feature level `level`.
     pub(in crate::routing::ownership) fn on_timer(
         &mut self,
         machine: &Machine,

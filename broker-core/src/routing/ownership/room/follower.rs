@@ -1,8 +1,8 @@
 //! How a follower with a full disk falls behind, and catches up again.
 //!
-//! A follower that stored every message would use up its reserve. It could then never write the
-//! entries that consume those messages, and would stay full for ever. So it *stalls*: it drops the
-//! appends of a shard from the first message on for which it has no space. It does not stall if the
+//! A follower that stored every message would use up its disk reserve. It could then never write
+//! the entries that consume those messages, and would stay full forever. So it *stalls*: it drops a
+//! shard's appends, starting with the first message that does not fit. It does not stall if the
 //! shard has no quorum without it.
 //!
 //! Once the leader's state is smaller than that of a stalled follower, the leader sends a snapshot.
@@ -17,13 +17,13 @@ use crate::routing::allowance::deletes_retained;
 use crate::routing::ownership::Ownership;
 use crate::routing::ownership::copies::size_of;
 
-/// A follower stores messages in this fraction of its reserve. Replicas with equal disks become full
-/// at slightly different times, and should stay in step.
+/// A follower may use its reserve divided by this number for messages. Replicas with equal disks
+/// become full at slightly different times, and should stay in step.
 const GRACE_SHARE: u64 = 16;
 
 impl Ownership {
-    /// Whether a Raft message can be accepted. If not, it counts as lost, and the leader sends it
-    /// again.
+    /// Checks that there is disk space for a Raft message, and updates the shard's stalled flag. A
+    /// rejected message is treated as lost, and the leader resends it.
     pub(in crate::routing::ownership) fn can_keep(&mut self, shard: ShardId, message: &[u8]) -> bool {
         let demand = DiskDemand::of(message, self.group_limits.piece_bytes_max);
         let bytes = match demand {
@@ -69,8 +69,8 @@ impl Ownership {
         room.bytes.saturating_sub(room.reserve - room.reserve / GRACE_SHARE)
     }
 
-    /// Whether accepting an append leads to storing messages. For a stalled shard every append does:
-    /// the next missing entries hold some.
+    /// Whether accepting an append would store MQTT messages. This is always true for a stalled
+    /// shard, because its next missing entries contain some.
     fn adds_messages(&self, shard: ShardId, message: &[u8]) -> bool {
         self.disks.own.stalled.contains_key(&shard)
             || DiskDemand::entries(message).iter().any(|entry| {
@@ -80,10 +80,11 @@ impl Ownership {
             })
     }
 
-    /// Whether a shard's snapshot of `bytes` may replace a state of `held_bytes`. It goes to the log
-    /// first, and the node's next snapshot must still fit afterwards.
+    /// Whether there is space to replace a shard state of `held_bytes` with a snapshot of `bytes`.
+    /// The snapshot is written to the WAL first, and the node's next snapshot must still fit
+    /// afterwards.
     fn snapshot_fits(&self, bytes: u64, held_bytes: u64) -> bool {
-        // It frees more than it takes.
+        // A snapshot of at most half the current size frees more space than it uses.
         if bytes <= held_bytes / 2 || bytes <= self.growth_bytes() {
             return true;
         }
@@ -92,8 +93,8 @@ impl Ownership {
             && self.allowance.for_clients(self.pending_bytes()) >= next_snapshot.saturating_add(bytes)
     }
 
-    /// Whether the other replicas of `shard` that store its entries are no majority. Members below
-    /// level 3 do not report that, so each of them may be stalled.
+    /// Whether the other connected, unstalled replicas of `shard` fall short of a majority. Always
+    /// true below feature level 3, where members do not report stalls.
     fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
         let Some(assigned) = self.directory.assignments().get(&shard) else { return true };
         let stores = |node: &&NodeId| {

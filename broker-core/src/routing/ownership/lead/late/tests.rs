@@ -87,7 +87,7 @@ fn the_gateway_that_was_asked_answers_for_its_connection() {
     assert!(late.is_recalling(SESSION));
     assert!(late.on_recalled(NodeId(1), attachment(3)));
     assert!(!late.is_recalling(SESSION));
-    // One whose node is gone is not waited for.
+    // A recall is cancelled when the link to its node is lost.
     late.note_left(attachment(4), gateway(1), at(2));
     assert!(late.recall(SESSION, &ALL, at(3)).is_some());
     assert_eq!(late.on_peer_down(NodeId(2)), []);
@@ -99,11 +99,11 @@ fn a_connection_that_was_handed_nothing_leaves_nothing() {
     let mut late = Late::default();
     late.note_left(attachment(1), gateway(1), at(0));
     assert!(late.recall(SESSION, &ALL, at(1)).is_some());
-    // Taken over again before the first gateway has answered.
+    // The session is taken over again before the first gateway has answered.
     late.note_left(attachment(2), gateway(2), at(2));
     assert!(late.on_recalled(NodeId(1), attachment(1)));
     assert!(late.recall(SESSION, &ALL, at(3)).is_none());
-    // Taken over again before the second gateway has asked for anything.
+    // The session is taken over again before the second gateway has requested the queue.
     late.note_left(attachment(3), gateway(1), at(4));
     late.note_left(attachment(4), gateway(2), at(5));
     assert_eq!(late.recall(SESSION, &ALL, at(6)).map(|earlier| earlier.session), Some(attachment(3)));
@@ -134,7 +134,7 @@ fn of_many_sessions_the_latest_are_kept_and_nothing_is_left_of_others() {
 fn what_comes_back_too_late_stays_away() {
     let mut late = Late::default();
     let (first, second, third) = (attachment(1), attachment(2), attachment(3));
-    // Its end is not known here yet.
+    // The leader does not know yet that the first connection has closed.
     assert!(late.is_in_time(first, Some(first)));
     late.note_left(first, gateway(1), at(0));
     assert!(late.is_in_time(first, None));
