@@ -1,15 +1,15 @@
-//! Accepts connections.
+//! The accept loop of a client listener.
 
 use crate::net::{Listener, Stream};
 use crate::node::{Node, SharedNode};
 use std::io;
 use std::time::Duration;
 
-/// How long to wait when the system cannot accept another connection, mostly because it is out of
-/// file descriptors.
+/// Delay before retrying after `accept` fails, usually because the process is out of file
+/// descriptors.
 const BACK_OFF: Duration = Duration::from_millis(100);
 
-/// Accepts connections from `listener` for `node`, for ever.
+/// Accepts connections from `listener` and hands them to `node`. Never returns.
 pub async fn accept<L>(mut listener: L, node: SharedNode<L::Stream>)
 where
     L: Listener,

@@ -1,4 +1,4 @@
-//! Addresses as people write them, with a number or a name: `192.0.2.1:1883`, `[::1]:1883`,
+//! Network addresses with an IP address or a host name: `192.0.2.1:1883`, `[::1]:1883`,
 //! `broker-1.lab:7001`.
 
 use serde::de::Error as _;
@@ -7,38 +7,37 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
-/// The longest name of a machine, in bytes, and the longest part of one between dots. \[RFC 1035,
-/// 2.3.4\]
+/// Maximum length in bytes of a host name, and of one of its labels. \[RFC 1035, 2.3.4\]
 const NAME_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;
 
-/// Where somebody listens.
+/// A host and a port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Address {
     /// An IP address and a port.
     Number(SocketAddr),
-    /// The name of a machine, and a port. Its numbers are looked up when they are needed.
+    /// A host name and a port. The name is resolved when the address is used.
     Name(HostName, u16),
 }
 
-/// The name of a machine, in small letters.
+/// A validated host name, in lowercase.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostName(Box<str>);
 
-/// A machine, by its number or its name.
+/// An IP address or a host name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Host {
     /// An IP address.
     Number(IpAddr),
-    /// A name.
+    /// A host name.
     Name(HostName),
 }
 
-/// A text that is no address.
+/// The error returned when parsing an `Address` fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoAddress;
 
-/// A text that is neither an IP address nor a name.
+/// The error returned when a string is neither an IP address nor a host name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoHost;
 
@@ -51,7 +50,7 @@ impl Address {
         }
     }
 
-    /// The machine.
+    /// The address without its port.
     pub fn host(&self) -> Host {
         match self {
             Address::Number(number) => Host::Number(number.ip()),
@@ -59,7 +58,7 @@ impl Address {
         }
     }
 
-    /// The number, unless it has to be looked up.
+    /// The socket address, or `None` if the host is a name that has to be resolved.
     pub fn number(&self) -> Option<SocketAddr> {
         match self {
             Address::Number(number) => Some(*number),
@@ -67,7 +66,7 @@ impl Address {
         }
     }
 
-    /// Whether only this machine can reach it.
+    /// Whether this is a loopback IP address or a `localhost` name.
     pub fn is_loopback(&self) -> bool {
         match self {
             Address::Number(number) => number.ip().to_canonical().is_loopback(),
@@ -77,13 +76,13 @@ impl Address {
 }
 
 impl HostName {
-    /// The name.
+    /// The host name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether it is this machine's name for itself. It stands for loopback addresses, whatever
-    /// anybody answers who is asked for it. \[RFC 6761, 6.3\]
+    /// Whether this is `localhost` or a subdomain of it. Such names denote loopback addresses,
+    /// regardless of what a resolver returns. \[RFC 6761, 6.3\]
     pub fn is_localhost(&self) -> bool {
         let name = self.0.trim_end_matches('.');
         name == "localhost" || name.ends_with(".localhost")
@@ -91,7 +90,7 @@ impl HostName {
 }
 
 impl Host {
-    /// The machine's address with this port.
+    /// Combines this host with `port`.
     pub fn at(&self, port: u16) -> Address {
         match self {
             Host::Number(number) => Address::Number(SocketAddr::new(*number, port)),
@@ -120,7 +119,7 @@ impl FromStr for Address {
             return Ok(Address::Number(number));
         }
         let (host, port) = text.rsplit_once(':').ok_or(NoAddress)?;
-        // `parse` takes a plus sign too.
+        // `parse` alone would also accept a leading plus sign.
         let port = port.parse().ok().filter(|_| port.bytes().all(|byte| byte.is_ascii_digit()));
         Ok(Address::Name(host.parse().map_err(|_| NoAddress)?, port.ok_or(NoAddress)?))
     }
@@ -137,9 +136,9 @@ impl FromStr for HostName {
                 && !label.starts_with('-')
                 && !label.ends_with('-')
         };
-        // A dot at the end says that the name is complete.
+        // A trailing dot marks a fully qualified name.
         let labels = text.strip_suffix('.').unwrap_or(text);
-        // What ends with a number is an IP address, and this one has a mistake.
+        // A numeric last label indicates a malformed IP address, not a host name.
         let is_number =
             labels.rsplit('.').next().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
         match labels.len() <= NAME_BYTES_MAX && !is_number && labels.split('.').all(is_label) {

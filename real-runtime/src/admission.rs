@@ -1,5 +1,5 @@
-//! Who is let in at all, before anything is read or encrypted: how many connections an address and
-//! a listener have, and how fast an address makes new ones.
+//! Admission control for new connections, applied before any read or TLS handshake. Limits the
+//! connections per IP address and per listener, and the connect rate per IP address.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,27 +8,27 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// An address may make as many connections at once as in this time.
+/// Burst size of the connect rate limit: an address may use this much of its rate at once.
 const BURST: Duration = Duration::from_secs(1);
 
-/// Addresses that are known before those without a connection are looked for and forgotten.
+/// Minimum number of tracked addresses before idle entries are evicted.
 const KNOWN_LEAST: usize = 1_024;
 
-/// What is allowed. 0 is no limit.
+/// Per-address limits. 0 means unlimited.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AdmissionBounds {
-    /// Connections of one address.
+    /// Maximum number of open connections per IP address.
     pub per_address_max: u32,
-    /// New connections of one address in a second.
+    /// Maximum number of new connections per second per IP address.
     pub per_second_max: u32,
 }
 
-/// Counts the connections of clients. Clones count together.
+/// Counts client connections and enforces the limits. Clones share their counters.
 #[derive(Clone, Debug, Default)]
 pub struct Admission {
     bounds: AdmissionBounds,
     addresses: Rc<RefCell<Addresses>>,
-    /// The connections of one listener, and how many it may have.
+    /// Number of open connections that count towards `listener_max`.
     listener: Rc<RefCell<u32>>,
     listener_max: u32,
 }
@@ -36,18 +36,18 @@ pub struct Admission {
 #[derive(Debug, Default)]
 struct Addresses {
     known: BTreeMap<IpAddr, Address>,
-    /// How many may be known before those without a connection are forgotten.
+    /// Size of `known` that triggers the next eviction of idle entries.
     look_at: usize,
 }
 
 #[derive(Debug)]
 struct Address {
     open: u32,
-    /// Until when its rate is used up.
+    /// Rate limiter state: the time at which the address has its full burst available again.
     spent_until: Instant,
 }
 
-/// The place of a connection. It is free again when this is dropped.
+/// A permit for one connection, released on drop.
 #[derive(Debug)]
 pub struct Seat {
     admission: Admission,
@@ -55,26 +55,27 @@ pub struct Seat {
 }
 
 impl Admission {
-    /// With these limits for each address.
+    /// Creates an instance with the given per-address limits and no listener limit.
     pub fn new(bounds: AdmissionBounds) -> Self {
         Admission { bounds, ..Admission::default() }
     }
 
-    /// The same for listeners that together may have so many connections; 0 is no limit.
+    /// Returns a handle for a group of listeners that may have `connections_max` connections in
+    /// total (0 means unlimited). The per-address counters stay shared with `self`.
     pub fn for_listeners(&self, connections_max: u32) -> Self {
         Admission { listener: Rc::default(), listener_max: connections_max, ..self.clone() }
     }
 
-    /// Whether anything is limited.
+    /// Whether any limit is set.
     pub fn has_limits(&self) -> bool {
         let AdmissionBounds { per_address_max, per_second_max } = self.bounds;
         per_address_max > 0 || per_second_max > 0 || self.listener_max > 0
     }
 
-    /// Gives a new connection its place.
+    /// Acquires a permit for a new connection from `peer`.
     ///
     /// # Errors
-    /// Says which limit is reached.
+    /// If a limit is reached. The message names the limit.
     pub fn admit(&self, peer: SocketAddr) -> Result<Seat, String> {
         let AdmissionBounds { per_address_max, per_second_max } = self.bounds;
         let mut listener = self.listener.borrow_mut();
@@ -112,7 +113,7 @@ impl Addresses {
     fn forget_idle(&mut self, now: Instant) {
         if self.known.len() >= self.look_at.max(KNOWN_LEAST) {
             self.known.retain(|_, address| address.open > 0 || address.spent_until > now);
-            // So each look costs no more than the connections since the last one.
+            // Doubling the threshold keeps the amortized cost of eviction constant per connection.
             self.look_at = 2 * self.known.len();
         }
     }
@@ -128,7 +129,8 @@ impl Drop for Seat {
     }
 }
 
-/// What counts as one address. A network gives each customer at least 2^64 addresses of IPv6.
+/// The key under which `address` is counted. IPv6 addresses are grouped by /64 prefix, because a
+/// provider assigns at least a /64 to each customer.
 fn place_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
@@ -141,7 +143,7 @@ mod tests {
     use super::{Admission, AdmissionBounds, Duration, KNOWN_LEAST, SocketAddr};
     use tokio::runtime::Builder;
 
-    /// Runs `test` with a clock that stands still.
+    /// Runs `test` with tokio's clock paused.
     fn paused(test: impl Future<Output = ()>) {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.expect("a runtime").block_on(test);

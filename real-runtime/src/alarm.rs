@@ -1,4 +1,4 @@
-//! A timer for a task that is polled much more often than its deadline comes near.
+//! A deadline timer for tasks that are polled far more often than their deadline expires.
 
 use std::future::Future as _;
 use std::pin::Pin;
@@ -6,22 +6,24 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Wakes one task at one time. Deadlines mostly move to a later time, since each packet renews a
-/// keep alive. So the alarm lets its timer fire too early, rather than set it again at every poll.
+/// A resettable timer for one task. Deadlines usually move later, since every packet renews the
+/// keep-alive. To avoid a reset on every poll, the underlying timer is left to fire early and is
+/// re-armed then.
 #[derive(Debug)]
 pub struct Alarm {
     sleep: Pin<Box<Sleep>>,
-    /// When `sleep` fires, and whom it wakes.
+    /// The deadline of `sleep` and the waker registered with it.
     armed: Option<(Instant, Waker)>,
 }
 
 impl Alarm {
-    /// An alarm that is not set. Must be called where timers work.
+    /// Creates an unarmed timer. Must be called within a tokio runtime that has timers enabled.
     pub fn new() -> Self {
         Alarm { sleep: Box::pin(sleep(Duration::ZERO)), armed: None }
     }
 
-    /// Ready once the time is `at`. Until then, makes sure that `context` is woken by that time.
+    /// Returns `Ready` once `at` is reached. Otherwise ensures that the task is woken no later than
+    /// `at`.
     pub fn poll(&mut self, at: Instant, context: &mut Context<'_>) -> Poll<()> {
         loop {
             let now = Instant::now();

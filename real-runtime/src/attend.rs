@@ -1,5 +1,4 @@
-//! Runs a node from its first connection to its last. The `quorate` command uses this, and so does
-//! a simulation.
+//! Runs a node until it shuts down. Used by both the `quorate` command and the simulations.
 
 use crate::accept::accept;
 use crate::net::{Net, Stream};
@@ -13,46 +12,46 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::task::{JoinError, JoinHandle, spawn_local};
 
-/// A node and where it listens.
+/// A node and its listeners, ready to run.
 pub struct Post<N: Net> {
     /// The node.
     pub node: SharedNode<N::Stream>,
     /// The listeners for clients.
     pub listeners: Vec<N::Listener>,
-    /// The listener for members, and what the node is told of the cluster. `None` if the node is in
-    /// no cluster.
+    /// The listener for peers and the cluster settings of the node. `None` for a standalone node.
     pub peers: Option<(N::Listener, Membership)>,
-    /// How long an orderly stop may take.
+    /// Time limit for a graceful shutdown.
     pub shutdown_timeout: Duration,
 }
 
-/// Whatever asks a node to stop. When it asks a second time, the node stops at once.
+/// A source of shutdown requests. The first starts a graceful shutdown, the second stops the node
+/// immediately.
 pub trait Stop {
-    /// The name of the next request to stop. Wakes `context` when there is one.
+    /// Polls for the next shutdown request and returns its name, such as `SIGTERM`.
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<&'static str>;
 }
 
-/// Why a node did not stop in order.
+/// The reason why a node did not shut down gracefully.
 #[derive(Debug)]
 pub enum Ended {
     /// The disk failed, so nothing more could be acknowledged.
     Disk(StorageError),
-    /// A bug ended the task that carries out what the core wants.
+    /// The task that runs the node's event loop panicked or was cancelled.
     Bug(JoinError),
-    /// The node was told to stop a second time.
+    /// A second shutdown request arrived.
     AtOnce,
 }
 
-/// Serves until the node is told to stop, and then stops in order: it accepts no new connections,
-/// tells its clients, and sends them what is left, within a time limit. After that, the storage is
-/// intact but still has to be closed. The links with other members stay until their tasks are
-/// dropped.
+/// Serves until `stop` requests a shutdown, then shuts down gracefully: stops accepting
+/// connections, notifies the clients, and flushes their pending output within the shutdown timeout.
+/// On return the storage is intact but still has to be closed. Peer links stay up until their tasks
+/// are dropped.
 ///
-/// Runs on one thread, where tasks can be spawned that are bound to that thread. Everybody can
-/// connect once the first poll of this future has returned.
+/// Must run where `spawn_local` is available. Clients and peers can connect once the first poll of
+/// this future has returned.
 ///
 /// # Errors
-/// If the node ended in any other way.
+/// If the disk fails, the event loop panics, or a second shutdown request arrives.
 pub async fn attend<N>(net: &N, post: Post<N>, stop: &mut impl Stop) -> Result<(), Ended>
 where
     N: Net + Clone + 'static,
@@ -63,7 +62,7 @@ where
     if let Some((listener, membership)) = peers {
         Node::join(&node, net, listener, membership);
     }
-    // One turn may write to more connections than a task's budget allows.
+    // One event-loop turn may write to more connections than tokio's cooperative budget allows.
     let mut turns = spawn_local(unconstrained(Turns::new(node.clone())));
     let asked = poll_fn(|context| match Pin::new(&mut turns).poll(context) {
         Poll::Ready(ended) => Poll::Ready(Err(ended)),

@@ -1,8 +1,9 @@
-//! The audit: a file with one line of JSON for each client that came, was refused or went, and for
-//! each change of users, rules and members. Passwords and payloads are never in it.
+//! The audit log: one JSON line for each client connect, refusal and disconnect, and for each
+//! change to users, access rules or members. It never contains passwords or payloads.
 //!
-//! The file is written on a thread of its own, because disks are slow. If that cannot keep up, lines
-//! are left out, and a later line says how many. A file that was renamed or removed is made anew.
+//! A dedicated thread writes the file, so a slow disk does not block the node. If the thread falls
+//! behind, lines are dropped and a later line reports their number. The file is recreated if it is
+//! renamed or removed.
 
 use crate::plain_text::plain_json;
 use broker_core::auth::Credentials;
@@ -19,24 +20,24 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, SystemTime};
 
-/// Lines that may wait for the disk.
+/// Capacity of the queue to the writer thread, in lines.
 const WAITING_MAX: usize = 10_000;
-/// How often to look whether the file is still there.
+/// Minimum interval between checks for a renamed or removed file.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Writes the audit, if there is one.
+/// Handle to the audit log. The default value is disabled and writes nothing.
 #[derive(Debug, Default)]
 pub struct Audit {
     lines: Option<SyncSender<String>>,
     writer: Option<JoinHandle<()>>,
-    /// Lines that were left out since the last one.
+    /// Number of lines dropped since the last one that was queued.
     left_out: u64,
-    /// Clients that asked to connect: where they come from, and as whom.
+    /// Peer address and user name of each connection whose CONNECT is still pending.
     asking: BTreeMap<ConnId, (String, Option<String>)>,
 }
 
 impl Audit {
-    /// Adds lines to the file at `path`, for the rest of the process.
+    /// Opens the file at `path` for appending and starts the writer thread.
     ///
     /// # Errors
     /// If the file cannot be opened.
@@ -50,7 +51,7 @@ impl Audit {
         Ok(audit)
     }
 
-    /// A client asks to connect.
+    /// Remembers the address and user name of a connecting client for its `connected` line.
     pub fn asks(&mut self, conn: ConnId, credentials: &Credentials) {
         if self.lines.is_some() {
             let user = credentials.user_name.as_deref().map(str::to_owned);
@@ -58,22 +59,22 @@ impl Audit {
         }
     }
 
-    /// The connection is gone.
+    /// Discards the pending CONNECT details of a closed connection.
     pub fn forget(&mut self, conn: ConnId) {
         self.asking.remove(&conn);
     }
 
-    /// Writes what still waits, and ends.
+    /// Writes a `stopped` line, flushes the queue and joins the writer thread.
     pub fn finish(&mut self) {
         self.tell("stopped", Value::Null);
         self.lines = None;
         if let Some(writer) = self.writer.take() {
-            // If the thread panicked, it has said why.
+            // If the thread panicked, the panic message has already been printed.
             let _ = writer.join();
         }
     }
 
-    /// Writes down what happened, if it belongs into an audit.
+    /// Records `event` if it is relevant to the audit log.
     pub fn note(&mut self, event: &Event) {
         if self.lines.is_none() {
             return;
@@ -87,8 +88,8 @@ impl Audit {
                 });
                 self.tell("connected", details);
             }
-            // Nobody came: a load balancer or a monitor looked whether this node is there. Who was
-            // refused has a line already.
+            // No client was accepted on this connection. It was either a probe by a load balancer
+            // or monitor, or a refused client, which already has a line.
             Event::Disconnected { client_id: None, .. } => {}
             Event::Disconnected { conn, client_id, code, why } => {
                 let details =
@@ -99,7 +100,7 @@ impl Audit {
                 let event = match trouble {
                     Trouble::Refused => "refused",
                     Trouble::Denied => "denied",
-                    // What follows says that it is gone.
+                    // The `Disconnected` event that follows is recorded instead.
                     Trouble::CutOff => return,
                 };
                 let details = json!({
@@ -112,7 +113,8 @@ impl Audit {
         }
     }
 
-    /// Writes a line.
+    /// Queues a line for `event` with the non-null fields of `details`. Drops it if the queue is
+    /// full.
     pub fn tell(&mut self, event: &str, details: Value) {
         let Some(lines) = &self.lines else { return };
         let mut line = Map::new();
@@ -131,7 +133,7 @@ impl Audit {
     }
 }
 
-/// The file.
+/// The open audit file, owned by the writer thread.
 struct Writer {
     path: PathBuf,
     file: BufWriter<File>,
@@ -170,7 +172,7 @@ impl Writer {
         }
     }
 
-    /// Makes the file anew if somebody has renamed or removed it, as `logrotate` does.
+    /// Reopens the path if the file was renamed or removed, for example by `logrotate`.
     fn follow(&mut self) {
         let is_there = fs::metadata(&self.path).is_ok_and(|file| file.ino() == self.inode);
         if !is_there && let Ok(new) = Writer::open(&self.path) {
@@ -185,7 +187,7 @@ impl fmt::Debug for Writer {
     }
 }
 
-/// A time in UTC, as RFC 3339 writes it.
+/// Formats `at` as an RFC 3339 timestamp in UTC.
 fn time(at: SystemTime) -> String {
     let passed = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let (days, seconds) = (passed.as_secs() / 86_400, passed.as_secs() % 86_400);
@@ -195,10 +197,10 @@ fn time(at: SystemTime) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
 }
 
-/// The date so many days after 1970-01-01.
+/// Converts days since 1970-01-01 to (year, month, day).
 fn date(days: u64) -> (u64, u64, u64) {
-    // Years begin in March here, so that a leap day is the last of its year, and 400 years are one
-    // cycle.
+    // The calculation uses 400-year cycles and years that begin in March, so that a leap day is the
+    // last day of its year.
     let days = days + 719_468;
     let (cycle, day) = (days / 146_097, days % 146_097);
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
@@ -252,7 +254,7 @@ mod tests {
         };
         wait_for("started");
         fs::rename(&path, folder.path().join("audit.log.1")).expect("it is there");
-        // The writer looks for the file once a second.
+        // The writer checks for a renamed file at most once a second.
         while !path.exists() {
             audit.tell("changed", json!({ "what": "a name with \n and \" in it", "nothing": null }));
             std::thread::sleep(Duration::from_millis(50));

@@ -1,6 +1,6 @@
-//! Records what a data folder belongs to: a member of a cluster, or a node that holds everything
-//! itself. The log cannot tell all of that. Data written under one placement of shards must not be
-//! read under another.
+//! The identity file of a data directory, which records the cluster and node that own the data. The
+//! WAL alone does not hold all of this information. Data written under one shard placement must not
+//! be read under another.
 
 use crate::config::{ArchitectureOption, ClusterOptions};
 use crate::disk::FileDisk;
@@ -12,15 +12,15 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// The file with this record. The folder of a node that stands alone has none.
+/// Name of the identity file. The data directory of a standalone node has none.
 const NAME: &str = "member.toml";
 const TEMPORARY: &str = "member.toml.new";
 
-/// The newest version of the file. The first version has no version number. It is still written if
-/// there is no architecture to record, which is what the second version adds.
+/// Latest version of the file format. Version 1 has no `version` key. Version 2 adds the
+/// architecture, and version 1 is still written if there is no architecture to record.
 const VERSION: u16 = 2;
 
-/// The part that every version has.
+/// The part of the file that is common to all versions.
 #[derive(Deserialize)]
 struct Versioned {
     #[serde(default = "first_version")]
@@ -31,23 +31,24 @@ fn first_version() -> u16 {
     1
 }
 
-/// What must not change while the data exists.
+/// The contents of the identity file: settings that are fixed for the lifetime of the data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Belongs {
     cluster: String,
     node: u32,
-    /// The nodes that the cluster began with. Empty if this node has joined the cluster.
+    /// The founding members of the cluster. Empty if this node joined later.
     members: Vec<u32>,
     shards: u16,
-    /// The count at the first start. It is never compared, because a running cluster can change it.
+    /// The replica count at the first start. Never compared, because a running cluster can change
+    /// it.
     replicas: u8,
-    /// `None` if shards are replicated.
+    /// `None` unless the architecture is federated, that is, does not replicate shards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     architecture: Option<ArchitectureOption>,
 }
 
-/// The file from its second version on.
+/// The file format from version 2 on.
 #[derive(Serialize)]
 struct Marked<'a> {
     version: u16,
@@ -57,7 +58,8 @@ struct Marked<'a> {
 
 impl Belongs {
     fn of(options: &ClusterOptions) -> Self {
-        // A node that joins asks these members to take it in. They are not part of its data.
+        // For a joining node, `members` only lists the nodes to contact. They are not part of its
+        // identity.
         let founders = options.members.iter().filter(|_| !options.joins);
         let mut members: Vec<u32> = founders.map(|member| member.node).collect();
         members.sort_unstable();
@@ -74,7 +76,8 @@ impl Belongs {
     /// The first setting that differs: its name, its configured value, and its value on disk.
     fn difference(&self, on_disk: &Belongs) -> Option<(&'static str, String, String)> {
         let architecture = |one: &Belongs| one.architecture.unwrap_or_default().name();
-        // If each node holds everything itself, the other members may change.
+        // In a federated architecture each node holds all of its own state, so the member list may
+        // change.
         let is_whole = self.architecture.is_some() && self.architecture == on_disk.architecture;
         let texts = |one: &Belongs| {
             [
@@ -93,26 +96,27 @@ impl Belongs {
     }
 }
 
-/// The mark that a new folder needs before anything else is in it. Empty if the folder needs none,
-/// for example because it belongs to a node already.
+/// The identity file that must be written to a new data directory before anything else. Empty if
+/// none is needed, for example because the directory already has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "a folder that is not marked is taken for that of a node that stands alone"]
 pub struct Mark(Option<Belongs>);
 
-/// Refuses `disk` if its data does not belong to a node with this configuration. Marks a new folder
-/// with what it belongs to from now on.
+/// Verifies that the data on `disk` belongs to a node with this configuration. Writes the identity
+/// file if the directory is new to the cluster.
 ///
 /// # Errors
-/// Says what the data belongs to, and what to do. Nothing was changed then.
+/// If the data belongs to another node or configuration; the directory is then unchanged. Also if
+/// the identity file cannot be read or written.
 pub fn check(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<(), Failure> {
     judge(disk, cluster)?.put(disk)
 }
 
 impl Mark {
-    /// Marks the folder.
+    /// Writes the identity file, if one is needed.
     ///
     /// # Errors
-    /// If the folder cannot be written, or another process uses it.
+    /// If the directory is not writable or another process is using it.
     pub fn put(&self, disk: &mut FileDisk) -> Result<(), Failure> {
         let Some(belongs) = &self.0 else { return Ok(()) };
         disk.hold().map_err(|error| Failure::run(error.to_string()))?;
@@ -123,11 +127,11 @@ impl Mark {
     }
 }
 
-/// Does the same as [`check`], but changes nothing. The caller must put the returned mark on the
-/// folder before using it.
+/// Verifies the identity like [`check`], but writes nothing. The caller must call `put` on the
+/// returned value before using the directory.
 ///
 /// # Errors
-/// As [`check`].
+/// If the data belongs to another node or configuration, or cannot be read.
 pub fn judge(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<Mark, Failure> {
     let folder = disk.folder().to_owned();
     let shown = folder.display();
@@ -170,7 +174,7 @@ fn read(folder: &Path) -> io::Result<Option<Belongs>> {
 }
 
 fn parse(text: &str) -> io::Result<Belongs> {
-    // The parser's own message may take several lines; ours is one.
+    // The parser's message may span several lines, but a `Failure` is a single line.
     let one_line = |error: toml::de::Error| {
         io::Error::other(error.message().split_whitespace().collect::<Vec<_>>().join(" "))
     };
@@ -185,7 +189,7 @@ fn parse(text: &str) -> io::Result<Belongs> {
     table.try_into().map_err(one_line)
 }
 
-/// Writes the mark durably, before anything else is in the folder.
+/// Writes the identity file atomically and durably.
 fn write(folder: &Path, belongs: &Belongs) -> io::Result<()> {
     let text = match belongs.architecture {
         None => toml::to_string(belongs),

@@ -1,7 +1,8 @@
-//! `quorate certs`: makes an authority for one lab, and issues and revokes its certificates.
+//! `quorate certs`: creates a private certificate authority (CA), and issues and revokes
+//! certificates.
 //!
-//! The folder holds `ca.crt` and `ca.key`, and a pair of the same kind for each name. Whoever has
-//! `ca.key` can sign more certificates, so that file belongs on no broker and on no device.
+//! The directory holds `ca.crt` and `ca.key`, and a `.crt` and `.key` file for each name. Anyone
+//! with `ca.key` can issue certificates, so that file must not be copied to brokers or devices.
 
 mod revoke;
 
@@ -24,26 +25,26 @@ use std::time::{Duration, SystemTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
-/// How many days a certificate is valid by default.
+/// Default validity of a certificate, in days.
 pub const DAYS: u16 = 3_650;
-/// How many days an authority is valid. No certificate can be valid for longer.
+/// Validity of the CA certificate in days, and the upper limit for all other certificates.
 pub const DAYS_MAX: i64 = 7_300;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const AUTHORITY: &str = "ca";
-/// The longest name, in bytes. Names are also file names, and few systems allow much longer
-/// ones.
+/// Maximum length of a name in bytes. Names are also used as file names, and few file systems allow
+/// much longer ones.
 const NAME_BYTES_MAX: usize = 200;
-/// Everybody may read a certificate.
+/// Certificates are world-readable.
 const CERTIFICATE_MODE: u32 = 0o644;
-/// Only its owner may read a key.
+/// Private keys are readable by their owner only.
 const KEY_MODE: u32 = 0o600;
 
-/// Carries out `args`.
+/// Issues the certificates requested in `args`, creating the CA first if necessary.
 ///
 /// # Errors
-/// If a name cannot be in a certificate, or a file cannot be read or written. Wrong names are found
-/// before anything is written.
+/// If a name is not valid in a certificate, or a file cannot be read or written. Names are
+/// validated before anything is written.
 pub fn run(args: &CertsArgs) -> Result<(), Failure> {
     make(args, &print)
 }
@@ -51,7 +52,7 @@ pub fn run(args: &CertsArgs) -> Result<(), Failure> {
 /// `quorate certs --revoke`: revokes the certificates and keys of `args.names`.
 ///
 /// # Errors
-/// If the authority in the folder has not issued one of the certificates. Nothing is revoked then.
+/// If a certificate was not issued by the CA in the directory. Nothing is revoked in that case.
 pub(crate) fn revoke(args: &CertsArgs) -> Result<(), Failure> {
     let folder = &args.folder;
     if let Some(several) = args.names.iter().find(|names| names.contains(',')) {
@@ -63,8 +64,9 @@ pub(crate) fn revoke(args: &CertsArgs) -> Result<(), Failure> {
     revoke_names(folder, &names.iter().map(|names| names.first).collect::<Vec<_>>())
 }
 
-/// `quorate certs --new-key`: revokes the existing certificates of `args.names`, and issues new ones
-/// with new keys. An old key that stayed valid could not be revoked once its files are replaced.
+/// `quorate certs --new-key`: revokes the existing certificates of `args.names`, and issues new
+/// ones with new keys. Revocation comes first because an old key cannot be revoked once its files
+/// are overwritten.
 ///
 /// # Errors
 /// As [`revoke()`] and [`run`].
@@ -104,7 +106,7 @@ fn parse_names(args: &CertsArgs) -> Result<Vec<Names<'_>>, Failure> {
     args.names.iter().map(|names| Names::parse(names)).collect()
 }
 
-/// Carries out `args`, and hands a line to `tell` for each pair of files.
+/// Like `run`, but passes the progress messages to `tell` instead of printing them.
 ///
 /// # Errors
 /// As [`run`], and if `tell` fails.
@@ -112,7 +114,7 @@ pub fn make(args: &CertsArgs, tell: &Tell) -> Result<(), Failure> {
     issue(args, false, tell)
 }
 
-/// Issues the certificates. An existing key stays, unless it is revoked or `new_keys` is set.
+/// Issues the certificates. An existing key is reused unless it is revoked or `new_keys` is set.
 fn issue(args: &CertsArgs, new_keys: bool, tell: &Tell) -> Result<(), Failure> {
     let names = parse_names(args)?;
     let folder = &args.folder;
@@ -143,23 +145,22 @@ fn issue(args: &CertsArgs, new_keys: bool, tell: &Tell) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Tells what was made.
+/// Callback that receives a progress message for each created certificate or replaced key.
 pub type Tell = dyn Fn(&str) -> Result<(), Failure>;
 
 /// The names of one certificate.
 struct Names<'a> {
-    /// The common name, which is also the name of the files.
+    /// The common name, also used as the file stem.
     first: &'a str,
-    /// All names and addresses that a broker with this certificate can have, the first one
-    /// included.
+    /// The subject alternative names (host names and IP addresses), including `first`.
     all: Vec<String>,
 }
 
-/// The authority that signs certificates.
+/// The CA that signs certificates.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// The authority's certificate if another authority signed it, because clients may need it too.
-    /// Otherwise empty.
+    /// For an intermediate CA, its certificate in PEM, which is appended to each issued certificate
+    /// to complete the chain. Empty for a root CA.
     above: String,
 }
 
@@ -199,7 +200,8 @@ impl<'a> Names<'a> {
     }
 }
 
-/// The names in a certificate. A certificate that cannot be read has none, because it is replaced.
+/// The subject alternative names of a PEM certificate. Empty if it cannot be parsed, which is no
+/// error because the certificate is about to be replaced.
 fn names_in(text: &str) -> Vec<String> {
     let Ok((_, pem)) = parse_x509_pem(text.as_bytes()) else { return Vec::new() };
     let Ok(parsed) = pem.parse_x509() else { return Vec::new() };
@@ -217,13 +219,13 @@ fn names_in(text: &str) -> Vec<String> {
     names.collect()
 }
 
-/// The authority in `folder`, or a new one if there is none.
+/// Loads the CA from `folder`, or creates one if there is none.
 fn authority(folder: &Path, tell: &Tell) -> Result<Authority, Failure> {
     let (certificate, key) = (read(folder, AUTHORITY, "crt")?, read(folder, AUTHORITY, "key")?);
     match (certificate, key) {
         (Some(certificate), Some(key)) => known_authority(folder, &certificate, &key),
         (None, None) => new_authority(folder, tell),
-        // An earlier run was stopped after it wrote the key, and before it wrote the certificate.
+        // An earlier run was interrupted between writing the key and writing the certificate.
         (None, Some(_)) if !has_certificates(folder) => new_authority(folder, tell),
         (found, _) => {
             let (there, missing) = if found.is_some() { ("crt", "key") } else { ("key", "crt") };
@@ -260,7 +262,7 @@ fn known_authority(folder: &Path, certificate: &str, key: &str) -> Result<Author
 
 fn has_certificates(folder: &Path) -> bool {
     let is_certificate = |path: &Path| path.extension().is_some_and(|kind| kind == "crt");
-    // A folder that cannot be read may have certificates.
+    // Assume that an unreadable directory contains certificates.
     fs::read_dir(folder).map_or(true, |files| files.flatten().any(|file| is_certificate(&file.path())))
 }
 
@@ -270,7 +272,7 @@ fn new_authority(folder: &Path, tell: &Tell) -> Result<Authority, Failure> {
     let days = u32::try_from(DAYS_MAX).expect("a small number");
     let mut params = valid_for(CertificateParams::default(), days);
     params.distinguished_name = Default::default();
-    // Devices look up authorities by name, so no two authorities may have the same name.
+    // Devices look up a CA by its subject name, so the name must be unique.
     let number = getrandom::u32()
         .map_err(|error| Failure::run(format!("the system gives no random numbers: {error}")))?;
     params.distinguished_name.push(DnType::CommonName, format!("Quorate authority {number:08x}"));
@@ -282,18 +284,18 @@ fn new_authority(folder: &Path, tell: &Tell) -> Result<Authority, Failure> {
     Ok(Authority { issuer: Issuer::new(params, key), above: String::new() })
 }
 
-/// Makes the certificate valid from yesterday until `days` days from now. It begins yesterday
-/// because the clocks of devices differ.
+/// Makes the certificate valid from yesterday until `days` days from now. The start is backdated to
+/// tolerate clock skew on devices.
 fn valid_for(mut params: CertificateParams, days: u32) -> CertificateParams {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let yesterday = date_time_ymd(1970, 1, 1) + now.saturating_sub(DAY);
     (params.not_before, params.not_after) = (yesterday, yesterday + DAY * (days + 1));
-    // A renewed certificate has the same key as the old one, but must have another serial number.
+    // A renewed certificate reuses the key, but needs a different serial number.
     params.serial_number = getrandom::u64().ok().map(|number| SerialNumber::from(number >> 1));
     params
 }
 
-/// The key of `name`, or a new one if there is none.
+/// Loads the key of `name`, or generates one if there is none.
 fn key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
     match read(folder, name, "key")? {
         Some(text) => parse_key(&folder.join(format!("{name}.key")), &text),
@@ -301,7 +303,7 @@ fn key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
     }
 }
 
-/// Generates and writes a key, of a kind that even the smallest devices know.
+/// Generates and writes an ECDSA P-256 key, a type that even small embedded devices support.
 fn new_key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| cannot_sign(name, &error))?;
     write(folder, name, "key", &key.serialize_pem(), KEY_MODE)?;

@@ -1,7 +1,7 @@
-//! `quorate check`: says whether a node could start with a configuration, without starting it.
+//! `quorate check`: reports whether a node could start with a configuration, without starting it.
 //!
-//! This module has no checks of its own. It runs the start up to its first write, and prints the
-//! result.
+//! This module has no checks of its own. It runs the normal startup sequence up to the first write
+//! and prints the result.
 
 use crate::address::Address;
 use crate::config::{ClusterOptions, Config, Source, shadowed_rules};
@@ -17,8 +17,8 @@ use std::path::Path;
 /// disk, and works while the node runs.
 ///
 /// # Errors
-/// As a start would end with, in the same words. Also if the node would start with a certificate
-/// that other members refuse.
+/// With the same error that a real start would report. Also if the node would start with a
+/// certificate that its peers reject.
 pub fn run(path: &Path) -> Result<(), Failure> {
     let config = Source::read(path)?.checked()?;
     let findings = dry_run(&config)?;
@@ -75,7 +75,7 @@ fn summary(config: &Config, findings: &Findings) -> String {
     out + "A node can start with this.\n"
 }
 
-/// How many nodes may fail while every shard keeps a quorum.
+/// Describes how many nodes may fail while every shard keeps a quorum.
 fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> String {
     if cluster.federation().is_some() {
         return "the cluster tolerates 0 node failures: this architecture does not replicate sessions"
@@ -85,7 +85,7 @@ fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> S
         directory.and_then(|known| known.assignments().values().map(|group| group.replicas.len()).min());
     let (replicas, source) = match assigned {
         Some(replicas) => (replicas, ""),
-        // The configuration of a node that joins does not say how many members the cluster has.
+        // The configuration of a joining node does not give the size of the cluster.
         None if cluster.joins => (cluster.replicas.into(), ", by the configuration"),
         None => (cluster.members.len().min(cluster.replicas.into()), ", by the configuration"),
     };

@@ -17,42 +17,43 @@ pub struct Child {
     pid: u32,
     stdout: Option<Lines<BufReader<ChildStdout>>>,
     stderr: Option<Lines<BufReader<ChildStderr>>>,
-    /// How the process ended.
+    /// Description of the exit status, once the process has exited.
     end: Option<String>,
-    /// Held open, but never written to. The node stops when this pipe is closed, and the system
-    /// closes it however this process ends.
+    /// Held open but never written to. The node stops when this pipe closes, and the OS closes it
+    /// even if this process is killed.
     _stdin: ChildStdin,
 }
 
-/// What a node reports.
+/// An event from a child process.
 #[derive(Debug, PartialEq, Eq)]
 pub enum News {
     /// A line of standard output.
     Said(String),
-    /// A line of its log.
+    /// A log line, read from standard error.
     Logged(String),
-    /// The node has ended in this way, and has nothing more to say.
+    /// The process has exited and all of its output has been read. Describes the exit status.
     Ended(String),
 }
 
 impl Child {
-    /// Starts `program`, which is a `quorate`, with the configuration file `config`.
+    /// Runs `serve` of the `quorate` binary at `program` with the configuration file `config`.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// If the process cannot be spawned.
     pub fn start(program: &Path, config: &Path) -> io::Result<Self> {
         Child::start_by(Command::new(program), config)
     }
 
-    /// Does the same as [`Child::start`], but `command` runs the program by way of another one.
+    /// Like [`Child::start`], but takes a prepared `command`, which may run the binary through a
+    /// wrapper.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// If the process cannot be spawned.
     pub fn start_by(mut command: Command, config: &Path) -> io::Result<Self> {
         command.args(["serve", "--until-stdin-ends", "--config"]).arg(config);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        // Keep Ctrl-C away from the node. It is for the process that the terminal knows, which then
-        // tells its nodes once.
+        // A separate process group keeps the terminal's Ctrl-C from reaching the node. The parent
+        // handles it and signals each node exactly once.
         command.process_group(0).kill_on_drop(true);
         let mut process = command.spawn()?;
         let closed = || io::Error::other("it has ended already");
@@ -66,42 +67,42 @@ impl Child {
         })
     }
 
-    /// The process's number in the system.
+    /// The process ID.
     pub fn pid(&self) -> u32 {
         self.pid
     }
 
-    /// Asks the node to stop.
+    /// Sends SIGTERM to request a graceful shutdown.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// If the signal cannot be sent.
     pub fn terminate(&self) -> io::Result<()> {
         self.signal(Signal::TERM)
     }
 
-    /// Suspends the process if `on`, and resumes it otherwise.
+    /// Suspends the process with SIGSTOP if `on`, and resumes it with SIGCONT otherwise.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// If the signal cannot be sent.
     pub fn pause(&self, on: bool) -> io::Result<()> {
         self.signal(if on { Signal::STOP } else { Signal::CONT })
     }
 
     fn signal(&self, signal: Signal) -> io::Result<()> {
-        // The system gives the process's number to no other process until its end was reported.
+        // The PID cannot be reused before the child is reaped, and `id` returns `None` after that.
         let pid = self.process.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         pid.map_or(Ok(()), |pid| kill_process(pid, signal).map_err(io::Error::from))
     }
 
-    /// Kills the process, whatever it is doing.
+    /// Sends SIGKILL.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// If the signal cannot be sent.
     pub fn kill(&mut self) -> io::Result<()> {
         self.process.start_kill()
     }
 
-    /// The next news of the node. Do not call this again after [`News::Ended`].
+    /// Polls for the next output line or the exit. Must not be called again after [`News::Ended`].
     pub fn poll_news(&mut self, context: &mut Context<'_>) -> Poll<News> {
         if let Poll::Ready(line) = poll_line(&mut self.stdout, context) {
             return Poll::Ready(News::Said(line));
@@ -128,7 +129,7 @@ impl Child {
     }
 }
 
-/// The next line of a pipe. Stays pending after the pipe's end.
+/// Polls for the next line of a pipe. Stays pending after EOF.
 fn poll_line<R>(lines: &mut Option<Lines<BufReader<R>>>, context: &mut Context<'_>) -> Poll<String>
 where
     R: AsyncRead + Unpin,
@@ -136,7 +137,7 @@ where
     let Some(open) = lines else { return Poll::Pending };
     match ready!(Pin::new(open).poll_next_line(context)) {
         Ok(Some(line)) => Poll::Ready(line),
-        // A pipe that cannot be read has ended.
+        // Treat a read error as EOF.
         Ok(None) | Err(_) => {
             *lines = None;
             Poll::Pending

@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line parsing.
 
 mod bench;
 mod makers;
@@ -15,10 +15,10 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// What the command line asks for.
+/// A parsed command for `main` to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Run a cluster on this machine.
+    /// Run a development cluster on this host.
     Dev(DevArgs),
     /// Serve MQTT.
     Serve(ServeArgs),
@@ -26,41 +26,41 @@ pub enum Request {
     Members(MembersArgs),
     /// Edit a password file.
     Passwd(PasswdArgs),
-    /// Print the documented defaults.
+    /// Print the default configuration with its documentation.
     Config {
-        /// Whether to print them as the page of the documentation.
+        /// Whether to print a Markdown reference page instead of TOML.
         markdown: bool,
     },
 }
 
-/// `quorate serve`.
+/// Arguments of `quorate serve`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServeArgs {
     /// The configuration file.
     pub config: Option<PathBuf>,
-    /// The addresses to listen on, as far as they have numbers. If there are any, here or among the
-    /// names, they replace the configured ones.
+    /// The `--listen` values that are IP addresses. If this or `listen_names` is non-empty, the two
+    /// replace the configured listen addresses.
     pub listen: Vec<SocketAddr>,
-    /// Those that have names.
+    /// The `--listen` values that have host names.
     pub listen_names: Vec<Address>,
-    /// The data folder, which replaces the configured one.
+    /// Overrides the configured data directory.
     pub data: Option<PathBuf>,
-    /// Whether to stop when standard input ends.
+    /// Whether to shut down at EOF on standard input.
     pub until_stdin_ends: bool,
 }
 
-/// `quorate dev`.
+/// Arguments of `quorate dev`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DevArgs {
-    /// How many nodes.
+    /// Number of nodes.
     pub nodes: u16,
-    /// The MQTT port of the first node. The other nodes have the ports after it.
+    /// MQTT port of the first node. The other nodes use consecutive ports.
     pub port: u16,
-    /// The folder of all nodes.
+    /// Parent directory for the files of all nodes.
     pub data: PathBuf,
-    /// Whether to restart a node that has ended.
+    /// Whether to restart a node that exits.
     pub restart: bool,
-    /// How the nodes share the work.
+    /// The cluster architecture.
     pub architecture: ArchitectureOption,
 }
 
@@ -76,31 +76,31 @@ impl Default for DevArgs {
     }
 }
 
-/// `quorate members`.
+/// Arguments of `quorate members`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembersArgs {
     /// The configuration file of any member.
     pub config: Option<PathBuf>,
-    /// The change to make. `None` shows the members.
+    /// The membership change to make. `None` lists the members.
     pub change: Option<Change>,
-    /// Whether to wait until all replicas are where they should be.
+    /// Whether to wait until rebalancing has finished.
     pub wait: bool,
 }
 
-/// The longest line of help, in characters, however wide the terminal is.
+/// Maximum width of help text in characters, regardless of the terminal's width.
 const HELP_WIDTH: usize = 100;
-/// The most nodes of a cluster on one machine.
+/// Maximum number of nodes for `quorate dev`.
 const DEV_NODES_MAX: i64 = 16;
-/// The highest port for the first node. The ports above it are for the other nodes, and for the
-/// connections between members.
+/// Maximum port of the first node. Leaves enough higher ports for the other nodes and for the peer
+/// listeners.
 const DEV_PORT_MAX: i64 = 65_000;
 
-/// `quorate passwd`.
+/// Arguments of `quorate passwd`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PasswdArgs {
     /// The password file.
     pub file: PathBuf,
-    /// The user.
+    /// The user name.
     pub user: String,
     /// Whether to read the password from the first line of standard input.
     pub stdin: bool,
@@ -108,8 +108,9 @@ pub struct PasswdArgs {
     pub delete: bool,
 }
 
-/// Parses the arguments of the process. Ends the process after `--help`, `--version`, wrong use
-/// (status 2), and the commands that only make files or text, or ask a node.
+/// Parses the process arguments. Exits after `--help`, `--version` or a usage error (status 2).
+/// Commands that `Request` cannot express, such as `certs` or `bench`, are executed here and then
+/// exit too.
 pub fn parse() -> Request {
     let matches = command().get_matches();
     let carried_out = makers::carry_out(&matches)
@@ -318,8 +319,8 @@ fn request(matches: &ArgMatches) -> Request {
 }
 
 fn members(matches: &ArgMatches) -> MembersArgs {
-    // The subcommand's matches include the global options, wherever those stand on the command
-    // line.
+    // Global options appear in the subcommand's matches, regardless of their position on the
+    // command line.
     let (change, options) = match matches.subcommand() {
         Some((name, matches)) => (Some(change(name, matches)), matches),
         None => (None, matches),

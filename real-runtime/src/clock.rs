@@ -1,40 +1,41 @@
-//! The clocks of a node: the one that gives the core its time, and the wall clock.
+//! The clocks of a node: the monotonic clock that drives the core, and the wall clock.
 
 use broker_core::time::{Instant, WallTime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The longest time that a timer is set for. The system's timers stand still while the machine is
-/// suspended. So a deadline that passed during that time is noticed at most this much late.
+/// Maximum duration of a timer. OS timers do not advance while the host is suspended, so this
+/// bounds how late a deadline that expired during a suspension is noticed.
 const TIMER_MAX: Duration = Duration::from_secs(1);
 
-/// Time since the node started.
+/// A monotonic clock that measures the time since the node started.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: tokio::time::Instant,
-    /// What the system's clock showed at the start, if this clock goes by the system's.
+    /// The initial reading of the suspend-aware OS clock. `None` if tokio's clock is used instead.
     system_start: Option<Duration>,
 }
 
 impl Clock {
-    /// A clock that starts now, at [`Instant::ZERO`]. It goes by the same time as tokio's timers,
-    /// which is simulated in a simulation.
+    /// Creates a clock that starts now, at [`Instant::ZERO`]. It follows tokio's clock, which is
+    /// virtual in simulations.
     pub fn start() -> Self {
         Clock { start: tokio::time::Instant::now(), system_start: None }
     }
 
-    /// The same as [`Clock::start`], but the clock goes on while the machine is suspended, if the
-    /// system has such a clock. So everything expires on time, and a member of a cluster knows that
-    /// the others have not heard from it.
+    /// Like [`Clock::start`], but keeps counting while the host is suspended, if the OS has such a
+    /// clock. Expiry then stays on time, and a resumed cluster member knows how long its peers have
+    /// had no contact with it.
     pub fn start_with_system() -> Self {
         Clock { system_start: system::time(), ..Clock::start() }
     }
 
-    /// The time now.
+    /// The current time.
     pub fn now(&self) -> Instant {
         Instant::ZERO + self.system_passed().unwrap_or_else(|| self.start.elapsed())
     }
 
-    /// `at` as tokio's timers see it, or an earlier time if `at` is far away.
+    /// Converts `at` to a deadline for a tokio timer. A distant deadline may be capped at
+    /// `TIMER_MAX` from now.
     pub fn timer(&self, at: Instant) -> tokio::time::Instant {
         let at = at.saturating_since(Instant::ZERO);
         let Some(passed) = self.system_passed() else { return self.start + at };
@@ -42,8 +43,8 @@ impl Clock {
         if ahead > TIMER_MAX {
             return now + TIMER_MAX;
         }
-        // Timers count whole milliseconds. Rounding to those makes the same deadline the same
-        // moment at each call.
+        // tokio timers have millisecond resolution. Rounding to milliseconds maps the same deadline
+        // to the same instant on every call.
         let suspended = passed.saturating_sub(now - self.start);
         self.start + at.saturating_sub(Duration::from_millis(whole_millis(suspended)))
     }
@@ -63,8 +64,8 @@ fn whole_millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The clock that also counts the time during which the machine is suspended. On these systems, the
-/// clock of std and tokio does not count it. On other systems it does, or no clock is known to.
+/// An OS clock that keeps counting while the host is suspended. On Linux, Android and Apple systems
+/// the clock of std and tokio does not. On other systems it does, or no such clock is known.
 mod system {
     use std::time::Duration;
 
@@ -90,8 +91,8 @@ mod tests {
     use crate::tasks::run;
     use tokio::time::Instant as Timer;
 
-    /// A clock whose machine was suspended after the clock started, and for how long. `None` where
-    /// the system does not tell.
+    /// Returns a clock that behaves as if the host had been suspended, and the duration of the
+    /// suspension. `None` on systems without a suspend-aware clock.
     fn after_a_suspension() -> Option<(Clock, Duration)> {
         let clock = Clock::start_with_system();
         let suspended = clock.system_start? / 2;
@@ -104,8 +105,8 @@ mod tests {
         run(async {
             let Some((clock, suspended)) = after_a_suspension() else { return };
             assert!(clock.now() >= Instant::ZERO + suspended);
-            // What was due during the suspension is due now, to the millisecond. What is due soon
-            // is due soon for the timers too.
+            // A deadline that expired during the suspension fires now, within a millisecond. A near
+            // deadline maps to an equally near timer.
             assert!(clock.timer(Instant::ZERO + suspended) <= Timer::now() + Duration::from_millis(1));
             let soon = Duration::from_millis(200);
             let ahead = clock.timer(clock.now() + soon).saturating_duration_since(Timer::now());

@@ -1,4 +1,4 @@
-//! The data folder: the core's [`Disk`] over real files, for one process at a time.
+//! Implements the core's [`Disk`] on a real data directory, which is locked to one process.
 
 mod handles;
 
@@ -12,42 +12,41 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Sender};
 use std::thread;
 
-/// Bytes written by one call when a file is created.
+/// Chunk size for zero-filling a new file.
 const ZEROS_BYTES: usize = 1 << 20;
 
-/// A file from this size on takes the system time to give back.
+/// Minimum file size at which freeing the file's blocks is slow enough to move to another thread.
 const LARGE_BYTES: u64 = 1 << 20;
-/// With more room than this, nobody waits for what a file gives back.
+/// Free disk space above which the blocks of a removed file need not be freed immediately.
 const AMPLE_BYTES: u64 = 4 << 30;
 
-/// A folder of files, locked against other processes for as long as this value lives.
+/// A directory of files, locked against other processes until this value is dropped.
 #[derive(Debug)]
 pub struct FileDisk {
     folder: PathBuf,
-    /// The folder itself, kept open to sync the names in it. `None` before the first change.
+    /// The directory itself, kept open for fsync. `None` until `hold` is called.
     folder_file: Option<File>,
     open: Handles,
-    /// `None` while the folder does not exist.
+    /// `None` while the directory does not exist.
     lock: Option<FolderLock>,
-    /// Files that have lost their name, to a thread that closes them. Only then the system gives
-    /// back what they take, and with a large one that lasts for tens of milliseconds.
+    /// Sends unlinked files to a background thread that closes them. The OS frees a file's blocks
+    /// on the last close, which takes tens of milliseconds for a large file.
     closing: Option<Sender<File>>,
 }
 
 impl FileDisk {
-    /// Opens `folder` and locks it. If the folder does not exist, creates it, readable by its owner
-    /// only.
+    /// Opens and locks `folder`. Creates it with mode 0700 if it does not exist.
     ///
     /// # Errors
-    /// If another process holds the lock, or the system refuses the folder.
+    /// If another process holds the lock, or the directory cannot be created, opened or locked.
     pub fn open(folder: &Path) -> Result<FileDisk, FolderError> {
         let mut disk = FileDisk::look(folder)?;
         disk.hold()?;
         Ok(disk)
     }
 
-    /// Does the same as [`FileDisk::open`], but leaves the folder as it is. The folder is created
-    /// or changed only by [`FileDisk::hold`], or by the first call that changes something.
+    /// Like [`FileDisk::open`], but does not modify the directory. It is only created or modified
+    /// by [`FileDisk::hold`] or by the first mutating call.
     ///
     /// # Errors
     /// As [`FileDisk::open`].
@@ -55,7 +54,7 @@ impl FileDisk {
         Self::look_with(folder, FolderLock::look)
     }
 
-    /// Does the same as [`FileDisk::look`], but does not keep other processes out. For reading only.
+    /// Like [`FileDisk::look`], but does not take the lock. For read-only use.
     #[cfg(not(madsim))]
     pub(crate) fn look_without_lock(folder: &Path) -> Result<FileDisk, FolderError> {
         Self::look_with(folder, |folder| Ok(FolderLock::not_held(folder)))
@@ -70,7 +69,8 @@ impl FileDisk {
         Ok(FileDisk { folder, folder_file: None, open, lock, closing: None })
     }
 
-    /// Claims the folder for this process, and leaves this process's number there for others.
+    /// Prepares the directory for writing: creates and locks it if necessary, and writes this
+    /// process's PID to the lock file.
     ///
     /// # Errors
     /// As [`FileDisk::open`].
@@ -90,12 +90,12 @@ impl FileDisk {
         Ok(())
     }
 
-    /// The folder.
+    /// The path of the directory.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Claims the folder. Must be called before anything is changed.
+    /// Calls `hold` and maps its error to a `DiskError`. Must precede every modification.
     fn hold_for(&mut self, call: &'static str, name: &str) -> Result<(), DiskError> {
         self.hold().map_err(|error| {
             let (file, reason) = (name.to_owned(), error.to_string());
@@ -103,19 +103,21 @@ impl FileDisk {
         })
     }
 
-    /// The file `name`, if it may be closed by another thread when it has lost its name: where there
-    /// is little room, whoever has it removed wants to see at once that there is more.
+    /// Opens the file `name` before it is unlinked, so that the slow final close can run in the
+    /// background. Returns `None` if the file is small, or if disk space is low: the caller then
+    /// needs the space to be free as soon as `remove` returns.
     fn opened_to_close_later(&mut self, name: &str) -> Option<File> {
         let file = File::open(self.folder.join(name)).ok()?;
         let is_small = file.metadata().ok()?.len() < LARGE_BYTES;
         (!is_small && self.free_bytes()? > AMPLE_BYTES).then_some(file)
     }
 
-    /// Has another thread close a file. If there is none, it is closed here.
+    /// Closes `file` on a background thread, or on this one if that thread could not be spawned.
     fn close_later(&mut self, file: File) {
         let closing = self.closing.get_or_insert_with(|| {
             let (closing, files) = mpsc::channel::<File>();
-            // Without a thread nobody receives, and the file comes back to be closed.
+            // If spawning fails, the receiver is dropped, so `send` fails and the file is closed
+            // here.
             let _ =
                 thread::Builder::new().name("close".into()).spawn(move || files.into_iter().for_each(drop));
             closing
@@ -137,7 +139,8 @@ impl Disk for FileDisk {
             }
             for entry in self.folder.read_dir()? {
                 let entry = entry?;
-                // Skip names that are not UTF-8, and whatever is not a file: they are not ours.
+                // Skip non-UTF-8 names and anything but regular files: the broker did not create
+                // them.
                 match entry.file_name().into_string() {
                     Ok(name) if name != lock::NAME && entry.file_type()?.is_file() => names.push(name),
                     _ => {}
@@ -155,8 +158,8 @@ impl Disk for FileDisk {
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path);
         let file = file.map_err(|error| failed("create", name, &error))?;
         if let Err(error) = write_zeros(&file, len) {
-            // Remove the incomplete file, because it takes space that is needed. If that fails too,
-            // the first error says more.
+            // Remove the incomplete file to free its space. If that fails too, report the original
+            // error, which is more informative.
             let _ = std::fs::remove_file(&path);
             return Err(failed("create", name, &error));
         }
@@ -215,14 +218,14 @@ impl Disk for FileDisk {
     }
 
     fn free_bytes(&mut self) -> Option<u64> {
-        // If the folder is gone, or the file system does not tell, the next call that needs room
-        // reports it.
+        // Ignore errors, such as a missing directory or an unsupported file system. A real problem
+        // is reported by the next call that needs disk space.
         let found = rustix::fs::statvfs(&self.folder).ok()?;
         found.f_bavail.checked_mul(found.f_frsize)
     }
 }
 
-/// Creates `folder` and all missing folders above it, durably.
+/// Creates `folder` and its missing ancestors, and fsyncs the parent of each.
 fn create_folder(folder: &Path) -> io::Result<()> {
     if folder.is_dir() {
         return Ok(());

@@ -1,9 +1,9 @@
-//! How a command ends when it cannot go on: one sentence, and an exit status.
+//! The fatal error of a command: a message and an exit status.
 
 use std::fmt;
 use std::io::{self, Write as _};
 
-/// Why a command ends, as one sentence that says what is wrong and what to do.
+/// A fatal error. Its message is one sentence that states the problem and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     kind: Kind,
@@ -17,12 +17,12 @@ enum Kind {
 }
 
 impl Failure {
-    /// The command line or the configuration asks for something that cannot be: exit status 2.
+    /// An invalid command line or configuration: exit status 2.
     pub fn usage(sentence: impl Into<String>) -> Self {
         Failure { kind: Kind::Usage, sentence: sentence.into() }
     }
 
-    /// The machine, the data or the network does not allow it: exit status 1.
+    /// A failure caused by the host, the data or the network: exit status 1.
     pub fn run(sentence: impl Into<String>) -> Self {
         Failure { kind: Kind::Run, sentence: sentence.into() }
     }
@@ -35,9 +35,9 @@ impl Failure {
         }
     }
 
-    /// Writes the sentence to standard error and ends the process.
+    /// Writes the message to standard error and exits the process.
     pub fn end(&self) -> ! {
-        // If nobody reads it, the exit status still tells.
+        // If standard error is closed, the exit status still reports the failure.
         let _ = writeln!(io::stderr(), "quorate: {self}");
         std::process::exit(i32::from(self.status()))
     }

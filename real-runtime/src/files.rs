@@ -1,29 +1,29 @@
-//! Divides the files that this process may open. Every connection takes one, and so does every file
-//! of the log.
+//! Splits the file descriptor limit between the node and its clients. Every connection and every
+//! open WAL file uses one descriptor.
 
-/// Files that a node needs for itself when it stands alone: for its log, its listeners, its
-/// runtime, and standard input and output.
+/// Descriptors reserved for a standalone node: WAL, listeners, tokio runtime and standard streams.
 const OWN: u64 = 40;
-/// Files that a member needs in addition: for links with other members, links that are being made,
-/// and operators.
+/// Additional descriptors reserved for a cluster member: peer links, peer handshakes in progress,
+/// and admin connections.
 const OF_MEMBER: u64 = 120;
-/// Connections beyond those that are served. They are accepted only to tell their clients so.
+/// Descriptors for connections over the limit, which are accepted only to send the client a
+/// refusal.
 const TO_REFUSE: u64 = 64;
 
-/// How many files clients may take.
+/// The number of file descriptors available for client connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientFiles {
-    /// Connections that are served.
+    /// Maximum number of connections that are served.
     pub served: u32,
-    /// Connections that are held while their clients are refused.
+    /// Maximum number of additional connections held open while they are refused.
     pub refused: u32,
 }
 
 impl ClientFiles {
-    /// The clients' share when the process may open `files` files.
+    /// Computes the clients' share of a limit of `files` descriptors.
     pub fn of(files: u64, is_member: bool) -> Self {
         let own = if is_member { OWN + OF_MEMBER } else { OWN };
-        // If there are few files, the node and its clients each get a part.
+        // With a low limit, cap the node's reserve so that clients get at least a quarter.
         let left = files - own.min(files / 4 * 3);
         let refused = TO_REFUSE.min(left / 4);
         let narrow = |files| u32::try_from(files).unwrap_or(u32::MAX);

@@ -1,4 +1,4 @@
-//! `quorate health`: says whether a node can serve clients, for those who start and restart it.
+//! `quorate health`: a readiness probe for service managers and container runtimes.
 
 use crate::failure::Failure;
 use crate::monitoring::client::{Answer, Client};
@@ -8,21 +8,21 @@ use std::io::{self, Write as _};
 use std::time::Duration;
 use tokio::runtime::Builder;
 
-/// A node that takes longer to answer cannot serve clients either.
+/// Request timeout. A node that takes longer to respond cannot serve clients either.
 const PATIENCE: Duration = Duration::from_millis(2_500);
 
-/// Asks the node of `client`, and prints `ready` if it can serve clients.
+/// Requests `/ready` through `client`, and prints `ready` if the node can serve clients.
 ///
 /// # Errors
-/// If it cannot, or does not answer: says why. The exit status is then 1, the only one that Docker
-/// knows for this.
+/// If the node is not ready or does not respond. The exit status is then 1, the only failure status
+/// that Docker defines for health checks.
 pub(crate) fn run(client: &Client) -> Result<(), Failure> {
     let runtime = Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
     let answer = runtime.block_on(client.get("/ready", PATIENCE));
-    // The look-up of a name may still go on. Nobody needs its result.
+    // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
     match answer.and_then(|answer| judge(&client.address(), &answer)) {
         Ok(()) => writeln!(io::stdout(), "ready")

@@ -1,10 +1,10 @@
-//! `quorate import-acl`: converts mosquitto's access file to `[[acl]]` rules.
+//! `quorate import-acl`: converts a mosquitto ACL file to `[[acl]]` rules.
 //!
-//! Mosquitto checks the denials of a user first, then what the user may do, then the patterns for
-//! everybody, again denials first. In Quorate the first rule that matches decides, so the rules are
-//! written in that order.
+//! Mosquitto checks a user's denials first, then the user's grants, then the patterns that apply to
+//! all clients, again denials first. In Quorate the first matching rule wins, so the rules are
+//! emitted in that order.
 //!
-//! No line is left out. A line that cannot be converted with the same meaning fails the import,
+//! No line is skipped. A line that cannot be converted with the same meaning fails the import,
 //! because a missing denial would grant access.
 
 use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
@@ -15,10 +15,11 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// The largest file that is read as an access file, in bytes.
+/// Maximum size of the ACL file in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// Prints the rules of the file at `path`. Comments in the output say what differs from mosquitto.
+/// Converts the ACL file at `path` and prints the rules. Comments in the output point out
+/// differences from mosquitto.
 ///
 /// # Errors
 /// If the file cannot be read, or has a line that is invalid or cannot be converted.
@@ -32,28 +33,29 @@ pub fn run(path: &Path) -> Result<(), Failure> {
         .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
 }
 
-/// Converts the text of an access file to rules.
+/// Converts the contents of an ACL file to `[[acl]]` rules in TOML.
 ///
 /// # Errors
-/// Names the first line that is invalid or cannot be converted, and says why.
+/// If a line is invalid or cannot be converted. The message gives the first such line's number and
+/// the reason.
 pub fn import(text: &str) -> Result<String, String> {
     let mut file = AclFile::default();
     for (line, number) in text.lines().zip(1..) {
-        // Other white space is part of a name or topic for mosquitto.
+        // Trim ASCII only: mosquitto treats other whitespace as part of a name or topic.
         let line = line.trim_ascii();
         file.add(line).map_err(|why| format!("{number}: {why}"))?;
     }
     Ok(file.to_toml())
 }
 
-/// The lines that were read so far.
+/// Parser state for an ACL file.
 #[derive(Default)]
 struct AclFile<'a> {
     /// The name in the last `user` line. Topics before the first one are for anonymous clients.
     user: Option<&'a str>,
     /// The order in which users first appear.
     ranks: BTreeMap<Option<&'a str>, usize>,
-    /// Each rule with the rank of its user. Patterns come last.
+    /// Each rule with the rank of its user. Patterns have the highest rank, so they sort last.
     rules: Vec<(usize, AclRule)>,
 }
 
@@ -138,7 +140,7 @@ impl<'a> AclFile<'a> {
     }
 }
 
-/// The rule for `[read|write|readwrite|deny] TOPIC`.
+/// Parses `[read|write|readwrite|deny] TOPIC` into a rule.
 fn rule(user: Option<&str>, value: &str) -> Result<AclRule, String> {
     let (word, filter) = value.split_once([' ', '\t']).unwrap_or(("readwrite", value));
     let (access, action) = match word {
@@ -165,7 +167,7 @@ mod tests {
     use broker_core::auth::Action;
     use broker_core::topic::TopicName;
 
-    /// What the client `c1` may do with `topic` after an import of `file`: "r", "w", "rw" or "".
+    /// The permissions of client `c1` on `topic` after importing `file`: "r", "w", "rw" or "".
     fn rights(file: &str, user: Option<&str>, topic: &str) -> String {
         let text = import(file).expect("a good file");
         let config: Config = toml::from_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));

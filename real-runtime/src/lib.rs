@@ -1,5 +1,5 @@
-//! Runs the core on real sockets and a real disk, and has the commands of the `quorate` binary. The
-//! core makes all decisions.
+//! Drives the sans-IO core with real sockets and a real disk, and implements the commands of the
+//! `quorate` binary. All broker logic is in the core.
 //!
 //! The asynchronous code runs on tokio. It also runs unchanged under simulated networks and clocks:
 //! see [`attend`] and [`net`].
@@ -29,8 +29,8 @@ mod tasks;
 pub mod text_file;
 mod webhook_url;
 
-// These modules deal with the process: its commands, its signals, its limits. A simulation has none
-// of them.
+// These modules deal with the OS process (commands, signals, resource limits) and are not built for
+// simulations.
 #[cfg(not(madsim))]
 mod alerts;
 #[cfg(not(madsim))]

@@ -1,4 +1,4 @@
-//! A lock on a folder, which lets one process at a time use it.
+//! An exclusive inter-process lock on a directory.
 
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
@@ -8,36 +8,36 @@ use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// The file that is locked. It holds the number of the process that locked it.
+/// Name of the lock file, which contains the PID of the holder.
 pub const NAME: &str = "lock";
 
-/// Keeps other processes from using a folder for as long as this value lives.
+/// Keeps other processes from using a directory until this value is dropped.
 #[derive(Debug)]
 pub struct FolderLock {
     folder: PathBuf,
-    /// The locked file. The system releases the lock when the process ends, however it ends. `None`
-    /// while the folder has no such file.
+    /// The lock file. The OS releases the lock when the process exits, even if it crashes. `None`
+    /// while the directory has no lock file.
     file: Option<File>,
     is_signed: bool,
 }
 
-/// Why a data folder cannot be used.
+/// The reason why a data directory cannot be used.
 #[derive(Debug)]
 pub enum FolderError {
-    /// Another process uses it.
+    /// Another process is using the directory.
     InUse {
-        /// The folder.
+        /// The directory.
         folder: PathBuf,
-        /// The process, if it left its number.
+        /// The PID of that process, if known.
         process: Option<u32>,
     },
-    /// The system refuses it.
+    /// A file system operation on the directory failed.
     Unusable {
-        /// The folder.
+        /// The directory.
         folder: PathBuf,
-        /// What failed.
+        /// The failed operation, as a phrase such as "cannot be created".
         what: &'static str,
-        /// Why.
+        /// The underlying error.
         error: io::Error,
     },
 }
@@ -46,39 +46,41 @@ impl FolderLock {
     /// Locks `folder`, which must exist, for this process.
     ///
     /// # Errors
-    /// If another process holds the lock, or the system refuses it.
+    /// If another process holds the lock, or the lock file cannot be accessed.
     pub fn take(folder: &Path) -> Result<FolderLock, FolderError> {
         let mut lock = FolderLock::look(folder)?;
         lock.sign()?;
         Ok(lock)
     }
 
-    /// Does the same as [`FolderLock::take`], but does not change a byte of the folder before
-    /// [`FolderLock::sign`].
+    /// Like [`FolderLock::take`], but only locks an existing lock file and writes nothing until
+    /// [`FolderLock::sign`] is called.
     ///
     /// # Errors
     /// As [`FolderLock::take`].
     pub fn look(folder: &Path) -> Result<FolderLock, FolderError> {
         let file = match OpenOptions::new().read(true).write(true).open(folder.join(NAME)) {
             Ok(file) => Some(locked(folder, file)?),
-            // Every process that uses a folder makes the file first, so nobody uses this one.
+            // Every process creates the lock file before using a directory, so this one is unused.
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(unusable(folder, error)),
         };
         Ok(FolderLock { folder: folder.to_owned(), file, is_signed: false })
     }
 
-    /// Locks nothing. [`FolderLock::sign`] then fails if any process has ever used the folder.
+    /// Returns an unlocked value. [`FolderLock::sign`] then fails if any process has ever used the
+    /// directory.
     #[cfg(not(madsim))]
     pub(crate) fn not_held(folder: &Path) -> FolderLock {
         FolderLock { folder: folder.to_owned(), file: None, is_signed: false }
     }
 
-    /// Writes the number of this process to the folder, so that processes that are refused can name
-    /// it. Nothing else in the folder may be changed before this call.
+    /// Writes this process's PID to the lock file, so that other processes can report who holds the
+    /// lock. Must be called before anything else in the directory is modified.
     ///
     /// # Errors
-    /// If another process has used the folder since [`FolderLock::look`], or the system refuses it.
+    /// If another process has used the directory since [`FolderLock::look`], or the lock file
+    /// cannot be written.
     pub fn sign(&mut self) -> Result<(), FolderError> {
         if self.is_signed {
             return Ok(());
@@ -86,8 +88,8 @@ impl FolderLock {
         let folder = &self.folder;
         if self.file.is_none() {
             let mut options = OpenOptions::new();
-            // If another process has made the file by now, what was read of the folder may be out
-            // of date.
+            // If another process has created the file in the meantime, anything read from the
+            // directory so far may be stale.
             options.read(true).write(true).create_new(true).mode(0o600);
             self.file = match options.open(folder.join(NAME)) {
                 Ok(file) => Some(locked(folder, file)?),
@@ -97,8 +99,7 @@ impl FolderLock {
         }
         let file = self.file.as_ref().expect("it was just made");
         match leave_number(file) {
-            // The number only helps others. That the disk is full is no reason to refuse the
-            // folder.
+            // The PID is only informational, so a full disk is not an error here.
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
             written => written.map_err(|error| unusable(folder, error))?,
         }
@@ -114,13 +115,13 @@ fn locked(folder: &Path, mut file: File) -> Result<File, FolderError> {
         Err(TryLockError::WouldBlock) => {
             let mut holder = String::new();
             let process = file.read_to_string(&mut holder).ok().and_then(|_| holder.trim().parse().ok());
-            // Until the new holder signs the file, it names the previous one.
+            // The file holds the previous holder's PID until the new holder overwrites it.
             Err(in_use(folder, process.filter(|process| is_there(*process))))
         }
     }
 }
 
-/// Writes over the number of the previous process, because a full disk may have no other room.
+/// Overwrites the previous PID in place, which needs no new block on a full disk.
 fn leave_number(file: &File) -> io::Result<()> {
     let number = format!("{}\n", std::process::id());
     file.write_all_at(number.as_bytes(), 0)?;
@@ -129,7 +130,8 @@ fn leave_number(file: &File) -> io::Result<()> {
 
 fn is_there(process: u32) -> bool {
     let process = i32::try_from(process).ok().and_then(Pid::from_raw);
-    // A process that this user may not signal exists too.
+    // Only `ESRCH` means that the process is gone. With `EPERM` it exists but belongs to another
+    // user.
     process.is_some_and(|process| test_kill_process(process) != Err(Errno::SRCH))
 }
 

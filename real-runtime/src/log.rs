@@ -1,4 +1,4 @@
-//! Log lines on standard error, and the core's events as log lines.
+//! Logging to standard error, including the translation of core events into log lines.
 
 mod lines;
 mod recent;
@@ -18,17 +18,16 @@ use std::io;
 use tracing::{debug, error, info, trace, warn};
 use troubles::Troubles;
 
-/// Events that happen again and again are logged once in this time.
+/// Minimum interval between log lines for a recurring event.
 const LINE_EVERY: Duration = Duration::from_secs(1);
 /// How many bytes of an undelivered message's payload are logged.
 const BEGINNING_BYTES: usize = 32;
-/// Problems that only an operator can solve are logged once in this time.
+/// Minimum interval between log lines for a persistent problem that needs an operator.
 const MISTAKE_EVERY: Duration = Duration::from_secs(10);
 
-/// Logs the core's events. Events that one client can cause as often as it likes are below the
-/// default level, or are logged only once in a while. Text that a client chose (its identifier,
-/// topics) is logged as a string with quotes and escapes, so that it cannot pass for a line of
-/// ours.
+/// Logs the core's events. Events that a client can trigger at will are rate-limited or logged
+/// below the default level. Client-supplied text (identifiers, topics) is quoted and escaped to
+/// prevent log injection.
 #[derive(Debug)]
 pub struct EventLog {
     limits: Seldom<&'static str>,
@@ -41,11 +40,11 @@ pub struct EventLog {
     has_no_room: bool,
 }
 
-/// Lets a line of each kind through once in a while.
+/// A rate limiter that allows one log line per key and interval.
 #[derive(Debug)]
 pub(crate) struct Seldom<K> {
     every: Duration,
-    /// When the last line was written, and how many were left out since.
+    /// For each key, the time of the last line and the number of lines suppressed since.
     lines: BTreeMap<K, (Instant, u64)>,
 }
 
@@ -66,7 +65,7 @@ impl Default for EventLog {
 }
 
 impl EventLog {
-    /// Writes `event`, which happened at `now`.
+    /// Logs `event`, which happened at `now`.
     pub fn write(&mut self, now: Instant, event: &Event) {
         match event {
             Event::Recovered { entries, last, sessions, messages } => {
@@ -89,7 +88,7 @@ impl EventLog {
                 );
             }
             Event::ClientTrouble { conn, who, trouble, code, why } => {
-                // The log already says that the disk has no room, and what that means.
+                // The `disk_full` line has already explained these refusals.
                 if self.has_no_room && *code == ReasonCode::QuotaExceeded.code() {
                     return;
                 }
@@ -294,7 +293,7 @@ impl EventLog {
         }
     }
 
-    /// Logs that the system refuses to accept the connections of `whose`, such as clients.
+    /// Logs a failed `accept`, rate-limited. `whose` names the listener, for example "clients".
     pub(crate) fn cannot_accept(&mut self, now: Instant, whose: &'static str, error: &io::Error) {
         if let Some(unwritten) = self.accepts.admit(now, whose) {
             error!(
@@ -304,7 +303,7 @@ impl EventLog {
         }
     }
 
-    /// Writes why a connection ended before it was served.
+    /// Logs, rate-limited, why a connection ended before it was handed to the core.
     pub(crate) fn unserved(&mut self, now: Instant, unserved: &Unserved) {
         let (peer, why) = (unserved.peer.to_string(), &*unserved.why);
         if let Some(unwritten) = self.troubles.admit(now, Trouble::Refused, &peer, "", "", why) {
@@ -315,8 +314,8 @@ impl EventLog {
         }
     }
 
-    /// Logs that `client` reached `limit` at `now`. `client` is its identifier, or where it comes
-    /// from.
+    /// Logs that `client` reached `limit` at `now`. `client` is a client identifier or a peer
+    /// address.
     pub fn limit_reached(&mut self, now: Instant, limit: &'static str, client: &str) {
         if let Some(unwritten) = self.limits.admit(now, limit) {
             warn!(
@@ -328,13 +327,13 @@ impl EventLog {
 }
 
 impl<K: Ord> Seldom<K> {
-    /// One line of each kind in `every`.
+    /// Creates a limiter that allows one line per key in each interval `every`.
     pub(crate) fn every(every: Duration) -> Self {
         Seldom { every, lines: BTreeMap::new() }
     }
 
-    /// Whether to write a line of this kind. If so, returns how many were left out since the last
-    /// one.
+    /// Returns `None` if a line for `kind` must be suppressed. Otherwise returns the number of
+    /// lines suppressed since the last one.
     pub(crate) fn admit(&mut self, now: Instant, kind: K) -> Option<u64> {
         match self.lines.get_mut(&kind) {
             Some((at, unwritten)) if now.saturating_since(*at) < self.every => {

@@ -1,5 +1,5 @@
-//! How much memory this process uses, and how much it may use. When it comes near its bound, the
-//! core is told so, and sheds load in a [documented order](broker_core::face::Memory).
+//! Monitors the memory usage of this process. When usage approaches the limit, the core is notified
+//! and sheds load in a [documented order](broker_core::face::Memory).
 
 use crate::monitoring::machine::memory_bytes;
 use crate::net::Stream;
@@ -10,15 +10,15 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often to look while memory may soon be short.
+/// Shortest polling interval, used near the memory limit.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How often to look at the least. An idle node wakes up for nothing else.
+/// Longest polling interval. It is long because an idle node has no other reason to wake up.
 const LOOK_LEAST: Duration = Duration::from_secs(1);
-/// More than clients can fill in a second, in bytes.
+/// Assumed upper bound on memory growth, in bytes per second.
 const GROWTH_MOST: u64 = 4 << 30;
 
-/// The memory that this process may use, in bytes: `configured_mib`, or three quarters of what the
-/// machine or its container has if that is 0. `None` if the system does not tell.
+/// The memory limit in bytes: `configured_mib`, or if that is 0, three quarters of the host's
+/// memory or the cgroup limit, whichever is lower. `None` if neither can be determined.
 pub fn bound(configured_mib: u32) -> Option<u64> {
     if configured_mib > 0 {
         return Some(u64::from(configured_mib) << 20);
@@ -27,7 +27,7 @@ pub fn bound(configured_mib: u32) -> Option<u64> {
     Some(there / 4 * 3)
 }
 
-/// The memory of the machine.
+/// Total physical memory of the host, in bytes.
 fn machine_bytes() -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
@@ -35,18 +35,18 @@ fn machine_bytes() -> Option<u64> {
     Some(kib << 10)
 }
 
-/// The least that a control group of this process allows, or any above it.
+/// The lowest `memory.max` of this process's cgroup and its ancestors.
 fn container_bytes(root: &Path) -> Option<u64> {
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
     let own = groups.lines().find_map(|line| line.strip_prefix("0::/"))?;
     let top = root.join("sys/fs/cgroup");
     let folders = Path::new(own).ancestors().map(|group| top.join(group));
-    // A group without a bound says "max".
+    // An unlimited cgroup contains "max", which fails to parse and is skipped.
     folders.filter_map(|folder| fs::read_to_string(folder.join("memory.max")).ok()?.trim().parse().ok()).min()
 }
 
-/// What `used` of `bound` means. What was short becomes ample only when a good part is free, so
-/// that the answer does not change all the time.
+/// Classifies the memory pressure, with hysteresis to prevent flapping: `Short` begins at 90% of
+/// `bound` and ends below 80%, and `Full` begins at 100% and ends below 95%.
 fn judge(used: u64, bound: u64, before: Memory) -> Memory {
     let percent = |part: u64| bound / 100 * part;
     match before {
@@ -58,13 +58,14 @@ fn judge(used: u64, bound: u64, before: Memory) -> Memory {
     }
 }
 
-/// How long to wait before the next look: memory must not come from ample to full meanwhile.
+/// The delay until the next poll, chosen so that usage cannot go from `Ample` to `Full` in between.
 fn pause(used: u64, bound: u64) -> Duration {
     let room = (bound / 100 * 90).saturating_sub(used);
     Duration::from_millis(room / (GROWTH_MOST / 1_000)).clamp(LOOK_EVERY, LOOK_LEAST)
 }
 
-/// Looks at the memory again and again, and tells the node.
+/// Polls the memory usage and reports the pressure to `node`. Returns only if the usage cannot be
+/// read.
 pub async fn watch<S: Stream>(node: SharedNode<S>, bound: u64) {
     let mut memory = Memory::Ample;
     loop {

@@ -6,13 +6,14 @@ use crate::failure::Failure;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Stdin, Write as _};
 
-/// The longest password that MQTT can carry, in bytes.
+/// Maximum length of an MQTT password, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 65_535;
 
-/// Carries out `args`.
+/// Sets the user's password, or removes the user if `args.delete` is set.
 ///
 /// # Errors
-/// If the password cannot be read, or the file cannot be read or replaced; it is then unchanged.
+/// If the password cannot be read, or the file cannot be read or replaced. The file is then
+/// unchanged.
 pub fn run(args: &PasswdArgs) -> Result<(), Failure> {
     if args.delete {
         return Passwords::delete(&args.file, &args.user).map_err(|error| failure(&error));
@@ -20,7 +21,7 @@ pub fn run(args: &PasswdArgs) -> Result<(), Failure> {
     Passwords::set(&args.file, &args.user, &new_password(args)?).map_err(|error| failure(&error))
 }
 
-/// Sets a password with which the user can log in by SCRAM-SHA-256 too.
+/// Sets a password in a format that also allows SCRAM-SHA-256 authentication.
 ///
 /// # Errors
 /// As [`run`].
@@ -93,8 +94,8 @@ fn read_line(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
 
 /// Turns off the terminal's echo until this value is dropped.
 ///
-/// Signals from the keyboard are off as well, because a signal would end the process and leave the
-/// terminal without echo. An empty line ends the command instead.
+/// Keyboard signals are disabled too, because a signal would kill the process and leave echo turned
+/// off. The user can abort by entering an empty password instead.
 struct Silence<'a> {
     terminal: &'a Stdin,
     before: Termios,

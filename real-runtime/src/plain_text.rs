@@ -1,16 +1,15 @@
-//! Text that others chose, such as client identifiers, made safe to print on a terminal.
+//! Escapes untrusted text, such as client identifiers, so that it is safe to print on a terminal.
 
 use std::borrow::Cow;
 
-/// `text` with every character that could do more than stand in its place written as an escape,
-/// such as `\u{1b}`: control characters, marks that change the direction of writing or join with
-/// their neighbours, and characters that cannot be seen.
+/// Replaces control characters, bidirectional and combining marks, and invisible characters in
+/// `text` with escapes such as `\u{1b}`.
 pub(crate) fn plain(text: &str) -> Cow<'_, str> {
     escape(text, |shown, character| shown.extend(character.escape_unicode()))
 }
 
-/// The compact JSON text `json` with the same characters as in [`plain`] written as JSON escapes, such
-/// as `\u009b`. It parses to the same value.
+/// Escapes the same characters as [`plain`] in the compact JSON text `json`, using JSON escapes
+/// such as `\u009b`. The result parses to the same value.
 pub(crate) fn plain_json(json: &str) -> Cow<'_, str> {
     escape(json, |shown, character| {
         shown.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
@@ -30,7 +29,7 @@ fn escape(text: &str, write_escape: impl Fn(&mut String, char)) -> Cow<'_, str> 
     }
 }
 
-/// Whether `character` is printed as itself, by the tables of the standard library.
+/// Whether `character` is printable according to the standard library's Unicode tables.
 fn is_plain(character: char) -> bool {
     matches!(character, ' '..='~') || character.escape_debug().len() == 1
 }

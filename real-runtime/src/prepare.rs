@@ -1,8 +1,8 @@
-//! `quorate prepare`: makes a folder for each node of an encrypted cluster, ready to be copied to its
-//! machine.
+//! `quorate prepare`: generates a directory for each node of a TLS-encrypted cluster, ready to be
+//! copied to the node's host.
 //!
 //! ```text
-//! DIR/certs/     the authority, and the certificates of all nodes
+//! DIR/certs/     the CA and the certificates of all nodes
 //! DIR/node-1/    quorate.toml, node.crt, node.key, ca.crt, cluster-secret, passwords, monitoring-token
 //! DIR/node-2/    ...
 //! ```
@@ -23,25 +23,25 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-/// Where nodes listen.
+/// The ports on which a node listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ports {
-    /// For clients with TLS.
+    /// The port for MQTT over TLS.
     pub(crate) clients: u16,
     pub(crate) members: u16,
     pub(crate) monitoring: u16,
 }
 
-/// The usual ports.
+/// The default ports.
 pub(crate) const PORTS: Ports = Ports { clients: 8883, members: 7001, monitoring: MONITORING_PORT };
 
-/// With fewer nodes the cluster stops as soon as one of them fails.
+/// Minimum cluster size. A smaller cluster loses its quorum when one node fails.
 const NODES_LEAST: usize = 3;
-/// The file with the token of the dashboard.
+/// Name of the file that holds the dashboard's access token.
 pub(crate) const TOKEN: &str = "monitoring-token";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The access list of a cluster for which none is given.
+/// The default access rules, used if no rules file is given.
 const RULES: &str = "\
 # Each user may publish and read below its own name, and read what is below `public`. Other rules:
 # `[[acl]]` in `quorate config`. After a change copy them to all nodes, and send each process SIGHUP.
@@ -56,24 +56,24 @@ action = \"subscribe\"
 filter = \"public/#\"
 ";
 
-/// `quorate prepare`.
+/// Arguments of `quorate prepare`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PrepareArgs {
-    /// The folder for all of them.
+    /// The output directory.
     pub folder: PathBuf,
-    /// The address of each node's machine.
+    /// The host of each node.
     pub addresses: Vec<Host>,
-    /// The users.
+    /// The password file to copy to each node.
     pub passwords: PathBuf,
     /// A file with `[[acl]]` rules.
     pub rules: Option<PathBuf>,
 }
 
-/// Carries out `args`. The replica count is 5 for five or more nodes, and otherwise 3.
+/// Generates the node directories. The replica count is 5 for five or more nodes, and 3 otherwise.
 ///
 /// # Errors
-/// If a file cannot be read or written, or the folder already has a cluster. Wrong input is found
-/// before anything is written.
+/// If a file cannot be read or written, or the directory already contains a cluster. The input is
+/// validated before anything is written.
 pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
     run_with_replicas(args, None)
 }
@@ -140,7 +140,7 @@ pub(crate) fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Res
             ("cluster-secret", format!("{secret}\n")),
             ("passwords", passwords.clone()),
             (TOKEN, format!("{token}\n")),
-            // The last one: without it the folder is seen to be unfinished.
+            // Written last, so that an incomplete directory can be recognized by its absence.
             ("quorate.toml", text),
         ];
         for (file, text) in files {
@@ -163,7 +163,8 @@ fn read(path: &Path, remedy: &str) -> Result<String, Failure> {
         .map_err(|error| Failure::run(format!("cannot read {}: {error}; {remedy}", path.display())))
 }
 
-/// The configuration of a node up to its members, which are the last option of its last section.
+/// Renders a node's configuration. The text ends inside the `[cluster]` section, so that the caller
+/// can append `members`.
 pub(crate) fn node_text(host: &Host, ports: Ports, number: u32, cluster: &str, rules: &str) -> String {
     format!(
         "# Node {number} of a cluster. Start it in the folder of this file. `quorate config` prints every option.\n\
@@ -176,11 +177,12 @@ pub(crate) fn node_text(host: &Host, ports: Ports, number: u32, cluster: &str, r
     )
 }
 
-/// Where the node shows its dashboard: to others with TLS and a token.
+/// Renders the `[monitoring]` section: plaintext on loopback, TLS on an external address, and a
+/// token file.
 pub(crate) fn monitoring(host: &Host, port: u16) -> String {
     let outside = host.at(port);
     let listen = match outside.is_loopback() {
-        // Several nodes of one machine have different loopback addresses.
+        // Nodes that share a host use different loopback addresses.
         true => format!("listen = [\"{outside}\"]"),
         false => format!("listen = [\"127.0.0.1:{port}\"]\nlisten_tls = [\"{outside}\"]"),
     };

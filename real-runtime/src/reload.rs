@@ -1,5 +1,5 @@
-//! Reads users, access rules, certificates and the options of the log again on SIGHUP, while clients
-//! are served.
+//! Reloads users, access rules, certificates and logging options on SIGHUP, without interrupting
+//! service.
 
 use crate::auth::Passwords;
 use crate::config::{AclRule, Config, LogOptions, Source};
@@ -12,29 +12,29 @@ use crate::tls::{KeyFiles, Keys};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The files that say who may do what.
+/// The files that configure authentication and authorization.
 #[derive(Clone, Debug, Default)]
 pub struct AccessFiles {
-    /// The configuration file, for its access rules.
+    /// The configuration file, from which the access rules are read.
     pub config: Option<PathBuf>,
     /// The password file.
     pub passwords: Option<PathBuf>,
 }
 
-/// Reads the password file at `path` again at each signal, for ever. Does the same as
-/// [`reload_access`] without access rules.
+/// Reloads the password file at `path` on every signal. Equivalent to [`reload_access`] without
+/// access rules.
 pub async fn reload_passwords<S: Stream>(signal: ReloadSignal, path: PathBuf, node: SharedNode<S>) {
     reload_access(signal, AccessFiles { config: None, passwords: Some(path) }, node).await;
 }
 
-/// Reads users and access rules again at each signal, for ever. The new ones apply to connected
-/// clients too. If one of the files cannot be used, nothing changes, and the log says why.
-/// Otherwise new users could have the rights of old rules.
+/// Reloads users and access rules on every signal. The new ones also apply to connected clients. If
+/// either file is unusable, the error is logged and neither is applied, so that new users cannot
+/// get permissions from old rules.
 pub async fn reload_access<S: Stream>(mut signal: ReloadSignal, files: AccessFiles, node: SharedNode<S>) {
-    // If a signal arrives while the files are read, they are read once more.
+    // A signal that arrives during a reload triggers one more reload.
     while signal.next().await.is_some() {
         let files = files.clone();
-        // Read on another thread, because the disk may be slow and the files long.
+        // Read on the blocking pool, because the disk may be slow and the files large.
         let read = tokio::task::spawn_blocking(move || {
             let rules = files.config.as_deref().map(access_rules).transpose();
             let users = files.passwords.as_deref().map(Passwords::read).transpose();
@@ -111,9 +111,9 @@ fn replace_access<S: Stream>(node: &SharedNode<S>, rules: Option<Vec<AclRule>>, 
     }
 }
 
-/// Reads the certificates and revocation lists that `config` names again at each signal, for ever. If
-/// a file cannot be used, nothing changes, and the log says why. Open connections stay, unless the
-/// certificate of their peer is now revoked or has lost its authority.
+/// Reloads the certificates and revocation lists named in `config` on every signal. If a file is
+/// unusable, the error is logged and nothing changes. Open connections are kept unless the peer's
+/// certificate is now revoked or its CA is no longer trusted.
 pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys: Keys) {
     let config = Arc::new(config);
     while signal.next().await.is_some() {
@@ -143,8 +143,8 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
     }
 }
 
-/// Reads `[log]` in the configuration at `path` again at each signal, for ever. If the file cannot be
-/// used, nothing changes, and the log says why. `used` are the options until then.
+/// Reloads the `[log]` section of the configuration at `path` on every signal. If the file is
+/// unusable, the error is logged and nothing changes. `used` holds the options initially in effect.
 pub async fn reload_log(mut signal: ReloadSignal, path: PathBuf, mut used: LogOptions) {
     while signal.next().await.is_some() {
         let path = path.clone();
@@ -169,7 +169,7 @@ pub async fn reload_log(mut signal: ReloadSignal, path: PathBuf, mut used: LogOp
     }
 }
 
-/// Logs at each signal that there is nothing to read again, for ever.
+/// Logs on every signal that there is nothing to reload.
 pub async fn say_nothing_is_reloaded(mut signal: ReloadSignal) {
     while signal.next().await.is_some() {
         tracing::info!(
@@ -179,8 +179,8 @@ pub async fn say_nothing_is_reloaded(mut signal: ReloadSignal) {
     }
 }
 
-/// Checks and returns only the access rules, because the command line may have replaced other
-/// options.
+/// Reads the access rules from the configuration file. Other options are not validated, because the
+/// command line may have overridden them.
 fn access_rules(path: &Path) -> Result<Vec<AclRule>, Failure> {
     let source = Source::read(path)?;
     let config = source.parse()?;

@@ -6,11 +6,12 @@ use crate::failure::Failure;
 use broker_core::cluster::Directory;
 use clap::{Arg, value_parser};
 
-/// The count for clusters with at least this many nodes. More replicas would slow down every write.
+/// The default replica count for clusters of at least this many nodes. More replicas would slow
+/// down every write.
 const LARGE: u8 = 5;
 
-/// Says how many node failures a cluster tolerates if each shard has `replicas` replicas in place.
-/// That is the configured count, or the number of members if they are fewer.
+/// Describes how many node failures a cluster tolerates with `replicas` actual replicas per shard,
+/// which is the lower of the configured count and the number of members.
 pub(crate) fn fault_tolerance(replicas: usize) -> String {
     let failures = replicas.saturating_sub(1) / 2;
     let plural = |count: usize| if count == 1 { "" } else { "s" };
@@ -40,7 +41,7 @@ pub(crate) fn choose(nodes: usize, requested: Option<u8>) -> Result<u8, Failure>
     }
 }
 
-/// A replica count on the command line.
+/// The command-line argument for a replica count.
 pub(crate) fn argument() -> Arg {
     Arg::new("replicas")
         .value_name("N")
@@ -48,7 +49,7 @@ pub(crate) fn argument() -> Arg {
         .value_parser(value_parser!(u8).range(1..))
 }
 
-/// `--replicas N`.
+/// The `--replicas N` option.
 pub(crate) fn option() -> Arg {
     argument()
         .long("replicas")

@@ -1,5 +1,6 @@
-//! Holds the sockets of silent clients ([`node::Shelf`](crate::node::Shelf)). For each it keeps its number
-//! and who has it, and the system says which have something to read.
+//! Parks the sockets of idle clients ([`node::Shelf`](crate::node::Shelf)) to save memory. Only the
+//! file descriptor and connection ID are kept, and a separate epoll instance reports which sockets
+//! become readable.
 
 use crate::admission::Seat;
 use crate::io_threads;
@@ -16,23 +17,24 @@ use std::{fmt, io, net};
 use tokio::io::unix::AsyncFd;
 use tokio::net::TcpStream;
 
-/// How many sockets the system tells of at a time.
+/// Maximum number of events per `epoll_wait` call.
 const EVENTS_MAX: usize = 256;
 
-/// A shelf for sockets in the clear. Others have a state that is much larger than what would be saved.
+/// Parks plaintext TCP sockets. Other transports are not parked, because their state is much larger
+/// than the memory that parking would save.
 pub(crate) struct SystemShelf {
     epoll: AsyncFd<OwnedFd>,
     sockets: BTreeMap<ConnId, net::TcpStream>,
-    /// Of those that are counted.
+    /// Admission permits of the parked connections that have one.
     seats: BTreeMap<ConnId, Seat>,
     events: Vec<epoll::Event>,
 }
 
 impl SystemShelf {
-    /// An empty shelf.
+    /// Creates the epoll instance, with no sockets parked.
     ///
     /// # Errors
-    /// If the system has no file left.
+    /// If the epoll instance cannot be created, for example because no file descriptor is left.
     #[expect(deprecated, reason = "an `OwnedFd` is what the new, unsafe way demands")]
     pub(crate) fn new() -> io::Result<Self> {
         let epoll = AsyncFd::new(epoll::create(CreateFlags::CLOEXEC)?)?;
@@ -76,7 +78,7 @@ impl Shelf<SecureStream<TcpStream>> for SystemShelf {
             if let Some(event) = self.events.pop() {
                 return Poll::Ready(ConnId(event.data.u64()));
             }
-            // An error would mean that the runtime ends.
+            // An error means that the tokio runtime is shutting down.
             let Ok(mut ready) = ready!(self.epoll.poll_read_ready(context)) else { return Poll::Pending };
             let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
             let _ = epoll::wait(&self.epoll, spare_capacity(&mut self.events), Some(&at_once));

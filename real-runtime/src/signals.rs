@@ -1,5 +1,5 @@
-//! Requests from outside to stop the process, or to reload what it has read. systemd is told of them,
-//! if it wants to know.
+//! Signals that request a shutdown or a reload. Both are also reported to systemd, if it has
+//! requested notifications.
 
 use crate::attend::Stop;
 use crate::systemd::{self, Reload};
@@ -11,25 +11,25 @@ use tokio::io::{AsyncRead as _, ReadBuf};
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// SIGHUP, caught from now on.
+/// A stream of SIGHUP signals.
 #[derive(Debug)]
 pub struct ReloadSignal {
     signal: Signal,
-    /// What the last signal asked for, until the next one is awaited.
+    /// Marks the reload for the last signal as in progress, until `next` is called again.
     reload: Option<Reload>,
 }
 
 impl ReloadSignal {
-    /// Catches the signal.
+    /// Installs the signal handler.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// If the handler cannot be installed.
     pub fn catch() -> io::Result<Self> {
         signal(SignalKind::hangup()).map(|signal| ReloadSignal { signal, reload: None })
     }
 
-    /// Waits for the next SIGHUP. Several that arrived in the meantime count as one. `None` if none
-    /// can arrive any more. Whoever waits again has done what the signal before asked for.
+    /// Waits for the next SIGHUP. Signals that arrived since the last call are coalesced. Returns
+    /// `None` if no more can arrive. Calling this marks the previous reload as complete.
     pub async fn next(&mut self) -> Option<()> {
         self.reload = None;
         self.signal.recv().await?;
@@ -38,21 +38,20 @@ impl ReloadSignal {
     }
 }
 
-/// SIGINT and SIGTERM, caught from now on. The end of standard input can count as a request to stop
-/// too.
+/// Shutdown requests: SIGINT, SIGTERM and, optionally, EOF on standard input.
 #[derive(Debug)]
 pub struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
-    /// `None` if the end of standard input does not count, or has been reported.
+    /// Standard input. `None` if it is not watched or its EOF has already been reported.
     input: Option<pipe::Receiver>,
 }
 
 impl StopSignals {
-    /// Catches the signals.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// If a handler cannot be installed.
     pub fn catch() -> io::Result<Self> {
         Ok(StopSignals {
             interrupt: signal(SignalKind::interrupt())?,
@@ -61,11 +60,11 @@ impl StopSignals {
         })
     }
 
-    /// Makes the end of standard input count too. Standard input must be a pipe, because the system
-    /// closes the other end of a pipe however its owner ends.
+    /// Also treats EOF on standard input as a shutdown request. Standard input must be a pipe,
+    /// because the OS closes the write end of a pipe even if the parent process is killed.
     ///
     /// # Errors
-    /// If standard input is no pipe.
+    /// If standard input is not a pipe.
     pub fn and_end_of_input(self) -> io::Result<Self> {
         let input = io::stdin().as_fd().try_clone_to_owned()?;
         let input = pipe::Receiver::from_owned_fd(input)
@@ -87,7 +86,7 @@ impl StopSignals {
         Poll::Pending
     }
 
-    /// Reads and ignores standard input. Returns whether it has ended.
+    /// Drains and discards standard input. Returns whether EOF was reached.
     fn input_ended(&mut self, context: &mut Context<'_>) -> bool {
         let Some(input) = &mut self.input else { return false };
         loop {
@@ -96,7 +95,7 @@ impl StopSignals {
             match Pin::new(&mut *input).poll_read(context, &mut read) {
                 Poll::Pending => return false,
                 Poll::Ready(Ok(())) if !read.filled().is_empty() => {}
-                // Input that cannot be read has ended.
+                // EOF, or a read error, which is treated as EOF.
                 Poll::Ready(_) => return true,
             }
         }

@@ -1,30 +1,30 @@
-//! Tells systemd how far this process is, if systemd asks for that (`Type=notify`). Does nothing
-//! otherwise.
+//! Reports the service state to systemd (`Type=notify`). Does nothing if systemd has not requested
+//! notifications.
 
 use sd_notify::{NotifyState, notify, watchdog_enabled};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// How many parts of the process are reading their files again.
+/// Number of reloads in progress.
 static RELOADS: AtomicUsize = AtomicUsize::new(0);
 
-/// Reports that clients can connect from now on.
+/// Reports that the node is ready to accept clients.
 pub fn ready(status: &str) {
     tell(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
-/// Replaces the line that `systemctl status` shows.
+/// Sets the status line shown by `systemctl status`.
 pub fn status(status: &str) {
     tell(&[NotifyState::Status(status)]);
 }
 
-/// Reports that the process is about to end, because it was asked to.
+/// Reports that a requested shutdown has begun.
 pub fn stopping() {
     tell(&[NotifyState::Stopping, NotifyState::Status("saying goodbye to the clients")]);
 }
 
-/// Shows again and again that the thread of this task still works, if systemd would restart the
-/// process otherwise (`WatchdogSec=`).
+/// Sends periodic watchdog pings to show that this task's thread is responsive. Returns immediately
+/// if the watchdog (`WatchdogSec=`) is not enabled.
 pub async fn reassure() {
     let Some(patience) = watchdog_enabled().filter(|patience| *patience > Duration::ZERO) else { return };
     loop {
@@ -33,17 +33,18 @@ pub async fn reassure() {
     }
 }
 
-/// A part of the process that reads its files again. When the last one is dropped, the reload is
-/// over.
+/// Guard for a reload in progress. Dropping the last guard reports to systemd that reloading is
+/// complete.
 #[derive(Debug)]
 pub struct Reload(());
 
 impl Reload {
-    /// Reports the beginning, unless another part has done so.
+    /// Starts a reload, and notifies systemd unless another reload is already in progress.
     pub fn begin() -> Self {
         if RELOADS.fetch_add(1, Ordering::Relaxed) == 0 {
             match NotifyState::monotonic_usec_now() {
-                // `Type=notify-reload` compares the time with that of its signal.
+                // With `Type=notify-reload`, systemd compares this timestamp with the time of its
+                // signal.
                 Ok(now) => tell(&[NotifyState::Reloading, now]),
                 Err(error) => tracing::warn!(
                     name: "systemd_not_told", target: "node",

@@ -11,14 +11,13 @@ pub(crate) use here::{run, run_in_leaps};
 mod here {
     pub(crate) use tokio::task::{spawn_blocking, unconstrained};
 
-    /// Runs a test on one thread.
+    /// Runs a test on a single-threaded runtime.
     #[cfg(test)]
     pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
         run_on(tokio::runtime::Builder::new_current_thread().enable_all(), test)
     }
 
-    /// Runs a test in simulated time, which leaps to the next timer whenever there is nothing else
-    /// to do.
+    /// Runs a test in virtual time, which advances to the next timer whenever the runtime is idle.
     #[cfg(test)]
     pub(crate) fn run_in_leaps<T>(test: impl Future<Output = T>) -> T {
         run_on(tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true), test)
@@ -34,15 +33,15 @@ mod here {
 mod here {
     use tokio::task::{JoinHandle, spawn};
 
-    /// Runs `work` in an ordinary task. A simulation has one thread, and blocking takes no time
-    /// there.
+    /// Runs `work` in an ordinary task. A simulation is single-threaded, and blocking takes no
+    /// virtual time.
     pub(crate) fn spawn_blocking<T: Send + 'static>(
         work: impl FnOnce() -> T + Send + 'static,
     ) -> JoinHandle<T> {
         spawn(async { work() })
     }
 
-    /// Returns `future` unchanged, because tasks have no budget in a simulation.
+    /// Returns `future` unchanged, because madsim has no cooperative scheduling budget.
     pub(crate) fn unconstrained<F>(future: F) -> F {
         future
     }

@@ -1,19 +1,19 @@
-//! Reads files that people write, in the forms in which editors save them. Also replaces such
-//! files.
+//! Reads user-edited text files, detecting common encoding problems, and replaces such files
+//! atomically.
 
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
-/// A mark that some editors put before the text.
+/// The byte-order mark that some editors put at the start of a file.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
-/// Reads the text in the file at `path`, without a byte-order mark.
+/// Reads the file at `path` as UTF-8 and strips a leading byte-order mark.
 ///
 /// # Errors
-/// If the file cannot be read, has more than `bytes_max` bytes (`FileTooLarge`), or is not in
-/// UTF-8. An error about the encoding says what to do.
+/// If the file cannot be read, is larger than `bytes_max` bytes (`FileTooLarge`), or is not UTF-8.
+/// Encoding errors include advice for the user.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
@@ -23,18 +23,18 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
     decode(bytes)
 }
 
-/// Replaces the file at `path` with one that holds `text`. Writes a new file beside the old one,
-/// syncs it, and renames it over the old one. So neither a crash nor another reader ever sees half
-/// of the text.
+/// Atomically replaces the file at `path` with `text`: writes a temporary file in the same
+/// directory, fsyncs it, and renames it over the old one. Neither a crash nor a concurrent reader
+/// can observe a partial file.
 ///
 /// The new file keeps the owner and the mode of the old one, because the broker may run as another
 /// user. If there is no old file, the new one gets `mode`.
 ///
 /// # Errors
-/// If the file cannot be written. The old file is then unchanged, unless only the last
-/// step failed, which syncs the folder.
+/// If the file cannot be written. The old file is then unchanged, unless only the final fsync of
+/// the directory failed.
 pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    // If `path` is a symbolic link, keep it, and replace the file that it leads to.
+    // If `path` is a symbolic link, keep the link and replace its target.
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let folder = match path.parent() {
@@ -45,7 +45,7 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let old = fs::metadata(&path).ok();
     let result = write_new(&beside, text, mode, old.as_ref()).and_then(|()| fs::rename(&beside, &path));
     if let Err(error) = result {
-        // Remove what is left of the attempt. If that fails too, the first error says more.
+        // Remove the temporary file. If that fails too, report the original error.
         let _ = fs::remove_file(&beside);
         return Err(error);
     }
@@ -76,7 +76,8 @@ fn decode(bytes: Vec<u8>) -> io::Result<String> {
     Ok(text.strip_prefix(BYTE_ORDER_MARK).map(str::to_owned).unwrap_or(text))
 }
 
-/// Whether the text begins with the mark of UTF-16, or with an ASCII character next to a zero.
+/// Whether `bytes` look like UTF-16: they begin with its byte-order mark, or with an ASCII byte
+/// next to a NUL byte.
 pub fn is_utf16(bytes: &[u8]) -> bool {
     matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [0, 1..=0x7F, ..] | [1..=0x7F, 0, ..])
 }

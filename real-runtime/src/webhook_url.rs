@@ -12,7 +12,7 @@ use percent_encoding::{CONTROLS, percent_decode_str, utf8_percent_encode};
 /// An `http` or `https` URL with a host.
 #[derive(Clone)]
 pub(crate) struct WebhookUrl {
-    /// Without user information and fragment. The path starts with a slash.
+    /// The URL without user information and fragment. The path starts with a slash.
     uri: Uri,
     /// The value of the `Authorization` header.
     authorization: Option<String>,
@@ -22,7 +22,7 @@ impl WebhookUrl {
     /// Parses the value of `alerts.webhook`.
     ///
     /// # Errors
-    /// A sentence that names the option, the defect and the expected form.
+    /// If the URL is invalid. The message names the option, the defect and the expected form.
     pub(crate) fn from_option(text: &str) -> Result<Self, String> {
         Self::parse(text).map_err(|why| {
             format!(
@@ -57,11 +57,11 @@ impl WebhookUrl {
         Ok(WebhookUrl { uri, authorization })
     }
 
-    /// The target of a redirect from this URL to `location`. Credentials follow only to the same
-    /// origin, or from HTTP to HTTPS on the default ports of the same host.
+    /// Resolves the redirect target `location` against this URL. Credentials are forwarded only to
+    /// the same origin, or from HTTP to HTTPS on the default ports of the same host.
     ///
     /// # Errors
-    /// If `location` is no web address, or leads from HTTPS to HTTP.
+    /// If `location` is not a valid HTTP or HTTPS URL, or downgrades from HTTPS to HTTP.
     pub(crate) fn redirected(&self, location: &str) -> Result<Self, &'static str> {
         let (scheme, path) = (self.uri.scheme_str().unwrap_or_default(), self.uri.path());
         let origin =
@@ -102,7 +102,7 @@ impl WebhookUrl {
         self.uri.scheme_str() == Some("https")
     }
 
-    /// The name or IP address, without the brackets of IPv6.
+    /// The host name or IP address, without the brackets around an IPv6 address.
     pub(crate) fn host(&self) -> &str {
         self.uri.host().unwrap_or_default().trim_matches(['[', ']'])
     }

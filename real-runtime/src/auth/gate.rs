@@ -1,4 +1,5 @@
-//! The gatekeepers: what a client said of itself in, the core's decision out.
+//! Implementations of the core's `Gatekeeper`, which authenticate a client's credentials and
+//! determine its permissions.
 
 use super::remembered::Remembered;
 use super::{Exchange, Passwords};
@@ -7,31 +8,31 @@ use broker_core::auth::{Credentials, Decision, Gatekeeper, Permissions};
 use bytes::Bytes;
 use std::sync::{Arc, LazyLock};
 
-/// Lets everybody in, whatever name they give.
+/// Accepts clients without checking a password.
 #[derive(Clone, Debug)]
 pub struct Anonymous {
     acl: Arc<[AclRule]>,
     names_are_proven: bool,
 }
 
-/// Lets in those who know the password of the user name they give.
+/// Authenticates clients by user name and password.
 #[derive(Clone, Debug)]
 pub struct PasswordGate {
     acl: Arc<[AclRule]>,
     passwords: Arc<Passwords>,
-    /// Who was let in with these passwords.
+    /// Cache of successful checks against `passwords`.
     remembered: Arc<Remembered>,
     anonymous_too: bool,
 }
 
 impl Anonymous {
-    /// With the permissions of `acl`.
+    /// Creates a gatekeeper that authorizes clients with `acl`.
     pub fn new(acl: Arc<[AclRule]>) -> Self {
         Anonymous { acl, names_are_proven: false }
     }
 
-    /// From now on a name belongs to whoever proves it with a certificate: other clients that give
-    /// one are refused.
+    /// Reserves user names for clients that authenticate with a certificate. Any other client that
+    /// sends a user name is refused.
     pub fn where_names_are_proven(self) -> Self {
         Anonymous { names_are_proven: true, ..self }
     }
@@ -41,13 +42,13 @@ impl Anonymous {
         !self.acl.is_empty()
     }
 
-    /// Uses these access rules from now on.
+    /// Replaces the access rules.
     pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         self.acl = acl;
     }
 
-    /// What a client may do that calls itself `user`; `None` if it may not be connected. `proven`:
-    /// the user that it has proved to be with a certificate.
+    /// The permissions of a client, or `None` if it must not be connected. `user` is the name that
+    /// it claims, and `proven` is the name in its verified certificate.
     pub fn rights(
         &self,
         client_id: &str,
@@ -57,27 +58,29 @@ impl Anonymous {
         if self.names_are_proven && user.is_some() && proven.is_none() {
             return None;
         }
-        // A name that was not checked gives no rights.
+        // An unauthenticated user name grants no permissions.
         rights(&self.acl, client_id, proven)
     }
 }
 
 impl PasswordGate {
-    /// With the permissions of `acl`; `anonymous_too` lets clients without a user name in.
+    /// Creates a gatekeeper that authorizes clients with `acl`. If `anonymous_too` is set, it also
+    /// accepts clients without a user name.
     pub fn new(acl: Arc<[AclRule]>, passwords: Arc<Passwords>, anonymous_too: bool) -> Self {
         PasswordGate { acl, passwords, remembered: Arc::new(Remembered::new()), anonymous_too }
     }
 
-    /// Asks for other passwords from now on. A check that is under way ends with those it began
-    /// with.
+    /// Replaces the passwords and clears the cache. Checks in progress finish with the old
+    /// passwords.
     pub fn replace(&mut self, passwords: Arc<Passwords>) {
         (self.passwords, self.remembered) = (passwords, Arc::new(Remembered::new()));
     }
 
-    /// Begins to check a client that uses SCRAM-SHA-256. Also returns what to tell it.
+    /// Starts a SCRAM-SHA-256 exchange from the client's first message. Returns the exchange and
+    /// the server's challenge.
     ///
     /// # Errors
-    /// Says what is wrong with the client's message.
+    /// If the message is invalid or no random nonce can be generated.
     pub fn begin_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), String> {
         self.passwords.begin_scram(message)
     }
@@ -87,13 +90,13 @@ impl PasswordGate {
         !self.acl.is_empty()
     }
 
-    /// Uses these access rules from now on.
+    /// Replaces the access rules.
     pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         self.acl = acl;
     }
 
-    /// What a client may do that was let in as `user`; `None` if it may not be connected any more.
-    /// `proven`: the user that it has proved to be with a certificate.
+    /// The current permissions of a client that authenticated as `user`, or `None` if it must no
+    /// longer be connected. `proven` is the user name in its verified certificate.
     pub fn rights(
         &self,
         client_id: &str,
@@ -108,8 +111,8 @@ impl PasswordGate {
         may_be_here.then(|| rights(&self.acl, client_id, proven.or(user)))?
     }
 
-    /// Whether the answer needs a password to be checked, which takes tens of milliseconds. One that
-    /// was right before is known at once.
+    /// Whether authenticating `credentials` requires hashing the password, which takes tens of
+    /// milliseconds. A cached password does not.
     pub fn is_slow(&self, credentials: &Credentials) -> bool {
         match (&credentials.user_name, &credentials.password) {
             (Some(user), Some(password)) => !self.remembered.has(user, password.reveal()),
@@ -134,7 +137,7 @@ impl Gatekeeper for Anonymous {
         if self.names_are_proven && credentials.user_name.is_some() {
             return Decision::BadUserNameOrPassword;
         }
-        // The name was not checked, so a rule must not trust it.
+        // The user name is unauthenticated, so it must not match any rule.
         decision(rights(&self.acl, &credentials.client_id, None))
     }
 }
@@ -152,9 +155,10 @@ impl Gatekeeper for PasswordGate {
     }
 }
 
-/// `None` if its names would change what a rule is about.
+/// The client's permissions under `acl`. `None` if substituting its names would change the meaning
+/// of a rule's filter.
 fn rights(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Option<Arc<Permissions>> {
-    /// What everybody may do where there are no rules. All clients share it.
+    /// The allow-all permissions for an empty ACL, shared by all clients.
     static WITHOUT_RULES: LazyLock<Option<Arc<Permissions>>> =
         LazyLock::new(|| permissions(&[], "", None).map(Arc::new).ok());
     if acl.is_empty() {
@@ -213,7 +217,7 @@ mod tests {
         let (right, wrong) =
             (credentials(Some("alice"), Some("one")), credentials(Some("alice"), Some("two")));
         assert!(gate.is_slow(&right));
-        // Checks run on other threads, with a gate of their own.
+        // Checks run on other threads, each with a clone of the gate.
         let mut elsewhere = gate.clone();
         assert!(matches!(elsewhere.authenticate(&wrong), Decision::BadUserNameOrPassword));
         assert!(matches!(elsewhere.authenticate(&right), Decision::Allowed(_)));

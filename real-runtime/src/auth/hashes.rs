@@ -1,5 +1,5 @@
-//! The hashes that a password file can have: Argon2id and SCRAM-SHA-256, which `quorate passwd`
-//! writes, and the two that `mosquitto_passwd` writes.
+//! The hash formats supported in a password file: Argon2id and SCRAM-SHA-256, written by `quorate
+//! passwd`, and the two formats written by `mosquitto_passwd`.
 
 use super::scram::{METHOD, Verifier};
 use argon2::password_hash::phc::PasswordHash;
@@ -11,10 +11,11 @@ use sha2::{Digest as _, Sha512};
 use std::cell::RefCell;
 use subtle::ConstantTimeEq as _;
 
-/// The version of a hash of Argon2 that names none: the first one that there was.
+/// The Argon2 version assumed if a hash does not state one: the original version 1.0.
 const UNNAMED_VERSION: u32 = 0x10;
 
-/// With more rounds, a check would take longer than any client waits. `mosquitto_passwd` has 101.
+/// Maximum number of PBKDF2 rounds. More would take longer than any client waits.
+/// `mosquitto_passwd` uses 101.
 const ROUNDS_MAX: u32 = 10_000_000;
 
 /// The hash of a password.
@@ -31,12 +32,12 @@ pub(super) enum StoredHash {
         salt: Vec<u8>,
         hash: Vec<u8>,
     },
-    /// What `quorate passwd --scram` writes.
+    /// A SCRAM-SHA-256 verifier, written by `quorate passwd --scram`.
     Scram(Verifier),
 }
 
 impl StoredHash {
-    /// The hash that `text` stands for, or what is wrong with it.
+    /// Parses a stored hash. The error describes the defect.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let bytes = |text: &str| STANDARD.decode(text).map_err(|_| "its password hash is damaged");
         let sha512 = |text: &str| {
@@ -71,7 +72,7 @@ impl StoredHash {
         Ok(StoredHash::Argon2(Box::new(parsed)))
     }
 
-    /// Whether it is the hash of `password`.
+    /// Whether `password` matches this hash.
     pub(super) fn is_of(&self, password: &[u8]) -> bool {
         match self {
             StoredHash::Argon2(hash) => argon2_is_of(hash, password).unwrap_or(false),
@@ -90,12 +91,14 @@ impl StoredHash {
 }
 
 thread_local! {
-    /// The memory that Argon2 fills, 19 MiB by default. It is kept for the thread's next check:
-    /// given back each time, it leaves holes that the allocator does not return to the system.
+    /// Argon2's working memory, 19 MiB by default. It is reused for the thread's next check,
+    /// because freeing it each time fragments the heap and the allocator does not return the space
+    /// to the OS.
     static BLOCKS: RefCell<Vec<Block>> = const { RefCell::new(Vec::new()) };
 }
 
-/// `None` if the hash lacks something, or asks for what Argon2 cannot do.
+/// Whether `password` matches `hash`. `None` if the hash is incomplete or its parameters are
+/// invalid or cannot be satisfied.
 fn argon2_is_of(hash: &PasswordHash, password: &[u8]) -> Option<bool> {
     let (salt, expected) = (hash.salt.as_ref()?, hash.hash.as_ref()?.as_bytes());
     let version = Version::try_from(hash.version?).ok()?;
@@ -105,7 +108,7 @@ fn argon2_is_of(hash: &PasswordHash, password: &[u8]) -> Option<bool> {
     let mut computed = vec![0; expected.len()];
     BLOCKS.with_borrow_mut(|blocks| {
         if blocks.len() < count {
-            // A hash can ask for more memory than there is.
+            // Allocate fallibly: the hash's parameters may demand more memory than is available.
             blocks.try_reserve_exact(count - blocks.len()).ok()?;
             blocks.resize(count, Block::new());
         }

@@ -1,4 +1,4 @@
-//! Who may connect: everybody, or those in a password file.
+//! Client authentication: anonymous access, or a password file.
 
 mod gate;
 mod hashes;

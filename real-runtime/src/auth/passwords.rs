@@ -1,8 +1,8 @@
-//! The password file: a line `USER:HASH` for each user. HASH is an Argon2id PHC string, or one that
-//! `mosquitto_passwd` wrote.
+//! The password file, with one `USER:HASH` line per user. HASH is an Argon2id PHC string, a
+//! SCRAM-SHA-256 verifier, or a hash written by `mosquitto_passwd`.
 //!
-//! Lines that begin with `#` and empty lines are kept as they are. The file is replaced as a whole
-//! and at once, so that neither a crash nor a reader at the same moment sees half of it.
+//! Edits preserve empty lines and comment lines, which begin with `#`. The file is replaced
+//! atomically, so neither a crash nor a concurrent reader can observe a partial file.
 
 use super::hashes::StoredHash;
 use super::scram::{Exchange, METHOD, Verifier};
@@ -19,61 +19,61 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A larger file is somebody's mistake, and would be read into memory.
+/// Maximum file size. A larger file is most likely the wrong file, and is not read into memory.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// Only its owner reads a new password file.
+/// A new password file is readable by its owner only.
 const MODE: u32 = 0o600;
 
 /// The users of a password file and the hashes of their passwords.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Passwords {
     hashes: BTreeMap<String, String>,
-    /// What a password is checked against while there are no users. Its salt also chooses, in
-    /// secret, what stands in for each user that does not exist.
+    /// A dummy hash to verify against if the file has no users. Its random salt is also the secret
+    /// key that selects the stand-in hash for each unknown user.
     decoy: String,
-    /// What makes the salts of users that do not exist, for clients that use SCRAM. Those must stay
-    /// the same after a restart, as the others do: so it is an entry of somebody who uses it too.
+    /// The secret from which fake SCRAM salts for unknown users are derived. Like real salts, they
+    /// must be stable across restarts, so this is the entry of a real SCRAM user if there is one.
     scram_secret: String,
 }
 
 /// Why a password file cannot be used.
 #[derive(Debug)]
 pub enum PasswordFileError {
-    /// A call to the operating system failed.
+    /// An I/O operation failed.
     Io {
-        /// What was tried.
+        /// The operation: "read" or "write".
         doing: &'static str,
-        /// With which file.
+        /// The file.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The underlying error.
         error: io::Error,
     },
     /// A line is not `USER:HASH`.
     BadLine {
         /// The file.
         path: PathBuf,
-        /// The line, from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong with it.
+        /// A description of the defect.
         why: &'static str,
     },
-    /// The file is larger than any password file.
+    /// The file exceeds the size limit.
     TooLarge(PathBuf),
     /// The user is not in the file.
     NoSuchUser(PathBuf, String),
-    /// The name cannot be in a password file.
+    /// The user name is not valid in a password file.
     BadName(NameError),
     /// The password could not be hashed.
     Hash(String),
 }
 
-/// Why a name cannot be in a password file.
+/// The reason why a user name is not valid in a password file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameError {
-    /// It has no character.
+    /// The name is empty.
     Empty,
-    /// It begins with `#`, or has a `:` or a control character.
+    /// The name begins with `#`, or contains `:` or a control character.
     Character,
 }
 
@@ -86,7 +86,7 @@ impl Passwords {
         Self::parse(path, &read_bounded(path)?)
     }
 
-    /// How many users there are.
+    /// The number of users.
     pub fn users(&self) -> usize {
         self.hashes.len()
     }
@@ -105,10 +105,11 @@ impl Passwords {
         hash.is_some() && verified
     }
 
-    /// Begins to check a client that uses SCRAM-SHA-256. Also returns what to tell it.
+    /// Starts a SCRAM-SHA-256 exchange from the client's first message. Returns the exchange and
+    /// the server's challenge.
     ///
     /// # Errors
-    /// Says what is wrong with the client's message.
+    /// If the message is invalid or no random nonce can be generated.
     pub fn begin_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), String> {
         let mut nonce = [0; 18];
         getrandom::fill(&mut nonce)
@@ -122,9 +123,9 @@ impl Passwords {
             .map_err(str::to_owned)
     }
 
-    /// The hash against which a user is checked that does not exist: always the same one for the
-    /// same name. Hashes may differ in how long they take, and an answer that takes as long as that
-    /// of some user does not tell that there is no such user.
+    /// The hash to verify against for an unknown user: that of a real user, chosen
+    /// deterministically from the name. Hashes can differ in cost, so this keeps the response time
+    /// from revealing that the user does not exist.
     fn stand_in(&self, user: &str) -> &str {
         let mut hasher = DefaultHasher::new();
         (&self.decoy, user).hash(&mut hasher);
@@ -133,18 +134,17 @@ impl Passwords {
         self.hashes.values().nth(place).unwrap_or(&self.decoy)
     }
 
-    /// Sets the password of `user` in the file at `path`, which is made if it does not exist.
+    /// Sets the password of `user` in the file at `path`, creating the file if necessary.
     ///
     /// # Errors
-    /// If the name cannot be in a password file, or the file cannot be read or replaced; it is then
-    /// unchanged.
+    /// If the name is invalid, or the file cannot be read or replaced. The file is then unchanged.
     pub fn set(path: &Path, user: &str, password: &[u8]) -> Result<(), PasswordFileError> {
         check_name(user).map_err(PasswordFileError::BadName)?;
         Self::set_entry(path, user, &hash(password)?)
     }
 
-    /// As [`Passwords::set`], so that the user can log in with SCRAM-SHA-256 too, which does not send
-    /// the password.
+    /// Like [`Passwords::set`], but stores a SCRAM-SHA-256 verifier, so that the user can also log
+    /// in without sending the password.
     ///
     /// # Errors
     /// As [`Passwords::set`].
@@ -182,7 +182,8 @@ impl Passwords {
     /// Removes `user` from the file at `path`.
     ///
     /// # Errors
-    /// If it is not there, or the file cannot be read or replaced; it is then unchanged.
+    /// If the user does not exist, or the file cannot be read or replaced. The file is then
+    /// unchanged.
     pub fn delete(path: &Path, user: &str) -> Result<(), PasswordFileError> {
         let old = read_bounded(path)?;
         if !Self::parse(path, &old)?.hashes.contains_key(user) {
@@ -214,7 +215,7 @@ impl Passwords {
     }
 }
 
-/// Whether `name` can be in a password file.
+/// Checks that `name` is a valid user name for a password file.
 pub(crate) fn check_name(name: &str) -> Result<(), NameError> {
     if name.is_empty() {
         return Err(NameError::Empty);
@@ -324,7 +325,7 @@ mod tests {
         let file = folder.path().join("passwords");
         Passwords::set(&file, "alice", b"one").expect("a new file");
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).expect("it is ours");
-        // Only root can give a file to somebody else.
+        // Only root can change the owner of a file.
         let (uid, gid) = if rustix::process::getuid().is_root() {
             chown(&file, Some(12_345), Some(12_346)).expect("root may");
             (12_345, 12_346)
@@ -338,7 +339,7 @@ mod tests {
         assert_eq!((kept.uid(), kept.gid(), kept.mode() & 0o777), (uid, gid, 0o640));
     }
 
-    /// A cheap hash of `password`, as a program writes it that uses this version.
+    /// A low-cost hash of `password` with the given Argon2 version.
     fn hash_of(password: &[u8], version: u32) -> String {
         let params = Params::new(64, 1, 1, None).expect("within the bounds");
         let hashed: PasswordHash = Argon2::default()

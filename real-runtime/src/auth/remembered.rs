@@ -1,8 +1,8 @@
-//! Passwords that were right before, so that a device which comes back is let in at once.
+//! A cache of verified passwords, so that reconnecting devices are authenticated immediately.
 //!
-//! A check takes tens of milliseconds on purpose. When a network is back, thousands of known devices
-//! would wait for minutes. What is kept is in memory only: for each user a code (HMAC-SHA-256) under
-//! a key that this process has drawn. Wrong passwords are checked in full each time.
+//! A password check deliberately takes tens of milliseconds, so after a network outage thousands of
+//! devices would wait for minutes. The cache is in memory only, and holds one HMAC-SHA-256 tag per
+//! user under a random key. Wrong passwords always get the full check.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
@@ -12,9 +12,9 @@ use std::sync::{Mutex, PoisonError};
 
 type Code = Hmac<Sha256>;
 
-/// The last right password of each user.
+/// An HMAC tag of each user's most recently verified password.
 pub(super) struct Remembered {
-    /// `None` if the system gave no random numbers: then nothing is remembered.
+    /// `None` if no random key could be generated, which disables the cache.
     key: Option<[u8; 32]>,
     codes: Mutex<BTreeMap<String, [u8; 32]>>,
 }
@@ -26,7 +26,7 @@ impl Remembered {
         Remembered { key, codes: Mutex::default() }
     }
 
-    /// Remembers that this is the password of `user`.
+    /// Records `password` as verified for `user`.
     pub(super) fn add(&self, user: &str, password: &[u8]) {
         if let Some(code) = self.code(user, password) {
             let mut codes = self.codes.lock().unwrap_or_else(PoisonError::into_inner);
@@ -34,11 +34,11 @@ impl Remembered {
         }
     }
 
-    /// Whether this was the password of `user` when it was checked last.
+    /// Whether `password` is the most recently verified password of `user`.
     pub(super) fn has(&self, user: &str, password: &[u8]) -> bool {
         let codes = self.codes.lock().unwrap_or_else(PoisonError::into_inner);
         let (Some(known), Some(code)) = (codes.get(user), self.code(user, password)) else { return false };
-        // It compares in a time that tells nothing.
+        // `verify_slice` compares in constant time.
         code.verify_slice(known).is_ok()
     }
 

@@ -1,8 +1,8 @@
-//! SCRAM-SHA-256 (RFC 5802, RFC 7677): a client proves that it knows a password without sending it,
-//! and the server proves that it knows it too. Whoever reads the password file cannot log in with
-//! what it says.
+//! SCRAM-SHA-256 (RFC 5802, RFC 7677): the client proves that it knows the password without sending
+//! it, and the server proves that it holds the matching verifier. The contents of the password file
+//! are not sufficient to log in.
 //!
-//! Names and passwords are compared byte by byte: they are not normalized as RFC 4013 wants.
+//! User names and passwords are compared as bytes, without the normalization of RFC 4013.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,21 +13,22 @@ use sha2::{Digest as _, Sha256};
 use std::fmt;
 use subtle::ConstantTimeEq as _;
 
-/// The name of the method in MQTT.
+/// The value of the MQTT Authentication Method property.
 pub const METHOD: &str = "SCRAM-SHA-256";
 
-/// What a new password gets. RFC 7677 recommends it. A microcontroller needs a second or two for it.
+/// The iteration count for new passwords, as recommended by RFC 7677. It takes a microcontroller
+/// one or two seconds.
 const ITERATIONS: u32 = 15_000;
-/// With more, a client would take too long.
+/// Maximum iteration count. More would take a client too long.
 const ITERATIONS_MAX: u32 = 10_000_000;
 const SALT_BYTES: usize = 16;
 const KEY_BYTES: usize = 32;
-/// A message of a client is not longer.
+/// Maximum length of a client message.
 const MESSAGE_BYTES_MAX: usize = 4_096;
 
 type Key = [u8; KEY_BYTES];
 
-/// What a server keeps of a password.
+/// The credentials that the server stores in place of a password.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Verifier {
     iterations: u32,
@@ -36,21 +37,22 @@ pub(super) struct Verifier {
     server_key: Key,
 }
 
-/// An authentication that waits for the client's proof.
+/// A SCRAM exchange that is waiting for the client's proof.
 #[derive(Debug)]
 pub struct Exchange {
     user: String,
-    /// `None`: the user cannot log in like this. The client learns that only at the end.
+    /// `None` if the user is unknown or has no SCRAM verifier. The client learns this only at the
+    /// end of the exchange.
     verifier: Option<Verifier>,
-    /// What both sides have said, as far as it is signed.
+    /// The signed transcript so far: the start of the `AuthMessage` of RFC 5802.
     said: String,
     nonce: String,
-    /// How the client began, in base64. It says so again.
+    /// The client's GS2 header in base64, which the client must repeat in its final message.
     header: String,
 }
 
 impl Verifier {
-    /// For a new password.
+    /// Derives a verifier from `password` with a random salt.
     pub(super) fn new(password: &[u8]) -> Result<Self, getrandom::Error> {
         let mut salt = vec![0; SALT_BYTES];
         getrandom::fill(&mut salt)?;
@@ -64,7 +66,7 @@ impl Verifier {
         Verifier { iterations, salt, stored_key, server_key: sign(&salted, b"Server Key") }
     }
 
-    /// Reads `SCRAM-SHA-256$ITERATIONS:SALT$STORED:SERVER`, the form of PostgreSQL.
+    /// Parses `SCRAM-SHA-256$ITERATIONS:SALT$STORED:SERVER`, the format that PostgreSQL uses.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.strip_prefix(METHOD)?.strip_prefix('$')?.split(['$', ':']);
         let iterations = parts.next()?.parse().ok().filter(|count| (1..=ITERATIONS_MAX).contains(count))?;
@@ -74,7 +76,7 @@ impl Verifier {
         parts.next().is_none().then_some(Verifier { iterations, salt, stored_key, server_key })
     }
 
-    /// Whether it is that of `password`, which was sent as it is.
+    /// Whether the plaintext `password` matches this verifier.
     pub(super) fn is_of(&self, password: &[u8]) -> bool {
         Self::with(password, self.salt.clone(), self.iterations).stored_key.ct_eq(&self.stored_key).into()
     }
@@ -89,15 +91,16 @@ impl fmt::Display for Verifier {
 }
 
 impl fmt::Debug for Verifier {
-    /// Without the keys.
+    /// Omits the keys and the salt.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Verifier").field("iterations", &self.iterations).finish_non_exhaustive()
     }
 }
 
 impl Exchange {
-    /// Handles a client's first message. `own_nonce` is random; `find` looks a user up. Also returns
-    /// what to tell the client.
+    /// Handles the client's first message, and returns the exchange and the server's challenge.
+    /// `own_nonce` must be random, `find` looks up a user's verifier, and `secret` is used to
+    /// derive salts for unknown users.
     pub(super) fn begin(
         message: &[u8],
         own_nonce: &str,
@@ -105,7 +108,8 @@ impl Exchange {
         find: impl FnOnce(&str) -> Option<Verifier>,
     ) -> Result<(Self, Bytes), &'static str> {
         let text = text(message)?;
-        // y: the client could bind the proof to its TLS connection, and believes that we cannot.
+        // The flag `y` means that the client supports channel binding but believes that the server
+        // does not.
         let is_plain = ["n,,", "y,,"].into_iter().find(|header| text.starts_with(header));
         let header = is_plain.ok_or("it wants to bind SCRAM to its TLS connection, or to be another user")?;
         let bare = &text[header.len()..];
@@ -115,7 +119,7 @@ impl Exchange {
             parts.next().and_then(|part| part.strip_prefix("r=")).ok_or("its message has no nonce")?;
         let user = name.replace("=2C", ",").replace("=3D", "=");
         let verifier = find(&user);
-        // An unknown user looks like a known one.
+        // Give unknown users a stable fake salt, to prevent user enumeration.
         let stand_in = || (sign(secret, user.as_bytes())[..SALT_BYTES].to_vec(), ITERATIONS);
         let (salt, iterations) =
             verifier.as_ref().map_or_else(stand_in, |found| (found.salt.clone(), found.iterations));
@@ -126,10 +130,11 @@ impl Exchange {
         Ok((exchange, Bytes::from(answer)))
     }
 
-    /// Handles the client's proof. Returns the user, and our own proof for the client.
+    /// Verifies the client's final message. Returns the user name and the server's final message,
+    /// which contains the server signature.
     ///
     /// # Errors
-    /// Says what is wrong with the proof.
+    /// If the message is malformed, the user has no verifier, or the proof is wrong.
     pub fn finish(self, message: &[u8]) -> Result<(String, Bytes), &'static str> {
         let text = text(message)?;
         let (unsigned, proof) = text.rsplit_once(",p=").ok_or("its message has no proof")?;

@@ -1,8 +1,8 @@
-//! Maintains the revocation list (CRL) of the authority.
+//! Maintains the certificate revocation list (CRL) of the CA.
 //!
-//! The CRL follows the certificate in `ca.crt`. Nodes are configured with that file already, and
-//! `quorate prepare` and `quorate invite` pass it on, so no node can get the authority without its
-//! revocations.
+//! The CRL is stored after the certificate in `ca.crt`. Nodes are already configured with that
+//! file, and `quorate prepare` and `quorate invite` distribute it, so no node receives the CA
+//! without its revocations.
 
 use super::{AUTHORITY, Authority, CERTIFICATE_MODE, DAY, DAYS_MAX, read, write};
 use crate::failure::Failure;
@@ -25,8 +25,8 @@ use x509_parser::x509::ReasonCode;
 const CRL_BEGIN: &str = "-----BEGIN X509 CRL-----";
 const CRL_END: &str = "-----END X509 CRL-----";
 
-/// Adds the certificates of `names` and their keys to the CRL. Writes nothing unless the authority has
-/// issued all of them.
+/// Adds the certificates of `names` and their keys to the CRL. Writes nothing unless the CA issued
+/// all of them.
 pub(super) fn revoke(folder: &Path, authority: &Authority, names: &[&str]) -> Result<(), Failure> {
     let ca = CaFile::read(folder)?;
     let own = parse(&ca.certificate, folder, AUTHORITY)?;
@@ -71,7 +71,7 @@ pub(super) fn revoke(folder: &Path, authority: &Authority, names: &[&str]) -> Re
         invalidity_date: None,
     };
     let params = CertificateRevocationListParams {
-        // Like certificates, the list starts a day early because clocks differ.
+        // Like certificates, the CRL is backdated by a day to tolerate clock skew.
         this_update: now - DAY,
         next_update: now + DAY * u32::try_from(DAYS_MAX).expect("a small number"),
         crl_number: number.saturating_add(1).into(),
@@ -86,14 +86,14 @@ pub(super) fn revoke(folder: &Path, authority: &Authority, names: &[&str]) -> Re
     write(folder, AUTHORITY, "crt", &(without_crls(&ca.text) + &foreign + &list), CERTIFICATE_MODE)
 }
 
-/// Finds revoked keys, which must not get a new certificate.
+/// Detects revoked keys, which must not be given a new certificate.
 pub(super) struct RevokedKeys {
     revocations: Revocations,
     issuer: Vec<u8>,
 }
 
 impl RevokedKeys {
-    /// Reads the CRLs of the authority in `folder`, from the same places as a node.
+    /// Reads the CRLs of the CA in `folder` from the same files that a node reads.
     pub(super) fn read(folder: &Path) -> Result<Self, Failure> {
         let CaFile { certificate, mut lists, .. } = CaFile::read(folder)?;
         lists.extend(Crl::all_beside(&folder.join(format!("{AUTHORITY}.crt"))).map_err(Failure::run)?);
@@ -104,7 +104,8 @@ impl RevokedKeys {
         })
     }
 
-    /// Whether `key` is revoked, itself or by the serial number of the certificate in `pem`.
+    /// Whether `key` is revoked, either directly or through the serial number of its certificate in
+    /// `pem`.
     pub(super) fn has(&self, key: &KeyPair, pem: Option<&str>) -> bool {
         let public_key = key.subject_public_key_info();
         let der = pem.and_then(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).ok());
@@ -147,7 +148,7 @@ fn crl_sections(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// OpenSSL finds the issuer of a CRL by this identifier.
+/// The key identifier by which OpenSSL finds the issuer of a CRL.
 fn key_identifier(ca: &X509Certificate<'_>) -> KeyIdMethod {
     let known = ca.iter_extensions().find_map(|extension| match extension.parsed_extension() {
         ParsedExtension::SubjectKeyIdentifier(id) => Some(KeyIdMethod::PreSpecified(id.0.to_vec())),

@@ -1,4 +1,4 @@
-//! The command `bench`, which measures a broker.
+//! The `bench` subcommand, which benchmarks an MQTT broker.
 
 use super::flag;
 use crate::address::Address;
@@ -16,15 +16,15 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The environment variable that has the password.
+/// The environment variable that holds the password.
 const PASSWORD: &str = "QUORATE_PASSWORD";
-/// The largest file that is read as a password, in bytes.
+/// Maximum size of the password file, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 64 << 10;
-/// The longest measurement, and the longest warm-up, in seconds. Together they are shorter than
+/// Maximum durations of the measurement and of the warm-up, in seconds. Their sum is below
 /// [`KEEP_ALIVE_S`].
 const SECONDS_MAX: u64 = 43_200;
 const WARM_UP_MAX: u64 = 3_600;
-/// How long a client may be silent, in seconds.
+/// The keep-alive interval of the benchmark clients, in seconds.
 const KEEP_ALIVE_S: u16 = u16::MAX;
 
 pub(super) fn command() -> Command {
@@ -122,13 +122,14 @@ pub(super) fn command() -> Command {
         )
 }
 
-/// Carries the command out; `None` if `matches` are of another one.
+/// Runs `bench`. Returns `None` if `matches` is for a different subcommand.
 pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
     let ("bench", options) = matches.subcommand()? else { return None };
     Some(order(options, std::env::var_os(PASSWORD)).and_then(|order| measure::run(&order)))
 }
 
-/// What the command line asks for, with the `password` of the environment.
+/// Builds the benchmark request from the command line. `password` is the value from the
+/// environment.
 fn order(options: &ArgMatches, password: Option<OsString>) -> Result<Order, Failure> {
     let number = |name| options.get_one::<u32>(name).copied();
     let preset = |name| number(name).expect("it has a default");
@@ -184,7 +185,7 @@ fn password_in(path: &Path) -> Result<Password, Failure> {
     Ok(Password::new(text.lines().next().unwrap_or_default().to_owned()))
 }
 
-/// The brokers, with their processes.
+/// The brokers to measure, each with the PIDs given for it by `--process`.
 fn brokers(options: &ArgMatches) -> Result<Vec<Named>, Failure> {
     let addresses: Vec<Address> = options.get_many("addresses").into_iter().flatten().cloned().collect();
     let name = match &addresses[..] {
@@ -218,7 +219,7 @@ fn brokers(options: &ArgMatches) -> Result<Vec<Named>, Failure> {
     Ok(brokers)
 }
 
-/// Reads `NAME=ADDRESS[,ADDRESS...]`.
+/// Parses `NAME=ADDRESS[,ADDRESS...]`.
 fn peer(text: &str) -> Result<Named, String> {
     let (name, addresses) = text
         .split_once('=')
@@ -229,7 +230,7 @@ fn peer(text: &str) -> Result<Named, String> {
     Ok(Named { name: name.to_owned(), addresses, processes: Vec::new() })
 }
 
-/// Reads `[NAME=]PID`.
+/// Parses `[NAME=]PID`.
 fn process(text: &str) -> Result<(Option<String>, u32), String> {
     let (name, number) = match text.rsplit_once('=') {
         Some((name, number)) => (Some(name.to_owned()), number),
@@ -239,7 +240,7 @@ fn process(text: &str) -> Result<(Option<String>, u32), String> {
     Ok((name, number))
 }
 
-/// Reads a topic that others can follow.
+/// Parses a topic prefix, which must not contain wildcards or begin with `$`.
 fn topic(text: &str) -> Result<String, String> {
     let text = text.trim_end_matches('/');
     match TopicName::parse(ByteString::from(text)) {

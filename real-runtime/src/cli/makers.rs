@@ -1,5 +1,6 @@
-//! The commands that only read and make files: `certs`, `check`, `prepare`, `invite`, `import-acl`,
-//! `completions`, `man` and `passwd --scram`; and `join`, which begins so.
+//! Subcommands that only read and generate files: `certs`, `check`, `prepare`, `invite`,
+//! `import-acl`, `completions`, `man` and `passwd --scram`. Also `join`, which generates a node's
+//! files and then runs the node.
 
 use super::{command, passwd};
 use crate::address::Host;
@@ -13,18 +14,19 @@ use clap_complete::Shell;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// `quorate certs`.
+/// Arguments of `quorate certs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertsArgs {
-    /// The folder of the authority and of all certificates.
+    /// The directory that holds the CA and all certificates.
     pub folder: PathBuf,
-    /// What to make certificates for: each a name, and further names and addresses behind commas.
+    /// One entry per certificate: its name, optionally followed by comma-separated host names and
+    /// IP addresses.
     pub names: Vec<String>,
-    /// How long they are valid.
+    /// Validity of the certificates, in days.
     pub days: u16,
 }
 
-/// A week.
+/// Maximum validity of an invitation token: one week.
 const INVITATION_HOURS_MAX: i64 = 168;
 
 pub(super) fn commands() -> [Command; 8] {
@@ -192,7 +194,7 @@ pub(super) fn commands() -> [Command; 8] {
     ]
 }
 
-/// Carries out one of these commands; `None` if `matches` are of another one.
+/// Runs the subcommand in `matches`. Returns `None` if it is not one of this module's.
 pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
     match matches.subcommand()? {
         ("certs", options) => {
@@ -247,7 +249,7 @@ pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
     }
 }
 
-/// Writes a page for each command into `folder`: `quorate.1`, `quorate-serve.1`, and so on.
+/// Writes a man page for each command to `folder`: `quorate.1`, `quorate-serve.1`, and so on.
 fn write_manual(folder: &Path) -> Result<(), Failure> {
     fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(command(), folder)).map_err(|error| {
         Failure::run(format!(

@@ -1,4 +1,4 @@
-//! The commands that ask a running node by HTTP: `health` and `top`.
+//! Subcommands that query a running node over HTTP: `health` and `top`.
 
 use crate::address::Address;
 use crate::cli::DevArgs;
@@ -14,7 +14,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A closed loopback port refuses at once, so a longer wait means that a busy process listens.
+/// Connect timeout for probing a port. A closed loopback port refuses immediately, so a timeout
+/// means that a busy process is listening.
 const PROBE_MAX: Duration = Duration::from_millis(100);
 
 pub(super) fn commands() -> [Command; 2] {
@@ -38,7 +39,7 @@ pub(super) fn commands() -> [Command; 2] {
     ]
 }
 
-/// Carries out one of these commands; `None` if `matches` are of another one.
+/// Runs `health` or `top`. Returns `None` if `matches` is for a different subcommand.
 pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
     match matches.subcommand()? {
         ("health", options) => {
@@ -53,7 +54,7 @@ pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
     }
 }
 
-/// The options that say which node is asked.
+/// The options that select the node to query.
 fn node_args() -> [Arg; 3] {
     [
         Arg::new("config")
@@ -73,8 +74,8 @@ fn node_args() -> [Arg; 3] {
     ]
 }
 
-/// The client for the node that the options name. Without any option, that is the node at the
-/// default address or, if nothing listens there, a node of `quorate dev`.
+/// Creates a client for the node selected by `options`. Without options, it uses the default
+/// address or, if nothing listens there, a node of `quorate dev`.
 fn find(options: &ArgMatches) -> Result<Client, String> {
     if node_args().iter().any(|arg| options.contains_id(arg.get_id().as_str())) {
         return client(options);
@@ -86,7 +87,7 @@ fn find(options: &ArgMatches) -> Result<Client, String> {
     }
 }
 
-/// The first address that does not refuse a connection. A node that hangs is not passed over.
+/// The first address that does not refuse a connection. An unresponsive node is not skipped.
 fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<SocketAddr> {
     addresses.into_iter().find(|address| {
         TcpStream::connect_timeout(address, PROBE_MAX)
@@ -95,8 +96,10 @@ fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<So
     })
 }
 
+/// Creates a client from `--config`, `--url` and `--token-file`.
+///
 /// # Errors
-/// Says in one sentence what is wrong with the options.
+/// If an option is invalid, or a file that it names cannot be used.
 fn client(options: &ArgMatches) -> Result<Client, String> {
     let configured = match options.get_one::<PathBuf>("config") {
         Some(path) => monitoring_of(path)?,
@@ -112,7 +115,7 @@ fn client(options: &ArgMatches) -> Result<Client, String> {
     }
 }
 
-/// `[monitoring]` of the configuration at `path`.
+/// Reads the `[monitoring]` section of the configuration at `path`.
 fn monitoring_of(path: &Path) -> Result<MonitoringOptions, String> {
     let config =
         Source::read(path).and_then(|source| source.parse()).map_err(|failure| failure.to_string())?;
@@ -124,7 +127,7 @@ fn monitoring_of(path: &Path) -> Result<MonitoringOptions, String> {
     })
 }
 
-/// Where this machine reaches a node that listens on `listen`: by loopback if possible.
+/// Picks the address at which to reach a local node that listens on `listen`, preferring loopback.
 fn address_of(listen: &[Address]) -> Result<Address, String> {
     let reached = |address: &Address| match address.number() {
         Some(number) if number.ip().is_unspecified() => {
@@ -158,7 +161,7 @@ mod tests {
     fn the_first_address_that_listens_is_chosen() {
         let listeners = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"));
         let [first, second] = listeners.each_ref().map(|listener| listener.local_addr().expect("bound"));
-        // The local port of a connection is taken, and nothing listens on it.
+        // The local port of an open connection is reserved, but has no listener.
         let connection = TcpStream::connect(first).expect("it listens");
         let closed = connection.local_addr().expect("bound");
         assert_eq!(first_listening([closed, first, second]), Some(first));

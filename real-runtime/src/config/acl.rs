@@ -1,5 +1,5 @@
-//! The access list. Selects the rules for one client by its user name and client identifier, and
-//! turns them into the core's permissions.
+//! The access control list (ACL). Selects the rules that apply to a client by its user name and
+//! client identifier, and converts them to the core's permissions.
 
 #[cfg(not(madsim))]
 mod shadowing;
@@ -16,18 +16,19 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "AclTable", into = "AclTable")]
 pub struct AclRule {
-    /// The user names that the rule is about: a name, or a pattern in which `*` stands for any
-    /// text. Without it, the rule is about every client. `anonymous = true` in the file is stored
-    /// here, as a text that no user name can be.
+    /// The user names that the rule applies to: a literal name, or a pattern with `*` wildcards.
+    /// `None` matches every client. `anonymous = true` in the file is stored here as a sentinel
+    /// that is not a valid user name.
     pub user: Option<String>,
-    /// The client identifiers that the rule is about, likewise.
+    /// The client identifiers that the rule applies to: a literal, or a pattern with `*` wildcards.
+    /// `None` matches every client.
     pub client: Option<String>,
     /// Whether the rule allows or denies.
     pub access: AclAccess,
-    /// The actions that the rule is about.
+    /// The actions that the rule applies to.
     pub action: AclAction,
-    /// The topics that the rule is about. `%c` stands for the client identifier, `%u` for the user
-    /// name.
+    /// The topic filter that the rule applies to. `%c` is replaced by the client identifier and
+    /// `%u` by the user name.
     pub filter: String,
 }
 
@@ -35,8 +36,8 @@ pub struct AclRule {
 /// contain U+0000. \[MQTT-1.5.4-2\]
 pub(crate) const ANONYMOUS: &str = "\0anonymous";
 
-/// An [`AclRule`] as it is written in the file. Programs build `AclRule` field by field, so
-/// `anonymous` cannot be a field there.
+/// The serialized form of an [`AclRule`]. It is a separate type because adding an `anonymous` field
+/// to the public `AclRule` would break code that constructs it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AclTable {
@@ -77,30 +78,30 @@ impl From<AclRule> for AclTable {
     }
 }
 
-/// `access`.
+/// The `access` value of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AclAccess {
     /// The action is allowed.
     Allow,
-    /// The action is refused.
+    /// The action is denied.
     Deny,
 }
 
-/// `action`.
+/// The `action` value of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AclAction {
-    /// Sending messages.
+    /// Publishing messages.
     Publish,
-    /// Receiving messages.
+    /// Subscribing and receiving messages.
     Subscribe,
-    /// Both.
+    /// Both publishing and subscribing.
     All,
 }
 
-/// A client's name would change the meaning of the filter that it is put into (`+`, `#`, `/`,
-/// or `$share` or `$SYS` as the first level).
+/// Error: substituting a client identifier or user name would change the meaning of a rule's
+/// filter. The name contains `+`, `#` or `/`, or makes `$share` or `$SYS` the first level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UnsafeName;
 
@@ -115,13 +116,13 @@ impl AclAction {
 }
 
 impl AclRule {
-    /// The user name, if the rule is about exactly one user.
+    /// The user name, if the rule applies to exactly one user.
     #[cfg(not(madsim))]
     pub(crate) fn only_user(&self) -> Option<&str> {
         self.user.as_deref().filter(|user| *user != ANONYMOUS && !user.contains('*'))
     }
 
-    /// Checks the filter, with harmless names in place of `%c` and `%u`.
+    /// Validates the filter, with dummy names substituted for `%c` and `%u`.
     pub(crate) fn check(&self) -> Result<(), String> {
         let filter = self.filter.replace("%c", "c").replace("%u", "u");
         let filter = TopicFilter::parse(&ByteString::from(filter)).map_err(|error| error.to_string())?;
@@ -131,8 +132,8 @@ impl AclRule {
         }
     }
 
-    /// Adds the core's rules for one client to `into`. Adds none if this rule is not about the
-    /// client.
+    /// Expands this rule for one client and appends the resulting core rules to `into`. Appends
+    /// nothing if the rule does not apply to the client.
     fn rules_for(&self, client_id: &str, user: Option<&str>, into: &mut Vec<Rule>) -> Result<(), UnsafeName> {
         let about_user = match self.user.as_deref() {
             None => true,
@@ -150,8 +151,8 @@ impl AclRule {
         Ok(())
     }
 
-    /// The filter with this client's names in it. `None` if the filter needs a name that the client
-    /// did not give.
+    /// The filter with `%c` and `%u` substituted. `None` if the filter needs a name that the client
+    /// did not provide.
     fn filter_for(&self, client_id: &str, user: Option<&str>) -> Result<Option<TopicFilter>, UnsafeName> {
         let mut text = String::with_capacity(self.filter.len());
         let mut rest = self.filter.as_str();
@@ -169,7 +170,7 @@ impl AclRule {
             if name.is_empty() {
                 return Ok(None);
             }
-            // A client that calls itself "+" would otherwise own everybody's topics.
+            // Otherwise a client named "+" would gain access to every other client's topics.
             if name.contains(['+', '#', '/']) {
                 return Err(UnsafeName);
             }
@@ -186,10 +187,11 @@ impl AclRule {
     }
 }
 
-/// What `acl` lets one client do: everything if there are no rules, otherwise what a rule allows.
+/// The permissions of one client under `acl`. An empty list allows everything. Otherwise, anything
+/// that no rule allows is denied.
 ///
 /// # Errors
-/// If a rule needs a name of this client that would change the meaning of the rule's filter.
+/// If substituting the client identifier or user name would change the meaning of a rule's filter.
 pub(crate) fn permissions(
     acl: &[AclRule],
     client_id: &str,
@@ -205,7 +207,7 @@ pub(crate) fn permissions(
     Ok(Permissions { rules, otherwise: false })
 }
 
-/// Whether `text` matches `pattern`, in which `*` stands for any text.
+/// Whether `text` matches `pattern`, in which `*` matches any sequence of characters.
 fn glob(pattern: &str, text: &str) -> bool {
     let mut pieces = pattern.split('*');
     let first = pieces.next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `[alerts]`: when an administrator is told, and how.
+//! The `[alerts]` section: alert thresholds and the webhook.
 
 use super::Config;
 use super::bounds::{complaint, within};
@@ -6,22 +6,22 @@ use super::file::Complaint;
 use crate::webhook_url::WebhookUrl;
 use serde::{Deserialize, Serialize};
 
-/// `[alerts]`.
+/// The `[alerts]` section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AlertOptions {
     /// The URL to which each alert is posted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webhook: Option<String>,
-    /// The disk is nearly full when less than this is free.
+    /// Alert when the percentage of free disk space falls below this value.
     pub disk_free_percent_min: u8,
-    /// A queue is nearly full when more than this is used.
+    /// Alert when a session's queue is fuller than this percentage.
     pub queue_percent_max: u8,
-    /// A replica is behind when it lacks more entries than this.
+    /// Alert when a replica lags by more than this many log entries.
     pub replica_behind_max: u32,
-    /// A certificate is near its end when it is valid for fewer days.
+    /// Alert when the node's certificate expires in fewer than this many days.
     pub certificate_days_min: u16,
-    /// How many clients with a wrong password in a minute are too many.
+    /// Alert when there are more failed logins per minute than this.
     pub failed_logins_a_minute_max: u32,
 }
 
@@ -38,7 +38,7 @@ impl Default for AlertOptions {
     }
 }
 
-/// Refuses settings that make no sense.
+/// Validates the `[alerts]` section.
 pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     let alerts = &config.alerts;
     within("alerts.disk_free_percent_min", u64::from(alerts.disk_free_percent_min), 0..=100)?;

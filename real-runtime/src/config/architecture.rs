@@ -1,24 +1,25 @@
-//! `cluster.architecture`: how the members of a cluster share the work.
+//! The `cluster.architecture` option: how work and state are distributed among the members.
 
 use broker_core::face::{Federation, Forward, Policy, WhileApart};
 use serde::{Deserialize, Serialize};
 
-/// `cluster.architecture`.
+/// The value of `cluster.architecture`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ArchitectureOption {
-    /// One node holds everything.
+    /// A single standalone node.
     Centralized,
-    /// Each node holds everything itself, and sends every published message to all others.
+    /// Federated: each node keeps its own state and forwards every publish to all other nodes.
     Flooding,
-    /// As `Flooding`, but messages go only to nodes that have a subscriber.
+    /// Federated like `Flooding`, but a publish is forwarded only to nodes with a matching
+    /// subscriber.
     Routes,
-    /// Topics and sessions are divided into shards on a ring, and each shard is replicated.
+    /// Topics and sessions are partitioned into replicated shards, placed by consistent hashing.
     #[default]
     Ownership,
-    /// As `Ownership`, but with a single shard.
+    /// Like `Ownership`, but with a single shard.
     SingleLog,
-    /// Each node holds everything itself. Published messages travel along a tree of nodes.
+    /// Federated: each node keeps its own state, and publishes are forwarded along a tree of nodes.
     Tree,
 }
 
@@ -39,8 +40,8 @@ impl ArchitectureOption {
         found.map_or("", |(name, _)| name)
     }
 
-    /// How the nodes tell each other what is published, if each holds everything itself; `None`
-    /// otherwise.
+    /// The core's settings for forwarding publishes between nodes. `None` if the architecture is
+    /// not federated.
     pub fn federation(self, forward: Forward, apart: WhileApart) -> Option<Federation> {
         let policy = match self {
             ArchitectureOption::Flooding => Policy::Flooding,

@@ -1,5 +1,4 @@
-//! Helpers for all checks of the configuration. They compare a value with its bounds, and report
-//! what is wrong.
+//! Helpers for validating the configuration: range checks and error construction.
 
 use super::file::Complaint;
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! Refuses values that contradict each other or are not safe.
+//! Validates the configuration, rejecting contradictory or unsafe values.
 
 use super::Config;
 use super::alerts;
@@ -12,15 +12,16 @@ use super::websocket;
 use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::session::feed::INFLIGHT_MOST;
 
-/// The lowest limit for packets, in bytes. A CONNECT with the longest client identifier that every
-/// broker must accept fits easily. \[MQTT-3.1.3-5\]
+/// Lower bound of `limits.packet_bytes_max`. It easily fits a CONNECT with the longest client
+/// identifier that every broker must accept. \[MQTT-3.1.3-5\]
 const PACKET_BYTES_LEAST: u64 = 128;
 const SEGMENT_BYTES_LEAST: u64 = 64 << 10;
 const SEGMENT_BYTES_MOST: u64 = 4 << 30;
-/// The most passwords checked at the same time. Each check takes 19 MiB and a thread.
+/// Upper bound of `auth.checks_at_once_max`. Each concurrent password check needs 19 MiB and a
+/// thread.
 const CHECKS_AT_ONCE_MOST: u64 = 1_024;
 
-/// Refuses values that contradict each other or are not safe.
+/// Validates all sections and returns the first error.
 pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     check_listen(config)?;
     tls::check(config)?;
@@ -34,7 +35,7 @@ pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     check_acl(config)
 }
 
-/// Refuses access rules whose filter is not a topic filter.
+/// Rejects access rules with an invalid topic filter.
 pub(super) fn check_acl(config: &Config) -> Result<(), Complaint> {
     for (index, rule) in config.acl.iter().enumerate() {
         rule.check().map_err(|why| {
@@ -73,8 +74,8 @@ fn check_listen(config: &Config) -> Result<(), Complaint> {
     }
 }
 
-/// Refuses options for client identifiers that contradict each other. Also refuses options that
-/// rely on user names if nobody checks those.
+/// Rejects contradictory client identifier options, and options that rely on user names when those
+/// are not authenticated.
 fn check_client_ids(config: &Config) -> Result<(), Complaint> {
     let prefixes = &config.client_id_prefixes;
     let replaced = config.user_name_as_client_id;
@@ -119,7 +120,7 @@ fn check_limits(config: &Config) -> Result<(), Complaint> {
         ("limits.sessions_max", u64::from(limits.sessions_max)),
         ("limits.connect_timeout_ms", u64::from(limits.connect_timeout_ms)),
         ("auth.checks_waiting_max", u64::from(auth.checks_waiting_max)),
-        // With a timeout of 0, no refusal would reach its client.
+        // With a timeout of 0, a refusal would never reach the client.
         ("net.close_timeout_ms", u64::from(config.net.close_timeout_ms)),
         ("storage.snapshot_log_bytes", storage.snapshot_log_bytes),
         ("storage.queue_bytes_max", storage.queue_bytes_max),
@@ -133,8 +134,8 @@ fn check_limits(config: &Config) -> Result<(), Complaint> {
     within("limits.inflight_max", u64::from(limits.inflight_max), 1..=u64::from(INFLIGHT_MOST))?;
     // MQTT 3.1.1 lets every client choose an identifier of 23 bytes. [MQTT-3.1.3-5]
     within("limits.client_id_bytes_max", u64::from(limits.client_id_bytes_max), 23..=u64::from(u16::MAX))?;
-    // A message that fits into no outbox would block its session for ever. A message that fits into
-    // no queue would be acknowledged and never delivered.
+    // A message larger than the outbox would block its session forever. A message larger than the
+    // queue would be acknowledged but never delivered.
     within(
         "limits.outbox_bytes_max",
         u64::from(limits.outbox_bytes_max),
@@ -212,8 +213,8 @@ mod tests {
         }
     }
 
-    /// A configuration in which the number `key` is `value`. The limits that `key` is compared with
-    /// leave room for the value.
+    /// A configuration with the numeric option `key` set to `value`. Dependent limits are raised so
+    /// that they do not reject the value.
     fn with(key: &str, value: u64) -> Config {
         let (section, name) = key.split_once('.').expect("a section and a name");
         let mut text = format!("[{section}]\n{name} = {value}\n");
@@ -226,8 +227,7 @@ mod tests {
     #[test]
     fn a_value_outside_the_bounds_is_refused_by_name_and_never_replaced_by_another() {
         let packet = u64::from(Config::default().limits.packet_bytes_max);
-        // The key, with the least and the greatest accepted value. `None` if only the type limits
-        // the value.
+        // Each key with its minimum and maximum. `None` if only the type bounds the value.
         let bounds = [
             ("limits.packet_bytes_max", 128, Some(268_435_460)),
             ("limits.receive_max", 1, None),

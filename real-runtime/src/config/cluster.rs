@@ -1,4 +1,4 @@
-//! `[cluster]`: the members and what they share.
+//! The `[cluster]` section: membership, peer links and replication.
 
 use super::ArchitectureOption;
 use super::Config;
@@ -20,63 +20,63 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// The fewest replicas of each message with which the cluster survives the crash of one member.
+/// Minimum number of replicas needed to tolerate the crash of one member.
 const MEMBERS_TO_SURVIVE: usize = 3;
 
-/// `[cluster]`.
+/// The `[cluster]` section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterOptions {
     /// The cluster's name.
     pub name: String,
-    /// The number of this node.
+    /// The ID of this node.
     pub node: u32,
-    /// How the members share the work.
+    /// How work and state are distributed among the members.
     #[serde(default)]
     pub architecture: ArchitectureOption,
-    /// What happens to a message for a member that cannot be reached. Applies only if each member
-    /// holds everything itself.
+    /// What happens to messages for an unreachable member. Federated architectures only.
     #[serde(default)]
     pub forward: Forward,
-    /// What this node does for its clients while it cannot reach all other members. Applies only if
-    /// each member holds everything itself.
+    /// Whether this node serves or refuses client requests while it cannot reach all other members.
+    /// Federated architectures only.
     #[serde(default, deserialize_with = "for_all_or_each")]
     pub during_partition: WhileApart,
-    /// Where this node listens for the other members. If that has a name, this is its port.
+    /// The listen address for peer connections. If the file gives a host name, only the port is
+    /// valid here and the name is in `names`.
     pub listen: SocketAddr,
-    /// Whether this node joins an existing cluster, after that cluster was told to take it in.
+    /// Whether this node joins an existing cluster, which must be told to admit it, instead of
+    /// founding one.
     #[serde(default)]
     pub joins: bool,
-    /// The members with which the cluster begins, this node included. For a node that joins: some
-    /// members that it can ask.
+    /// The founding members, including this node. For a joining node: existing members to contact.
     #[serde(default)]
     pub members: Vec<MemberOption>,
-    /// The names that stand in the file for the addresses above.
+    /// The host names given in the file for `listen` and `members`.
     #[serde(skip)]
     pub names: MemberNames,
-    /// How a node that joins finds members that it can ask, beside those in `members`.
+    /// How a joining node finds members to contact, in addition to those in `members`.
     #[serde(default)]
     pub discover: Discovery,
-    /// Whether this member tells the local network where it listens for others.
+    /// Whether this member announces its peer address by multicast DNS.
     #[serde(default)]
     pub announce: bool,
-    /// The file with the secret that only members know.
+    /// The file with the shared secret that authenticates members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_file: Option<PathBuf>,
-    /// The authority that signs the members' certificates. Without it, members do not encrypt what
-    /// they send each other.
+    /// The CA that signs the members' certificates. Without it, peer links are not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
-    /// Whether members may send each other everything in the clear, also between machines.
+    /// Acknowledges that peer links between hosts are unencrypted, which silences the warning at
+    /// startup.
     #[serde(default)]
     pub in_the_clear: bool,
-    /// How many shards there are.
+    /// Number of shards.
     #[serde(default = "default_shards")]
     pub shards: u16,
-    /// How many replicas a shard has when the cluster is founded.
+    /// Number of replicas per shard when the cluster is founded.
     #[serde(default = "default_replicas")]
     pub replicas: u8,
-    /// Bytes that may wait to be sent to one member.
+    /// Maximum number of bytes queued for sending to one peer.
     #[serde(default = "default_queue_bytes_max")]
     pub queue_bytes_max: u64,
 }
@@ -85,9 +85,10 @@ pub struct ClusterOptions {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberOption {
-    /// The member's number.
+    /// The member's node ID.
     pub node: u32,
-    /// The address where the member listens for the others. If that has a name, this is its port.
+    /// The member's peer address. If the file gives a host name, only the port is valid here and
+    /// the name is in `ClusterOptions::names`.
     pub address: SocketAddr,
 }
 
@@ -107,7 +108,7 @@ impl ClusterOptions {
     /// The default of `cluster.replicas`.
     pub(crate) const DEFAULT_REPLICAS: u8 = 3;
 
-    /// The settings that the core needs.
+    /// Converts these options to the core's cluster settings.
     pub fn setup(&self) -> ClusterSetup {
         let founder = |(node, address): (NodeId, Address)| (node, Member::plain(node, address.to_string()));
         let founders =
@@ -120,7 +121,7 @@ impl ClusterOptions {
         }
     }
 
-    /// How many shards this architecture has; 0 if each member holds everything itself.
+    /// The effective number of shards for this architecture. 0 if the architecture is not sharded.
     pub fn shards_held(&self) -> u16 {
         match self.architecture {
             ArchitectureOption::Ownership => self.shards,
@@ -132,14 +133,14 @@ impl ClusterOptions {
         }
     }
 
-    /// How the members tell each other what is published, if each holds everything itself; `None`
-    /// otherwise.
+    /// The core's settings for forwarding publishes between nodes. `None` if the architecture is
+    /// not federated.
     pub fn federation(&self) -> Option<Federation> {
         self.architecture.federation(self.forward, self.during_partition)
     }
 
-    /// The cluster's name in the handshake between members. If each member holds everything itself,
-    /// the name includes the architecture, so that members with another architecture are refused.
+    /// The cluster name used in the peer handshake. For federated architectures it includes the
+    /// architecture, so that peers configured with a different one are rejected.
     pub fn known_as(&self) -> String {
         match self.federation() {
             Some(_) => format!("{}/{}", self.name, self.architecture.name()),
@@ -147,29 +148,28 @@ impl ClusterOptions {
         }
     }
 
-    /// The addresses where members listen for each other, as far as the configuration lists them
-    /// with numbers.
+    /// The peer addresses of the configured members, omitting those that are given by host name.
     pub fn addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
         let numbers = self.reached_at().into_iter();
         numbers.filter_map(|(node, address)| Some((node, address.number()?))).collect()
     }
 
-    /// The addresses where members listen for each other, as far as the configuration lists them.
+    /// The peer addresses of all configured members.
     pub fn reached_at(&self) -> BTreeMap<NodeId, Address> {
         self.members.iter().map(|member| (NodeId(member.node), self.address_of(member))).collect()
     }
 
-    /// Where this node listens for the other members.
+    /// The listen address for peer connections.
     pub fn listens_on(&self) -> Address {
         self.names.listen.clone().unwrap_or(Address::Number(self.listen))
     }
 
-    /// Where `member`, one of those in the configuration, listens for the others.
+    /// The peer address of `member`, with its host name if it has one.
     fn address_of(&self, member: &MemberOption) -> Address {
         self.names.members.get(&member.node).cloned().unwrap_or(Address::Number(member.address))
     }
 
-    /// The secret that only members know, or no secret if no file is configured.
+    /// Reads the cluster secret. Returns `Secret::none()` if no file is configured.
     ///
     /// # Errors
     /// If the file cannot be read, or is too short or too long for a secret.
@@ -177,18 +177,17 @@ impl ClusterOptions {
         self.secret_file.as_deref().map_or(Ok(Secret::none()), Secret::read)
     }
 
-    /// Whether members send each other everything in the clear between machines, and nobody has said
-    /// that this is wanted.
+    /// Whether peer links between hosts are unencrypted although `in_the_clear` is not set.
     pub fn is_carelessly_clear(&self) -> bool {
         self.ca.is_none() && !self.in_the_clear && !self.reached_at().values().all(Address::is_loopback)
     }
 
-    /// A warning for whoever runs this cluster, if its settings are valid but risky.
+    /// A warning for the operator if the settings are valid but tolerate no node failure.
     pub fn warning(&self) -> Option<String> {
         if self.federation().is_some() {
             return None;
         }
-        // The configuration of a node that joins does not say how many members the cluster has.
+        // The configuration of a joining node does not give the size of the cluster.
         let members = if self.joins { usize::MAX } else { self.members.len() };
         let replicas = members.min(usize::from(self.replicas));
         (replicas < MEMBERS_TO_SURVIVE).then(|| {
@@ -200,7 +199,7 @@ impl ClusterOptions {
     }
 }
 
-/// Refuses settings that make no sense or are not safe.
+/// Validates the `[cluster]` section.
 pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     let Some(cluster) = &config.cluster else { return Ok(()) };
     check_name(&cluster.name)?;
@@ -331,8 +330,8 @@ fn check_members(cluster: &ClusterOptions) -> Result<(), Complaint> {
     Ok(())
 }
 
-/// Without a secret, anybody who reaches the port can be a member. So only loopback addresses are
-/// accepted then.
+/// Accepts only loopback addresses if there is no secret, because anyone who can reach the peer
+/// port could then act as a member.
 fn check_secret(cluster: &ClusterOptions) -> Result<(), Complaint> {
     if cluster.secret_file.is_some() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `cluster.discover`: where a node that joins finds members that it can ask.
+//! The `cluster.discover` option: how a joining node finds existing members.
 
 use crate::address::{Address, NoAddress};
 use serde::de::Error as _;
@@ -6,19 +6,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
-/// `cluster.discover`.
+/// The value of `cluster.discover`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Discovery {
-    /// `cluster.members` lists them.
+    /// No discovery: only the entries of `cluster.members` are used.
     #[default]
     Listed,
-    /// A name that stands for the addresses of members, and their port.
+    /// A DNS name that resolves to the members' addresses, and their peer port.
     Dns(Address),
-    /// Members of the local network announce themselves.
+    /// Members announce themselves on the local network by multicast DNS.
     Multicast,
 }
 
-/// A text that is no way to find members.
+/// The error returned when parsing a `Discovery` fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoDiscovery;
 

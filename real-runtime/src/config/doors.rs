@@ -1,11 +1,12 @@
-//! Refuses one address in two places: whoever listens there first keeps the other out.
+//! Detects conflicting listen addresses, where the first bind would make the second one fail.
 
 use super::Config;
 use super::bounds::complaint;
 use super::file::Complaint;
 use crate::address::Address;
 
-/// Refuses an address that is listed twice, or is among those that `0.0.0.0` or `[::]` stands for.
+/// Rejects an address that is listed twice, or that overlaps with `0.0.0.0` or `[::]` on the same
+/// port.
 pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     let doors = doors(config);
     for (index, (key, address)) in doors.iter().enumerate() {
@@ -26,7 +27,7 @@ pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     Ok(())
 }
 
-/// Every address that a node listens on, with the option that names it.
+/// All listen addresses of the node, each with the key of its option.
 fn doors(config: &Config) -> Vec<(&'static str, Address)> {
     let tls = config.tls.as_ref().map(|tls| tls.listen.clone()).unwrap_or_default();
     let members = config.cluster.as_ref().map(|cluster| cluster.listens_on());
@@ -45,7 +46,7 @@ fn doors(config: &Config) -> Vec<(&'static str, Address)> {
 }
 
 fn is_same(one: &Address, other: &Address) -> bool {
-    // With port 0, the system chooses another port each time.
+    // Port 0 never conflicts: the OS picks a free port for each bind.
     if one.port() != other.port() || one.port() == 0 {
         return false;
     }

@@ -1,5 +1,5 @@
-//! `cluster.during_partition`: one word for all requests of clients, or a table with a word for
-//! each kind.
+//! Deserializes `cluster.during_partition`: either one policy for all client requests, or a table
+//! with a policy for each request type.
 
 use broker_core::face::{Service, WhileApart};
 use serde::de::value::{MapAccessDeserializer, StrDeserializer};
@@ -7,7 +7,7 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt;
 
-/// Reads the word or the table.
+/// Deserializes either the string form or the table form.
 pub(super) fn for_all_or_each<'de, D: Deserializer<'de>>(from: D) -> Result<WhileApart, D::Error> {
     from.deserialize_any(AllOrEach)
 }

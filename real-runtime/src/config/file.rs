@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// The most typing errors in a name for which the right name is still suggested.
+/// Maximum edit distance at which an option is suggested for an unknown key.
 const TYPO_DISTANCE_MAX: usize = 3;
 
 /// The text of a configuration file, kept so that errors can name the line.
@@ -19,20 +19,20 @@ const TYPO_DISTANCE_MAX: usize = 3;
 pub struct Source {
     path: PathBuf,
     text: String,
-    /// Whether [`Source::parse`] looks on disk to resolve relative paths.
+    /// Whether [`Source::parse`] consults the file system to resolve relative paths.
     resolves_paths: bool,
 }
 
-/// Something wrong with the value of a key.
+/// A validation error for one configuration key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Complaint {
-    /// The key, with its section and dots.
+    /// The dotted key, including its section.
     pub key: String,
-    /// What is wrong and what to do, as a sentence.
+    /// A message that states the problem and the remedy.
     pub sentence: String,
 }
 
-/// The largest file that is read as a configuration, in bytes.
+/// Maximum size of a configuration file, in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 impl Source {
@@ -51,7 +51,7 @@ impl Source {
         Ok(Source { path: path.to_owned(), text, resolves_paths: true })
     }
 
-    /// Text that is not in a file yet, as if it were at `path`.
+    /// Wraps in-memory `text`, using `path` in error messages. Relative paths are not resolved.
     pub(crate) fn of(path: &Path, text: String) -> Self {
         Source { path: path.to_owned(), text, resolves_paths: false }
     }
@@ -62,11 +62,12 @@ impl Source {
         Source { resolves_paths: false, ..self }
     }
 
-    /// Parses the file. Relative paths start from the working directory if the files are there,
-    /// and otherwise from the directory of this file.
+    /// Parses the file without validating it. Relative paths are resolved against the working
+    /// directory if the files exist there, and against the directory of this file otherwise.
     ///
     /// # Errors
-    /// Names file, line and key, and says what to do.
+    /// On a syntax error, an unknown key or a malformed value. The message gives file, line, key
+    /// and remedy.
     pub fn parse(&self) -> Result<Config, Failure> {
         let table = DeTable::parse(&self.text).map_err(|error| self.toml_failure(&error, None))?;
         self.refuse_unknown(table.get_ref())?;
@@ -84,17 +85,19 @@ impl Source {
         Ok(config)
     }
 
-    /// Parses the file, and refuses values that contradict each other or are not safe.
+    /// Parses and validates the file.
     ///
     /// # Errors
-    /// Names file, line and key, and says what to do.
+    /// If parsing fails, or values are contradictory or unsafe. The message gives file, line, key
+    /// and remedy.
     pub fn checked(&self) -> Result<Config, Failure> {
         let config = self.parse()?;
         config.check().map_err(|complaint| self.failure(&complaint))?;
         Ok(config)
     }
 
-    /// The failure for `complaint`, with the line where its key is set, if this file sets it.
+    /// Converts `complaint` to a `Failure` that names the file and, if the file sets the key, its
+    /// line.
     pub fn failure(&self, complaint: &Complaint) -> Failure {
         let line = DeTable::parse(&self.text)
             .ok()
@@ -141,7 +144,7 @@ impl Source {
     fn toml_failure(&self, error: &toml::de::Error, table: Option<&DeTable<'_>>) -> Failure {
         let at = error.span().map_or(0, |span| span.start);
         let key = table.and_then(|table| key_at(table, at));
-        // The parser's own message may take several lines; ours is one.
+        // The parser's message may span several lines, but a `Failure` is a single line.
         let message = error.message().split_whitespace().collect::<Vec<_>>().join(" ");
         self.wrong_value(at, key.as_deref(), &message)
     }
@@ -171,7 +174,7 @@ fn tables_in<'a, 'i>(value: &'a DeValue<'i>) -> impl Iterator<Item = &'a DeTable
     own.into_iter().chain(listed.filter_map(|item| item.get_ref().as_table()))
 }
 
-/// The dotted key whose value holds the byte at `offset`.
+/// The dotted key of the entry that contains the byte at `offset`.
 fn key_at(table: &DeTable<'_>, offset: usize) -> Option<String> {
     for (key, value) in table {
         for (inner, inner_value) in tables_in(value.get_ref()).flatten() {
@@ -186,7 +189,7 @@ fn key_at(table: &DeTable<'_>, offset: usize) -> Option<String> {
     None
 }
 
-/// The place in the file where `key` is set.
+/// The byte range in the file where `key` is set.
 fn span_of(table: &DeTable<'_>, key: &str) -> Option<Range<usize>> {
     let (first, rest) = key.split_once('.').map_or((key, None), |(first, rest)| (first, Some(rest)));
     let (name, value) = table.iter().find(|(name, _)| name.get_ref().as_ref() == first)?;
@@ -196,8 +199,8 @@ fn span_of(table: &DeTable<'_>, key: &str) -> Option<Range<usize>> {
     }
 }
 
-/// The option whose name is most similar to `name`. If several are equally similar, one of the same
-/// section wins.
+/// The option whose name is closest to `name`, if it is close enough. Ties go to options in the
+/// same section.
 fn suggestion(section: &str, name: &str) -> Option<&'static options::OptionDoc> {
     let distance = |option: &options::OptionDoc| {
         let elsewhere = usize::from(option.section != section);

@@ -1,62 +1,63 @@
-//! `[log]`: what is logged, and how.
+//! The `[log]` section: log level and format.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 use tracing::level_filters::LevelFilter;
 
-/// The parts of the log that can have a level of their own. Each line belongs to one of them:
-/// `docs/events.md`.
+/// The log areas, each of which can have its own level. `docs/events.md` lists the area of every
+/// event.
 pub const LOG_AREAS: [&str; 9] =
     ["alerts", "auth", "clients", "monitoring", "node", "peers", "shards", "storage", "tls"];
 
-/// `[log]`.
+/// The `[log]` section.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LogOptions {
-    /// The least important lines still written.
+    /// The minimum level of lines that are written.
     pub level: LogLevel,
-    /// The shape of a line.
+    /// The output format.
     pub format: LogFormat,
 }
 
-/// `log.level`: a level for everything, or others for some areas, such as `info,peers=debug`.
+/// The value of `log.level`: a default level with optional per-area overrides, such as
+/// `info,peers=debug`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum LogLevel {
-    /// Nothing.
+    /// Logging is disabled.
     Off,
-    /// Failures that end the broker.
+    /// Serious failures, including those that stop the broker.
     Error,
-    /// Problems that somebody should look at.
+    /// Problems that an operator should investigate.
     Warn,
-    /// Starts, stops, refusals.
+    /// Starts, stops and refused clients.
     #[default]
     Info,
     /// Every connection and every message that was not delivered.
     Debug,
-    /// Every write.
+    /// Every disk write.
     Trace,
-    /// Some areas have a level of their own.
+    /// A default level with per-area overrides.
     ByArea(AreaLevels),
 }
 
-/// A level for everything, and others for some areas.
+/// A default log level with per-area overrides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AreaLevels {
     rest: LevelFilter,
-    /// In the order of [`LOG_AREAS`].
+    /// The overrides, indexed like [`LOG_AREAS`].
     areas: [Option<LevelFilter>; LOG_AREAS.len()],
 }
 
-/// `log.format`.
+/// The value of `log.format`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -70,7 +71,7 @@ const LEVELS: [(&str, LogLevel, LevelFilter); 6] = [
 ];
 
 impl LogLevel {
-    /// The level of areas that have none of their own.
+    /// The default level, for areas without an override.
     pub(crate) fn rest(self) -> LevelFilter {
         match self {
             LogLevel::ByArea(levels) => levels.rest,
@@ -81,7 +82,7 @@ impl LogLevel {
         }
     }
 
-    /// The areas that have a level of their own.
+    /// The areas that have an override, with their levels.
     pub(crate) fn areas(self) -> impl Iterator<Item = (&'static str, LevelFilter)> {
         let areas = match self {
             LogLevel::ByArea(levels) => levels.areas,

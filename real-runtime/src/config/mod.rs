@@ -1,9 +1,8 @@
-//! The configuration, a TOML file. Every option is documented, and an unknown option is refused.
+//! The TOML configuration file. Every option is documented, and unknown options are rejected.
 //!
-//! [`Config`] has a field for every option. [`options`] documents the options, and is the only
-//! source of `quorate config` and of `docs/configuration.md`. [`file`] reads the file; its errors
-//! name file, line, key and remedy. [`check`] refuses values that contradict each other or are not
-//! safe.
+//! [`Config`] has a field for every option. [`options`] documents the options, and is the single
+//! source for `quorate config` and `docs/configuration.md`. [`file`] reads the file; its errors
+//! give file, line, key and remedy. [`check`] rejects contradictory or unsafe values.
 
 mod acl;
 mod alerts;
@@ -52,11 +51,11 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-/// The password file that the template proposes.
+/// The path of the password file in the template's example.
 const PASSWORDS: &str = "./passwords";
 
-/// The [`template`]. Turns passwords on if `folder` already has the password file that the template
-/// proposes.
+/// Returns the [`template`], with `password_file` enabled if the example's password file already
+/// exists in `folder`.
 pub fn template_in(folder: &Path) -> String {
     let template = template();
     if folder.join(PASSWORDS).is_file() {
@@ -66,138 +65,141 @@ pub fn template_in(folder: &Path) -> String {
     }
 }
 
-/// Everything that can be set.
+/// The complete configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// The addresses to serve MQTT on, as far as they have numbers.
+    /// The MQTT listen addresses that are given as IP addresses.
     pub listen: Vec<SocketAddr>,
-    /// Those that have names. In a file they stand among the others.
+    /// The MQTT listen addresses that are given as host names. In the file they are part of
+    /// `listen`.
     #[serde(skip)]
     pub listen_names: Vec<Address>,
-    /// The folder of the write-ahead log and its snapshots.
+    /// The data directory, which holds the write-ahead log and its snapshots.
     pub data: PathBuf,
-    /// What an acknowledgement waits for.
+    /// Whether acknowledgements wait for fsync.
     pub durability: DurabilityOption,
-    /// How often the node publishes its counters under `$SYS`, in seconds; 0 is never.
+    /// Interval in seconds at which the node publishes its counters under `$SYS`. 0 disables this.
     pub sys_interval_s: u32,
-    /// Whether clients without a user name may connect, also from other machines.
+    /// Whether clients without a user name may connect, including from other hosts.
     pub allow_anonymous: bool,
-    /// The file with the users and their passwords.
+    /// The file with user names and password hashes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
     /// Whether the user name replaces the client identifier.
     pub user_name_as_client_id: bool,
-    /// The texts that client identifiers may begin with. If there are none, any identifier is
-    /// accepted.
+    /// The allowed prefixes of client identifiers. If empty, any identifier is accepted.
     pub client_id_prefixes: Vec<String>,
-    /// Whether clients may subscribe to more than they may read.
+    /// Whether clients may subscribe to filters wider than their read permissions. They then
+    /// receive only the permitted messages.
     pub wide_subscriptions: bool,
-    /// The file with who came, was refused and went.
+    /// The path of the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audit_file: Option<PathBuf>,
-    /// Who may publish and subscribe where; the first rule that matches decides.
+    /// The access rules for publishing and subscribing. The first matching rule wins.
     pub acl: Vec<AclRule>,
     /// TLS for clients. Without it, their connections are not encrypted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsOptions>,
-    /// Where browsers connect.
+    /// Listeners for MQTT over WebSocket.
     pub websocket: WebSocketOptions,
-    /// Where people and programs see what is going on. Without it, nowhere.
+    /// The HTTP endpoints for the dashboard, metrics and health checks. Disabled if `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub monitoring: Option<MonitoringOptions>,
-    /// When an administrator is told, and how.
+    /// Alert thresholds and the webhook.
     pub alerts: AlertOptions,
-    /// What is logged, and how.
+    /// Log level and format.
     pub log: LogOptions,
-    /// The checking of passwords.
+    /// Limits on concurrent password checks.
     pub auth: AuthOptions,
-    /// The sockets.
+    /// Socket timeouts and I/O threads.
     pub net: NetOptions,
-    /// The write-ahead log.
+    /// Settings of the write-ahead log.
     pub storage: StorageOptions,
-    /// The bounds of the broker.
+    /// Protocol and resource limits of the broker.
     pub limits: Limits,
-    /// What clients may do to others.
+    /// Memory, connection and rate limits that protect the node from overload.
     pub protection: ProtectionOptions,
     /// Load balancers in front of this node.
     pub proxy: ProxyOptions,
-    /// The cluster that this node is a member of. Without it, the node holds everything itself.
+    /// The cluster that this node belongs to. `None` for a standalone node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterOptions>,
 }
 
-/// `durability`.
+/// The value of `durability`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DurabilityOption {
-    /// The message is on disk before it is acknowledged.
+    /// A message is fsynced before it is acknowledged.
     #[default]
     Sync,
-    /// The message is written in the background.
+    /// A message is acknowledged immediately and written in the background.
     Async,
 }
 
-/// `[auth]`.
+/// The `[auth]` section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuthOptions {
-    /// Passwords checked at the same time.
+    /// Maximum number of concurrent password checks.
     pub checks_at_once_max: u16,
-    /// Passwords waiting to be checked.
+    /// Maximum number of queued password checks.
     pub checks_waiting_max: u32,
 }
 
-/// `[net]`.
+/// The `[net]` section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetOptions {
-    /// How long a connection that is being closed may take to accept its last bytes.
+    /// Time limit for flushing the remaining output of a closing connection.
     pub close_timeout_ms: u32,
-    /// How long clients may take to accept their last bytes at a shutdown.
+    /// Time limit for flushing the remaining output to all clients at shutdown.
     pub shutdown_timeout_ms: u32,
-    /// How many threads may help the node's own one with the sockets of clients.
+    /// Maximum number of additional threads for client socket I/O.
     pub io_threads_max: u16,
 }
 
-/// `[storage]`.
+/// The `[storage]` section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageOptions {
-    /// The size of one file of the log.
+    /// Size of one WAL segment file.
     pub segment_bytes: u64,
-    /// Bytes of records after which a snapshot is taken at the latest.
+    /// Number of WAL bytes after which a snapshot is due. A very large previous snapshot raises
+    /// this threshold.
     pub snapshot_log_bytes: u64,
-    /// How long a write that no acknowledgement waits for may stay unsynced.
+    /// Maximum time that a write may stay unsynced if no acknowledgement depends on it.
     pub sync_delay_max_ms: u32,
-    /// Bytes that may wait for the disk. Beyond it, no client is read.
+    /// Maximum number of bytes queued for the disk. Above this, the node stops reading from
+    /// clients.
     pub queue_bytes_max: u64,
 }
 
 impl Config {
-    /// Refuses values that contradict each other or are not safe.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// Names the key and says what to do.
+    /// If values are contradictory or unsafe. The error gives the key and a remedy.
     pub fn check(&self) -> Result<(), Complaint> {
         check::check(self)
     }
 
-    /// The addresses to serve MQTT on.
+    /// All plaintext MQTT listen addresses, with IP addresses first and host names after them.
     pub fn listens_on(&self) -> Vec<Address> {
         let numbers = self.listen.iter().copied().map(Address::from);
         numbers.chain(self.listen_names.iter().cloned()).collect()
     }
 
-    /// Refuses access rules whose filter is invalid.
+    /// Validates only the access rules.
     ///
     /// # Errors
-    /// As [`Config::check`].
+    /// If a rule has an invalid topic filter.
     pub fn check_acl(&self) -> Result<(), Complaint> {
         check::check_acl(self)
     }
 
-    /// Which client identifiers are accepted.
+    /// The policy for client identifiers.
     pub fn client_ids(&self) -> ClientIds {
         match &self.client_id_prefixes[..] {
             _ if self.user_name_as_client_id => ClientIds::UserName,

@@ -1,4 +1,4 @@
-//! `[monitoring]`: where people and programs see what is going on.
+//! The `[monitoring]` section: HTTP endpoints for the dashboard, metrics and health checks.
 
 use super::Config;
 use super::bounds::complaint;
@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-/// The port of the dashboard and of metrics.
+/// The default port for the dashboard and metrics.
 pub const MONITORING_PORT: u16 = 9883;
 
-/// `[monitoring]`.
+/// The `[monitoring]` section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MonitoringOptions {
-    /// The addresses without TLS (`http://`).
+    /// The plaintext listen addresses (`http://`).
     pub listen: Vec<Address>,
-    /// The addresses with TLS (`https://`).
+    /// The TLS listen addresses (`https://`).
     pub listen_tls: Vec<Address>,
-    /// The file with the token that every question needs.
+    /// The file with the access token that requests must present.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
 }
@@ -34,7 +34,7 @@ impl Default for MonitoringOptions {
     }
 }
 
-/// Refuses settings that make no sense or are not safe.
+/// Validates the `[monitoring]` section.
 pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     let Some(MonitoringOptions { listen, listen_tls, token_file }) = &config.monitoring else {
         return Ok(());

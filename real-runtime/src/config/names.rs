@@ -1,6 +1,6 @@
-//! Names in the place of IP addresses, where the fields of [`Config`] hold numbers: `listen`,
-//! `cluster.listen`, and the addresses of `cluster.members`. They are taken out of the file before
-//! its values go into those fields.
+//! Supports host names in options whose [`Config`] fields are of type `SocketAddr`: `listen`,
+//! `cluster.listen`, and the addresses in `cluster.members`. The names are removed from the TOML
+//! table before deserialization, and stored in separate fields afterwards.
 
 use super::Config;
 use crate::address::Address;
@@ -9,40 +9,41 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeArray, DeTable, DeValue};
 
-/// The names of members, for [`super::ClusterOptions`]. Where there is one, the field for the number
-/// holds the port, and the unspecified address.
+/// The host names in [`super::ClusterOptions`]. Where a name is set, the corresponding `SocketAddr`
+/// field holds its port and the unspecified IP address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberNames {
-    /// Where this node listens for the other members.
+    /// The listen address for peer connections, if it is given by host name.
     pub listen: Option<Address>,
-    /// Where members listen for the others, by their number.
+    /// The peer addresses that are given by host name, keyed by node ID.
     pub members: BTreeMap<u32, Address>,
 }
 
-/// The names in a file.
+/// The host names extracted from a configuration file.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     listen: Vec<Address>,
     cluster_listen: Option<Address>,
-    /// The places in `cluster.members`, and their names.
+    /// Each named address in `cluster.members`, with its index in that list.
     members: Vec<(usize, Address)>,
 }
 
-/// A text that is no address.
+/// An invalid value found while preprocessing the TOML table.
 #[derive(Debug)]
 pub(super) struct Wrong {
-    /// The key, with its section and dots.
+    /// The dotted key, including its section.
     pub(super) key: &'static str,
-    /// The place in the file.
+    /// The byte offset of the value in the file.
     pub(super) at: usize,
-    /// What is wrong.
+    /// The error message.
     pub(super) why: String,
 }
 
 type Value<'i> = Spanned<DeValue<'i>>;
 
 impl Names {
-    /// Takes the names out of `table`. Leaves values of other types for the fields to refuse.
+    /// Extracts the host names from `table`. Non-string values are left for deserialization to
+    /// reject.
     pub(super) fn take(table: &mut DeTable<'_>) -> Result<Names, Wrong> {
         let mut names = Names::default();
         if let Some(DeValue::Array(listen)) = table.get_mut("listen").map(Spanned::get_mut) {
@@ -72,7 +73,7 @@ impl Names {
         Ok(names)
     }
 
-    /// Puts them into the fields for names.
+    /// Stores the extracted names in `config`.
     pub(super) fn put(self, config: &mut Config) {
         config.listen_names = self.listen;
         let Some(cluster) = &mut config.cluster else { return };
@@ -82,7 +83,7 @@ impl Names {
     }
 }
 
-/// Takes out a name, and leaves its port with the unspecified address.
+/// If `value` has a host name, returns that address and substitutes `0.0.0.0` with the same port.
 fn replace(key: &'static str, value: &mut Value<'_>) -> Result<Option<Address>, Wrong> {
     let name = name_in(key, value)?;
     if let Some(name) = &name {
@@ -91,7 +92,7 @@ fn replace(key: &'static str, value: &mut Value<'_>) -> Result<Option<Address>, 
     Ok(name)
 }
 
-/// The address in `value`, if it has a name.
+/// The address in `value`, if it has a host name instead of an IP address.
 fn name_in(key: &'static str, value: &Value<'_>) -> Result<Option<Address>, Wrong> {
     let Some(text) = value.get_ref().as_str() else { return Ok(None) };
     match text.parse() {

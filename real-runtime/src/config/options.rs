@@ -1,4 +1,4 @@
-//! Writes `quorate config` and `docs/configuration.md` from the list of all options.
+//! Generates the output of `quorate config` and `docs/configuration.md` from the option list.
 
 mod list;
 
@@ -8,7 +8,7 @@ use super::Config;
 use list::SECTIONS;
 use std::fmt::Write as _;
 
-/// The names of the options in `section`. For the top of the file, the names of the sections too.
+/// The valid keys in `section`. For the top level (`""`), this includes the section names.
 pub(super) fn names(section: &str) -> Vec<&'static str> {
     let options = OPTIONS.iter().filter(|option| option.section == section).map(|option| option.name);
     let sections =
@@ -40,7 +40,7 @@ pub fn template() -> String {
     out
 }
 
-/// `docs/configuration.md`.
+/// The contents of `docs/configuration.md`.
 pub fn markdown() -> String {
     let mut out = String::from(
         "# Configuration\n\n\

@@ -1,5 +1,5 @@
-//! `node = "hostname"` in `[cluster]`: the number of this node is the one at the end of the machine's
-//! name. So all members can have the same configuration.
+//! Implements `node = "hostname"` in `[cluster]`: the node ID is taken from the numeric suffix of
+//! the host name, so that all members can share one configuration file.
 
 use super::Config;
 use super::names::Wrong;
@@ -7,15 +7,16 @@ use std::{fs, io};
 use toml::Spanned;
 use toml::de::{DeInteger, DeTable, DeValue};
 
-/// What stands in the place of a number.
+/// The value of `cluster.node` that selects this behavior.
 const FROM_NAME: &str = "hostname";
 
-/// The number of this node, if it is in the machine's name.
+/// The node ID derived from the host name, if the configuration asks for that.
 #[derive(Debug)]
 pub(super) struct OwnNumber(Option<u32>);
 
 impl OwnNumber {
-    /// Takes `node = "hostname"` out of `table`, and looks at the name of this machine.
+    /// If `table` has `node = "hostname"`, derives the node ID from the host name and leaves a
+    /// placeholder integer in the table.
     pub(super) fn take(table: &mut DeTable<'_>) -> Result<Self, Wrong> {
         Self::take_on(table, machine_name)
     }
@@ -36,8 +37,7 @@ impl OwnNumber {
         Ok(OwnNumber(Some(number)))
     }
 
-    /// Puts the number into its field. A node that is not among the members with which the cluster
-    /// began joins it.
+    /// Stores the derived ID in `config`. Also sets `joins` if the node is not a founding member.
     pub(super) fn put(self, config: &mut Config) {
         let (Some(number), Some(cluster)) = (self.0, &mut config.cluster) else { return };
         cluster.node = number;
@@ -49,7 +49,8 @@ fn machine_name() -> io::Result<String> {
     fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned())
 }
 
-/// The number at the end of the first part of `name`, unless it is 0, which no member can have.
+/// The numeric suffix of the first label of `name`. `None` if there is none or it is 0, which is
+/// not a valid node ID.
 fn number_in(name: &str) -> Option<u32> {
     let first = name.split('.').next()?;
     let digits = &first[first.trim_end_matches(|c: char| c.is_ascii_digit()).len()..];
@@ -62,7 +63,7 @@ mod tests {
     use serde::Deserialize as _;
     use toml::de::DeTable;
 
-    /// The number, and whether the node joins, on a machine with this name.
+    /// The node ID and `joins` flag that result on a host named `machine`.
     fn on(machine: &str, node: &str) -> Result<(u32, bool), String> {
         let text = format!(
             "[cluster]\nname = \"lab\"\nnode = {node}\nlisten = \"127.0.0.1:1\"\n\

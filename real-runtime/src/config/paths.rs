@@ -1,12 +1,12 @@
 //! Resolves the relative paths of a configuration file.
 //!
-//! The *base* is the directory that has the files which the configuration names: the working
-//! directory if it has all of them, otherwise that of the configuration file. A single file that
-//! is only in the other directory is found there.
+//! The *base* is the directory that contains the files named in the configuration: the working
+//! directory if it has all of them, and otherwise usually the directory of the configuration file.
+//! An individual file that exists only in the other directory is taken from there.
 //!
-//! The data directory is different, because a wrong choice would not fail: the node would start
-//! empty. So existing data is used wherever it is, and a new directory is created in the base only
-//! if there is none.
+//! The data directory is treated differently, because a wrong choice would not fail: the node would
+//! silently start empty. Existing data is therefore used wherever it is found, and a new directory
+//! is created in the base only if there is none.
 
 use super::Config;
 use std::cmp::Reverse;
@@ -14,7 +14,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 impl Config {
-    /// Every option that is set and names a file to read, with its key.
+    /// The keys and paths of all configured input files.
     pub(crate) fn input_files(&mut self) -> Vec<(&'static str, &mut PathBuf)> {
         let mut files = vec![("password_file", self.password_file.as_mut())];
         if let Some(tls) = &mut self.tls {
@@ -37,7 +37,8 @@ impl Config {
 /// working directory stay as they are written.
 pub(super) fn resolve(config: &mut Config, file: &Path) {
     let mut directories = vec![PathBuf::new()];
-    // If the file is a symbolic link, its files may be beside the link or beside the target.
+    // If the file is a symbolic link, the files it names may be next to the link or next to its
+    // target.
     let target = fs::canonicalize(file).ok();
     for directory in [Some(file), target.as_deref()].into_iter().flatten().filter_map(Path::parent) {
         let real = |directory: &Path| fs::canonicalize(directory.join(".")).ok();
@@ -48,14 +49,15 @@ pub(super) fn resolve(config: &mut Config, file: &Path) {
     resolve_in(config, directories);
 }
 
-/// `directories` begins with the working directory.
+/// Resolves the paths against the candidate `directories`, of which the first is the working
+/// directory.
 fn resolve_in(config: &mut Config, mut directories: Vec<PathBuf>) {
     let beside_config = directories[1..].to_vec();
     let mut inputs = config.input_files();
     inputs.retain(|(_, path)| path.is_relative());
     let found = |directory: &Path| inputs.iter().filter(|(_, path)| directory.join(path).exists()).count();
     if found(&directories[0]) < inputs.len() {
-        // The sort is stable, so the working directory loses a tie.
+        // Move the working directory to the end, so that it loses ties in the stable sort.
         directories.rotate_left(1);
         directories.sort_by_key(|directory| Reverse(found(directory)));
     }
@@ -87,7 +89,7 @@ fn first_with<'a>(
     directories.iter().find(|directory| test(&directory.join(path)))
 }
 
-/// `directory/path`, without a `./` in the middle.
+/// Joins `directory` and `path`, dropping `.` components from `path`.
 fn join(directory: &Path, path: &Path) -> PathBuf {
     if directory.as_os_str().is_empty() {
         return path.to_owned();
@@ -95,8 +97,8 @@ fn join(directory: &Path, path: &Path) -> PathBuf {
     directory.join(path.components().filter(|part| *part != Component::CurDir).collect::<PathBuf>())
 }
 
-/// Whether a node has used `directory`. One that cannot be listed counts too: the start then fails
-/// with the reason, and does not begin another log elsewhere.
+/// Whether `directory` holds a node's data. An unreadable directory also counts, so that startup
+/// fails with a clear error instead of creating a new WAL elsewhere.
 fn has_log(directory: &Path) -> bool {
     let is_ours =
         |name: &str| name == "member.toml" || name.starts_with("wal-") || name.starts_with("snapshot-");
@@ -117,8 +119,8 @@ mod tests {
     use super::{Config, Path, fs, resolve_in};
     use crate::config::template;
 
-    /// Creates `files` below `cwd/` and `etc/`, and says in which of the two the password file, the
-    /// token file, the data and the audit file are then looked for.
+    /// Creates `files` under `cwd/` and `etc/`, and returns the directory to which each of the
+    /// password file, token file, data directory and audit file resolves.
     fn resolved(text: &str, files: &[&str]) -> String {
         let root = tempfile::tempdir().expect("a temporary directory");
         let directories = ["cwd", "etc"].map(|name| root.path().join(name));
@@ -176,7 +178,7 @@ mod tests {
         }
     }
 
-    /// Fails when an option with a path is added and not resolved.
+    /// Fails if a new path option is added but not resolved.
     #[test]
     fn every_documented_path_is_resolved() {
         let is_option = |line: &&str| line.starts_with('[') || line.split(' ').nth(1) == Some("=");

@@ -1,32 +1,33 @@
-//! `[protection]`: what clients may do to others.
+//! The `[protection]` section: limits that keep one client from overloading the node.
 
 use crate::admission::AdmissionBounds;
 use broker_core::face::Rates;
 use serde::{Deserialize, Serialize};
 
-/// `[protection]`. 0 is no limit, except for the memory.
+/// The `[protection]` section. 0 means unlimited, except for `memory_max_mib`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProtectionOptions {
-    /// The memory of the process, in MiB. 0 is three quarters of what is there.
+    /// Memory limit of the process, in MiB. 0 means three quarters of the host's or container's
+    /// memory.
     pub memory_max_mib: u32,
-    /// Connections of one address.
+    /// Maximum number of connections per IP address.
     pub connections_per_address_max: u32,
-    /// New connections of one address in a second.
+    /// Maximum number of new connections per second per IP address.
     pub connects_per_second_max: u32,
-    /// PUBLISH packets of one client in a second.
+    /// Maximum number of PUBLISH packets per second per client.
     pub publishes_per_second_max: u32,
-    /// Bytes of one client in a second.
+    /// Maximum number of bytes per second read from one client.
     pub bytes_per_second_max: u32,
 }
 
 impl ProtectionOptions {
-    /// What each client may send.
+    /// The per-client rate limits.
     pub fn rates(&self) -> Rates {
         Rates { publishes_per_s: self.publishes_per_second_max, bytes_per_s: self.bytes_per_second_max }
     }
 
-    /// What each address may have.
+    /// The per-address connection limits.
     pub fn admission(&self) -> AdmissionBounds {
         AdmissionBounds {
             per_address_max: self.connections_per_address_max,

@@ -1,4 +1,4 @@
-//! `[proxy]`: load balancers in front of a node.
+//! The `[proxy]` section: load balancers in front of a node.
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -6,28 +6,28 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// `[proxy]`.
+/// The `[proxy]` section.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProxyOptions {
-    /// The machines whose connections begin with the address of the client behind them.
+    /// The trusted proxies. Their connections must begin with a PROXY protocol header.
     pub from: Vec<Network>,
 }
 
-/// A machine, or all those whose addresses begin with the same bits.
+/// An IP network in CIDR notation, or a single IP address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
     address: IpAddr,
-    /// How many bits count.
+    /// The prefix length.
     bits: u8,
 }
 
-/// A text that is no network.
+/// The error returned when parsing a `Network` fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoNetwork;
 
 impl Network {
-    /// Whether `address` is of this network.
+    /// Whether `address` is in this network.
     pub fn contains(&self, address: IpAddr) -> bool {
         let differs = match (self.address, address.to_canonical()) {
             (IpAddr::V4(own), IpAddr::V4(other)) => u128::from(own.to_bits() ^ other.to_bits()) << 96,

@@ -1,4 +1,4 @@
-//! `[tls]`: the addresses where clients connect with encryption, and the certificates.
+//! The `[tls]` section: TLS listeners for clients, and certificates.
 
 use super::Config;
 use super::bounds::complaint;
@@ -8,24 +8,24 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
-/// The usual port for MQTT with TLS.
+/// The standard port for MQTT over TLS.
 const PORT: u16 = 8883;
 
-/// `[tls]`.
+/// The `[tls]` section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsOptions {
-    /// The addresses to serve MQTT with TLS on.
+    /// The listen addresses for MQTT over TLS.
     #[serde(default = "default_listen")]
     pub listen: Vec<Address>,
-    /// The file with this node's certificate, followed by those between it and its authority.
+    /// The file with this node's certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
-    /// The file with the private key that belongs to the certificate.
+    /// The file with the certificate's private key.
     pub key: PathBuf,
-    /// The authority that signs the certificates of clients.
+    /// The CA that signs client certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<PathBuf>,
-    /// Connections through these addresses; 0 is no limit of their own.
+    /// Maximum total number of connections on the TLS listeners. 0 means no separate limit.
     #[serde(default)]
     pub connections_max: u32,
 }
@@ -36,26 +36,26 @@ fn default_listen() -> Vec<Address> {
 }
 
 impl TlsOptions {
-    /// Whether it serves on the default addresses.
+    /// Whether `listen` has its default value.
     pub(crate) fn listens_by_default(&self) -> bool {
         self.listen == default_listen()
     }
 }
 
 impl Config {
-    /// Whether a client's certificate proves its user name.
+    /// Whether clients can authenticate with a certificate, which then determines their user name.
     pub fn certifies_users(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
     }
 
-    /// Whether clients that connect with TLS need a certificate, because nothing else could prove
-    /// who they are.
+    /// Whether TLS clients must present a certificate, because neither passwords nor anonymous
+    /// access are enabled.
     pub fn needs_certificates(&self) -> bool {
         self.certifies_users() && self.password_file.is_none() && !self.allow_anonymous
     }
 }
 
-/// Refuses settings that make no sense or are not safe.
+/// Validates the `[tls]` section.
 pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     let members_encrypt = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
     let Some(tls) = &config.tls else {

@@ -1,4 +1,4 @@
-//! `[websocket]`: the addresses where browsers connect.
+//! The `[websocket]` section: listeners for MQTT over WebSocket.
 
 use super::Config;
 use super::bounds::complaint;
@@ -6,19 +6,20 @@ use super::file::Complaint;
 use crate::address::Address;
 use serde::{Deserialize, Serialize};
 
-/// `[websocket]`.
+/// The `[websocket]` section.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WebSocketOptions {
-    /// The addresses without TLS (`ws://`).
+    /// The plaintext listen addresses (`ws://`).
     pub listen: Vec<Address>,
-    /// The addresses with TLS (`wss://`).
+    /// The TLS listen addresses (`wss://`).
     pub listen_tls: Vec<Address>,
-    /// Pages that may connect, beside those from the host that they connect to.
+    /// Allowed values of the `Origin` header, in addition to pages from the same IP address or
+    /// `localhost`.
     pub origins: Vec<String>,
 }
 
-/// Refuses settings that make no sense or are not safe.
+/// Validates the `[websocket]` section.
 pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     let WebSocketOptions { listen, listen_tls, origins } = &config.websocket;
     if !listen_tls.is_empty() && config.tls.is_none() {
@@ -29,7 +30,7 @@ pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     let far = |address: &&Address| !address.is_loopback();
     let unsafe_one = match is_protected {
         true => None,
-        // A certificate protects only what is encrypted.
+        // Client certificates protect only the TLS listeners.
         false if config.certifies_users() => listen.iter().find(far),
         false => listen.iter().chain(listen_tls).find(far),
     };

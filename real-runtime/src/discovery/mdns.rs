@@ -1,7 +1,8 @@
-//! Members on the local network, by multicast DNS. \[RFC 6762, RFC 6763\]
+//! Member discovery on the local network by multicast DNS. \[RFC 6762, RFC 6763\]
 //!
-//! A member announces the service `_quorate._tcp` with its port and addresses, and the cluster's name
-//! as `cluster`. It speaks, and others listen, only on the network of `cluster.listen`.
+//! A member announces the service `_quorate._tcp` with its port and addresses, and with the cluster
+//! name in the `cluster` property. Announcing and browsing use only the network interface of
+//! `cluster.listen`.
 
 use super::Place;
 use crate::address::Address;
@@ -12,19 +13,20 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 const SERVICE: &str = "_quorate._tcp.local.";
-/// The property with the cluster's name.
+/// The TXT property that holds the cluster name.
 const CLUSTER: &str = "cluster";
-/// Members that are remembered: anybody in the network can announce any number.
+/// Maximum number of discovered services. Bounded because any host on the network can announce
+/// arbitrarily many.
 const FOUND_MAX: usize = 64;
 
-/// Announces a member until it is dropped.
+/// Announces this member by multicast DNS until dropped.
 pub(crate) struct Announcement(ServiceDaemon);
 
 impl Announcement {
     /// Announces that this member listens on `listen`.
     ///
     /// # Errors
-    /// If the system does not allow it.
+    /// If the mDNS daemon cannot be started or the service cannot be registered.
     pub(crate) fn start(cluster: &ClusterOptions, listen: SocketAddr) -> mdns_sd::Result<Self> {
         let daemon = daemon(listen.ip())?;
         let name = format!("quorate-{}", cluster.node);
@@ -45,22 +47,22 @@ impl Announcement {
 
 impl Drop for Announcement {
     fn drop(&mut self) {
-        // Without a farewell the others forget it after two minutes.
+        // Without a goodbye packet, other hosts expire the record after two minutes.
         let _ = self.0.shutdown();
     }
 }
 
-/// Listens for announcements.
+/// Collects the mDNS announcements of members.
 pub(super) struct Browser {
     daemon: ServiceDaemon,
     events: Receiver<ServiceEvent>,
     cluster: String,
-    /// The places of each announced service, by its name.
+    /// The addresses of each announced service, keyed by its full name.
     found: BTreeMap<String, Vec<Place>>,
 }
 
 impl Browser {
-    /// Listens for members of this cluster.
+    /// Starts browsing for members of `cluster`.
     pub(super) fn start(cluster: &ClusterOptions) -> mdns_sd::Result<Self> {
         let listen = cluster.listens_on();
         let near = match listen.number() {
@@ -73,7 +75,7 @@ impl Browser {
         Ok(Browser { daemon, events, cluster: cluster.known_as(), found: BTreeMap::new() })
     }
 
-    /// Where members of the cluster may be, as far as it was heard by now.
+    /// Processes pending mDNS events and returns all candidate addresses discovered so far.
     pub(super) fn found(&mut self) -> Vec<Place> {
         for event in self.events.try_iter() {
             match event {
@@ -103,12 +105,12 @@ impl Drop for Browser {
     }
 }
 
-/// Speaks on the network of `near`; on all networks if that is unspecified.
+/// Starts an mDNS daemon on the interface of `near`, or on all interfaces if `near` is unspecified.
 fn daemon(near: IpAddr) -> mdns_sd::Result<ServiceDaemon> {
     let daemon = ServiceDaemon::new()?;
     let only = match near {
         near if near.is_unspecified() => return Ok(daemon),
-        // Loopback has one interface for all its addresses.
+        // All loopback addresses share one interface.
         IpAddr::V4(near) if near.is_loopback() => IfKind::LoopbackV4,
         near => IfKind::Addr(near),
     };

@@ -1,8 +1,8 @@
-//! Finds members that a joining node can ask, by DNS or on the local network.
+//! Discovers existing members for a joining node, by DNS or multicast DNS.
 //!
-//! What is found is only where to ask: whoever answers has to prove that it knows the cluster's
-//! secret, and names the members itself. The node dials those, and is let in once an operator has
-//! had it taken in.
+//! Discovered addresses are only candidates. A responder must prove that it knows the cluster
+//! secret, and then supplies the member list. The node connects to those members, and is admitted
+//! once an operator has added it to the cluster.
 
 mod mdns;
 
@@ -24,12 +24,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often to look while nobody has answered.
+/// Retry interval while no member has responded.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// How often to look while the node waits to be taken in: the members may get other addresses.
+/// Refresh interval while the node waits to be added, since member addresses may change.
 const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(30);
 
-/// Tells `node` where the members are, until the cluster has taken it in.
+/// Periodically passes the members' addresses to `node`, until it has been added to the cluster.
 pub(crate) async fn discover<N: Net>(
     net: N,
     cluster: ClusterOptions,
@@ -49,7 +49,7 @@ pub(crate) async fn discover<N: Net>(
         },
     };
     if browser.is_some() {
-        // Until the members have answered.
+        // Give the members time to answer the mDNS query.
         sleep(LOOK_EVERY).await;
     }
     let mut told = "";
@@ -89,7 +89,8 @@ pub(crate) async fn discover<N: Net>(
     }
 }
 
-/// A place where a member may listen: how it is called, and its number.
+/// A candidate member: its address, possibly with a host name, and a socket address that it
+/// resolves to.
 type Place = (Address, SocketAddr);
 
 async fn look_up<N: Net>(net: &N, name: &Address) -> Result<Vec<Place>, String> {
@@ -97,7 +98,8 @@ async fn look_up<N: Net>(net: &N, name: &Address) -> Result<Vec<Place>, String> 
     Ok(numbers.into_iter().map(|number| (name.clone(), number)).collect())
 }
 
-/// The directory of the first that answers and is a member. The node itself may be among them.
+/// Returns the cluster directory from the first candidate that responds and is a member. The
+/// candidates may include this node.
 async fn ask_one_of<N: Net>(net: &N, identity: &Identity, places: Vec<Place>) -> Result<Directory, String> {
     let mut why = "there is none".to_owned();
     for (address, number) in places {

@@ -1,4 +1,4 @@
-//! `quorate invite`: prints a token for a new machine.
+//! `quorate invite`: prints a token with which a new host can join the cluster.
 
 use super::{Token, now_s};
 use crate::address::{Address, Host};
@@ -15,21 +15,21 @@ use std::path::{Path, PathBuf};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// `quorate invite`.
+/// Arguments of `quorate invite`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InviteArgs {
-    /// The folder that `quorate prepare` made.
+    /// The directory created by `quorate prepare`.
     pub folder: PathBuf,
-    /// The new machine.
+    /// The host of the new node.
     pub host: Host,
-    /// For how many hours the token is good.
+    /// Validity of the token, in hours.
     pub hours: u16,
 }
 
-/// Carries out `args`.
+/// Issues a certificate for the new host and prints the token.
 ///
 /// # Errors
-/// If the folder lacks the authority's key or the configuration of a member.
+/// If the directory lacks the CA key or a member's configuration.
 pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
     let (folder, host) = (&args.folder, args.host.to_string());
     let certs = folder.join("certs");
@@ -52,7 +52,7 @@ pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
             own.join("quorate.toml").display()
         )));
     };
-    // The working directory may hold the secret of another cluster, so it is not searched.
+    // Do not search the working directory, which may hold the secret of another cluster.
     let secret = Secret::read(&own.join(secret))?;
     let name = format!("node-{}", host.replace(':', "-"));
     let names = vec![format!("{name},{}", host.trim_end_matches('.'))];
@@ -80,7 +80,7 @@ pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
         .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
 }
 
-/// The ports of a member, which the new one is to have too.
+/// The ports of an existing member, which the new member will use too.
 fn ports(config: &Config, cluster: &ClusterOptions) -> Ports {
     let clients = config.tls.as_ref().and_then(|tls| tls.listen.first());
     let watchers = config.monitoring.as_ref().and_then(|watchers| watchers.listen.first());
@@ -91,7 +91,7 @@ fn ports(config: &Config, cluster: &ClusterOptions) -> Ports {
     }
 }
 
-/// The folder of a member: the first that `quorate prepare` made and that is still there.
+/// The first member directory from `quorate prepare` that still exists in `folder`.
 fn member_in(folder: &Path) -> Result<PathBuf, Failure> {
     let entries = fs::read_dir(folder)
         .map_err(|error| Failure::run(format!("cannot read the folder {}: {error}", folder.display())))?;

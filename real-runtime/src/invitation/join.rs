@@ -1,4 +1,5 @@
-//! `quorate join`: makes the folder of a new member, has the cluster take it in, and serves.
+//! `quorate join`: creates the directory of a new member, adds the member to the cluster, and runs
+//! it.
 
 use super::settings::Settings;
 use super::{Token, now_s};
@@ -26,29 +27,30 @@ use tokio::task::LocalSet;
 use toml::Table;
 
 const CONFIGURATION: &str = "quorate.toml";
-/// The configuration until the cluster has taken the node in. If that is interrupted, the next attempt
-/// asks for the same number: the cluster may have decided, and would wait for that member for ever.
+/// The name of the configuration file until the join is committed. An interrupted attempt is
+/// retried with the node ID in this file, because the cluster may have committed the join and would
+/// otherwise wait for that member forever.
 const ASKED: &str = "quorate.toml.asked";
 
-/// `quorate join`.
+/// Arguments of `quorate join`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinArgs {
     /// The token; `-` reads it from standard input.
     pub token: String,
-    /// The folder for the new member.
+    /// The directory for the new member.
     pub folder: PathBuf,
 }
 
-/// Carries out `args`, and serves until it is told to stop.
+/// Joins the cluster, and then serves until shutdown.
 ///
 /// # Errors
-/// If the token is not good any more, no member answers, the folder has a node already, the cluster
-/// has a member at this address, or the node could not start.
+/// If the token is invalid or expired, no member responds, the directory already contains a node,
+/// the cluster already has a member at this address, or the node cannot start.
 pub fn join(args: &JoinArgs) -> Result<(), Failure> {
     join_in_place_of(None, args)
 }
 
-/// Does the same as [`join`]. The new member replaces the member `old`, if that is given.
+/// Like [`join`], but the new member replaces the member `old`, if given.
 pub(crate) fn join_in_place_of(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
     let text = match args.token.as_str() {
         "-" => io::read_to_string(io::stdin().lock())
@@ -75,7 +77,7 @@ pub(crate) fn join_in_place_of(old: Option<u32>, args: &JoinArgs) -> Result<(), 
         .build()
         .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
     let node = be_taken_in(&runtime, &token, &host, old.map(NodeId));
-    // The lookup of a name may still go on. Nobody needs its result.
+    // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
     let node = node?;
     let folder = args.folder.display();
@@ -87,7 +89,8 @@ pub(crate) fn join_in_place_of(old: Option<u32>, args: &JoinArgs) -> Result<(), 
     serve::run(&ServeArgs { config: Some(PathBuf::from(CONFIGURATION)), ..ServeArgs::default() })
 }
 
-/// Makes the folder, and goes there: the paths in a member's configuration are relative to it.
+/// Creates `folder` and makes it the working directory, because the paths in the member's
+/// configuration are relative to it.
 fn enter(folder: &Path) -> Result<(), Failure> {
     let shown = folder.display();
     if folder.join(CONFIGURATION).exists() {
@@ -111,8 +114,8 @@ fn write(file: &str, text: &str) -> Result<(), Failure> {
         .map_err(|error| Failure::run(format!("cannot write {file}: {error}")))
 }
 
-/// Gets what the token does not have, has the cluster take the node in, and writes its
-/// configuration. Returns its number.
+/// Fetches the secrets and settings that are not in the token, adds the node to the cluster, and
+/// writes its configuration. Returns its node ID.
 fn be_taken_in(
     runtime: &Runtime,
     token: &Token,
@@ -120,7 +123,7 @@ fn be_taken_in(
     old: Option<NodeId>,
 ) -> Result<NodeId, Failure> {
     let tasks = LocalSet::new();
-    // Its number is not known yet, and is not told to the member that answers.
+    // The real node ID is not known yet. This placeholder is never sent to a member.
     let provisional = token.members.iter().map(|(node, _)| *node).max().unwrap_or(0).saturating_add(1);
     let config = checked(template(token, host, provisional, ""))?;
     let (papers, settings) = tasks.block_on(runtime, papers(token, &config))?;
@@ -155,7 +158,7 @@ fn be_taken_in(
     fs::rename(ASKED, CONFIGURATION)
         .map_err(|error| Failure::run(format!("cannot write {CONFIGURATION}: {error}")))?;
     if settings.is_partial {
-        // The node can serve even if nobody reads this.
+        // Ignore write errors: the node can serve without this warning.
         let _ = writeln!(
             io::stderr(),
             "warning: the members run an older version, which passes on only users and [[acl]] rules; copy their other options \
@@ -165,7 +168,7 @@ fn be_taken_in(
     Ok(node)
 }
 
-/// Writes the files that the configuration of `node` names, and returns that configuration.
+/// Writes the files that the configuration of `node` refers to, and returns the configuration text.
 fn write_files(
     token: &Token,
     host: &Host,
@@ -196,7 +199,8 @@ fn asked_before() -> Option<NodeId> {
     config.cluster.map(|cluster| NodeId(cluster.node))
 }
 
-/// The number that was asked for before, unless another node has or had it. Otherwise the next one.
+/// Reuses the node ID of an earlier attempt, unless another node has or had it. Otherwise picks the
+/// next unused ID.
 fn number_for(address: &str, asked: Option<NodeId>, directory: &Directory) -> NodeId {
     let is_ours = |node: &NodeId| {
         let member = directory.members().get(node);
@@ -205,11 +209,11 @@ fn number_for(address: &str, asked: Option<NodeId>, directory: &Directory) -> No
     asked.filter(is_ours).unwrap_or_else(|| next_number(directory))
 }
 
-/// The configuration of a new member before it inherits anything.
+/// The configuration of a new member before inherited settings are applied.
 fn template(token: &Token, host: &Host, node: u32, sections: &str) -> String {
     let mut text = node_text(host, token.ports, node, &token.cluster, sections);
     text += &format!("joins = true\nshards = {}\nreplicas = {}\nmembers = [\n", token.shards, token.replicas);
-    // A member that this node replaces may have had its address.
+    // Skip this node's own address, which may be listed for the member that it replaces.
     let own = host.at(token.ports.members);
     for (node, address) in token.members.iter().filter(|(_, address)| *address != own) {
         text += &format!("    {{ node = {node}, address = \"{address}\" }},\n");
@@ -221,8 +225,8 @@ fn checked(text: String) -> Result<Config, Failure> {
     Source::of(Path::new(CONFIGURATION), text).checked()
 }
 
-/// What a member gives to who is invited. During an upgrade, a member that passes on all its
-/// settings is preferred.
+/// Fetches the cluster's secrets and settings from a member, authenticating with the token. During
+/// a rolling upgrade, prefers a member that sends its complete settings.
 async fn papers(token: &Token, config: &Config) -> Result<(Papers, Settings), Failure> {
     let net = SecureNet::new(TokioNet, Keys::of(config).map_err(Failure::run)?);
     let secret = Secret::from_bytes(token.key.clone());
@@ -261,7 +265,7 @@ async fn papers(token: &Token, config: &Config) -> Result<(Papers, Settings), Fa
     })
 }
 
-/// A number that no member ever had.
+/// A node ID that no current or former member has used.
 fn next_number(directory: &Directory) -> NodeId {
     let most = directory.members().keys().next_back().map_or(0, |node| node.0);
     let free = (most.saturating_add(1)..).map(NodeId).find(|node| !directory.is_former(*node));

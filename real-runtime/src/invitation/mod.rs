@@ -1,18 +1,18 @@
-//! A new machine joins with a token: `quorate invite` makes it where the authority's key is, and
-//! `quorate join` uses it on the new machine.
+//! Adds a node to a cluster with a token. `quorate invite` creates the token on the host that has
+//! the CA key, and `quorate join` redeems it on the new host.
 //!
 //! ```text
 //!   quorate invite                      quorate join                            a member
-//!     signs a certificate  ── token ──►   folder with the certificate
-//!     key = HMAC(secret, end)             proves that it has the key ──────────►  end not passed?
+//!     signs a certificate  ── token ──►   stores the certificate
+//!     key = HMAC(secret, expiry)          proves that it has the key ──────────►  checks the expiry
 //!                                         ◄── the secret, passwords, settings, over TLS
-//!                                         makes a dry run of its start
-//!                                         asks to be taken in, as an operator ─►
+//!                                         does a dry run of its startup
+//!                                         requests to join, as an operator ────►
 //!                                         serves
 //! ```
 //!
-//! The token does not have the cluster's secret. Members make its key anew from the secret and the
-//! end that it names, so they need not remember invitations.
+//! The token does not contain the cluster secret. Members derive the token's key from the secret
+//! and the token's expiry time, so they need not store invitations.
 
 mod invite;
 mod join;
@@ -30,27 +30,28 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use std::time::SystemTime;
 
-/// The beginning of each token, with the version of what follows.
+/// The prefix of every token, including the format version.
 const MARK: &str = "quorate1-";
 
-/// What a token holds.
+/// The contents of an invitation token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Token {
-    /// Until when members accept it, in seconds since 1970.
+    /// Expiry time, in seconds since the Unix epoch.
     until_s: u64,
-    /// Proves to members that it comes from somebody who knows the secret.
+    /// Derived from the cluster secret. Proves to members that the issuer of the token knows the
+    /// secret.
     key: Vec<u8>,
-    /// `cluster.name`.
+    /// The value of `cluster.name`.
     cluster: String,
     shards: u16,
     replicas: u8,
-    /// Members that can be asked.
+    /// The node IDs and addresses of members to contact.
     members: Vec<(u32, Address)>,
-    /// Those of the member whose configuration was at hand.
+    /// The ports for the new node, copied from an existing member's configuration.
     ports: Ports,
-    /// The new machine, as its certificate names it.
+    /// The new host, as named in its certificate.
     host: String,
-    /// The authority's certificate, and the new machine's with its key, in PEM.
+    /// The CA certificate in PEM. The next two fields hold the new host's certificate and key.
     authority: String,
     certificate: String,
     certificate_key: String,
@@ -72,7 +73,7 @@ impl Token {
     }
 }
 
-/// Seconds since 1970.
+/// The current time in seconds since the Unix epoch.
 fn now_s() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }

@@ -1,4 +1,5 @@
-//! Collects the certificate revocation lists (CRLs) that a new member gets with each authority.
+//! Collects the certificate revocation lists (CRLs) that a new member receives along with each CA
+//! certificate.
 
 use crate::config::TlsOptions;
 use base64::Engine as _;
@@ -9,11 +10,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// The line with which a CRL begins in PEM.
+/// The first line of a PEM-encoded CRL.
 pub(super) const BEGIN: &str = "-----BEGIN X509 CRL-----";
 
-/// The CRLs that apply to the authority in `ca` and are not in that file, in PEM: those beside it
-/// with the extension `.crl`, and those in the files of this node's certificate and key.
+/// Returns, in PEM, the CRLs that apply to the CA in `ca` but are stored outside that file: in the
+/// sibling file with the extension `.crl`, and in this node's certificate and key files.
 ///
 /// # Errors
 /// If a file cannot be read.
@@ -33,7 +34,7 @@ pub(crate) fn outside_of(ca: &Path, tls: &TlsOptions) -> Result<String, String> 
             lists.push(bytes.into());
         }
         for list in lists {
-            // 48 bytes are one line of 64 characters.
+            // 48 bytes encode to one PEM line of 64 characters.
             let lines: Vec<String> = list.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
             pem += &format!("\n{BEGIN}\n{}\n-----END X509 CRL-----\n", lines.join("\n"));
         }

@@ -1,20 +1,21 @@
-//! The options that a new member inherits from the member that lets it in.
+//! The options that a new member inherits from the member that accepts its invitation.
 //!
-//! Every option is inherited unless [`LOCAL`] lists it, so a new option cannot be forgotten. If it
-//! names a file, the file is copied.
+//! Every option is inherited unless [`LOCAL`] lists it, so a new option cannot be forgotten. If an
+//! option names a file, the file is copied too.
 //!
-//! The settings travel in `Papers::rules`. Older programs send only `[[acl]]` tables there, and
-//! paste what they receive into a configuration, before its `[tls]`. The text suits both:
+//! The settings are sent in `Papers::rules`. Older versions send only `[[acl]]` tables in that
+//! field, and paste the received text into their configuration before `[tls]`. The format is
+//! compatible with both old and new receivers:
 //!
 //! ```text
-//! # inherited: {"options": ..., "files": ...}    everything, for this program
+//! # inherited: {"options": ..., "files": ...}    everything, for current versions
 //! upgrade_quorate_to_join = true                 only if the lines below are not enough
-//! client_id_prefixes = ["%u:"]                   everything but [tls], for older programs
+//! client_id_prefixes = ["%u:"]                   everything but [tls], for older versions
 //! [[acl]]
 //! ```
 //!
-//! Options with their default value are left out, so an older program fails only on an option that
-//! is in use. It fails before it asks to become a member.
+//! Options at their default value are omitted, so an older version fails only on an unknown option
+//! that is actually in use. It fails before it requests to join.
 
 use super::revocations;
 use crate::config::Config;
@@ -23,8 +24,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use toml::{Table, Value};
 
-/// Options and sections that describe one machine, or that a new member gets in another way. None
-/// of them may decide who can connect or what a client can do.
+/// Options and sections that are host-specific, or that a new member receives by other means. None
+/// of them may affect who can connect or what a client can do.
 const LOCAL: [&str; 16] = [
     "listen",
     "data",
@@ -39,35 +40,36 @@ const LOCAL: [&str; 16] = [
     "net",
     "storage",
     "protection.memory_max_mib",
-    // The token and the other fields of `Papers` hold these.
+    // These are transferred in the token and in the other fields of `Papers`.
     "cluster",
     "monitoring",
     "password_file",
 ];
 
-/// The beginning of the first line.
+/// The prefix of the first line, which holds the settings as JSON.
 const MARK: &str = "# inherited: ";
-/// An unknown option, which makes an older program refuse settings that it would apply in part.
+/// A deliberately unknown option. It makes an older version reject settings that it would apply
+/// only in part.
 const NEEDS_UPGRADE: &str = "upgrade_quorate_to_join = true\n";
 
 const CLIENT_CA: &str = "tls.client_ca";
-/// Inherited although its section is local, because the file may have revocation lists.
+/// Inherited although its section is local, because the file may contain revocation lists.
 const CLUSTER_CA: &str = "cluster.ca";
 
-/// What a new member inherits.
+/// The options and files that a new member inherits.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    /// The options that differ from their defaults, without those that name a file to read.
+    /// The options that differ from their defaults, except those that name an input file.
     options: Table,
-    /// The content of each file, by the key of the option that names it.
+    /// The contents of each input file, keyed by the option that names it.
     files: BTreeMap<String, String>,
-    /// The member runs an older program, and has sent its access rules only.
+    /// Set if the sender runs an older version and sent only its access rules.
     #[serde(skip)]
     pub(super) is_partial: bool,
 }
 
 impl Settings {
-    /// The settings of `config` for `Papers::rules`. `read` gives the content of a file.
+    /// Encodes the settings of `config` for `Papers::rules`. `read` returns the contents of a file.
     ///
     /// # Errors
     /// If `read` fails.
@@ -90,8 +92,8 @@ impl Settings {
             toml::from_str("tls = { certificate = '', key = '' }").expect("a configuration");
         remove_equal(&mut options, &Table::try_from(defaults).expect("the defaults can be written as TOML"));
 
-        // An older program writes its own [tls], which trusts the cluster's authority for clients.
-        // Without the limit on connections it lets nobody else in.
+        // An older version writes its own [tls] section, which trusts the cluster's CA for clients.
+        // Dropping the connection limit is safe, because it does not affect who may connect.
         let mut pasted = options.clone();
         remove(&mut pasted, "tls.connections_max");
         let has_usual_tls =
@@ -104,10 +106,10 @@ impl Settings {
         Ok(format!("{MARK}{json}\n{}{pasted}", if has_usual_tls { "" } else { NEEDS_UPGRADE }))
     }
 
-    /// Reads `Papers::rules`. `authority` is the cluster's certificate authority in PEM.
+    /// Decodes `Papers::rules`. `authority` is the cluster's CA certificate in PEM.
     ///
     /// # Errors
-    /// Says why the text cannot be read.
+    /// If the text is malformed.
     pub(super) fn decode(text: &str, authority: &str) -> Result<Self, String> {
         let Some(json) = text.lines().next().and_then(|line| line.strip_prefix(MARK)) else {
             let options = text.parse().map_err(|error: toml::de::Error| error.message().to_owned())?;
@@ -118,8 +120,8 @@ impl Settings {
         serde_json::from_str(json).map_err(|error| error.to_string())
     }
 
-    /// Puts the settings into `config`, and returns the files that it then names, each with its
-    /// content. Options that have the content of `cluster.ca` share its file.
+    /// Applies the settings to `config`, and returns the names and contents of the files that it
+    /// now refers to. Options whose file has the same contents as `cluster.ca` share that file.
     pub(super) fn apply(&self, config: &mut Table) -> BTreeMap<String, &str> {
         let keys: Vec<String> = config
             .iter()
@@ -128,7 +130,7 @@ impl Settings {
                 None => vec![name.clone()],
             })
             .collect();
-        // An option that the inviting member leaves out is left out here too.
+        // Remove all inheritable options first, so that those the inviting member omits stay unset.
         keys.iter().filter(|key| !is_local(key)).for_each(|key| remove(config, key));
         for (name, value) in &self.options {
             match value.as_table() {
@@ -174,7 +176,7 @@ fn set(table: &mut Table, key: &str, value: Value) {
     table.insert(name.to_owned(), Value::Table(section));
 }
 
-/// Removes the values that `other` has too, and the sections that are empty then.
+/// Removes the values that are equal in `other`, and any sections that become empty.
 fn remove_equal(table: &mut Table, other: &Table) {
     table.retain(|key, value| match (value, other.get(key)) {
         (Value::Table(section), Some(Value::Table(other))) => {
@@ -197,7 +199,8 @@ mod tests {
         audit_file = './audit.log'\n[limits]\npacket_bytes_max = 999\n[protection]\nconnects_per_second_max = 7\n\
         [proxy]\nfrom = ['192.0.2.0/24']\n[websocket]\norigins = ['https://lab.example']\n";
 
-    /// The configuration of a new member, with `pasted` where older programs paste the rules.
+    /// The configuration of a new member, with `pasted` inserted where older versions paste the
+    /// rules.
     fn text(pasted: &str) -> String {
         let host = "192.0.2.4".parse().expect("an address");
         node_text(&host, PORTS, 4, "lab", pasted)

@@ -1,4 +1,4 @@
-//! Writes log lines to standard error, for people or as JSON.
+//! Writes log lines to standard error, as human-readable text or as JSON.
 
 use super::recent::Recent;
 use crate::config::{LogFormat, LogLevel, LogOptions};
@@ -16,15 +16,15 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, Registry, reload};
 
-/// The last lines of this process.
+/// Ring buffer of this process's most recent log lines.
 static RECENT: Recent = Recent::new();
 
-/// The last lines of this process. There are none before [`start`].
+/// The most recent log lines of this process. Empty before [`start`].
 pub fn recent() -> &'static Recent {
     &RECENT
 }
 
-/// Changes the lines that are written. Nobody has it before [`start`].
+/// Handle for changing the log level and format at runtime. Unset before [`start`].
 static CONTROL: OnceLock<Control> = OnceLock::new();
 
 #[derive(Debug)]
@@ -33,12 +33,12 @@ struct Control {
     is_json: Arc<AtomicBool>,
 }
 
-/// Sends log lines to standard error, for the rest of the process.
+/// Installs the global subscriber, which logs to standard error.
 pub fn start(options: &LogOptions) {
     let is_json = Arc::new(AtomicBool::new(options.format == LogFormat::Json));
     let (filter, handle) = reload::Layer::new(targets(options.level));
-    // Ignore lines that cannot be written because nobody reads them any more. Reporting that on the
-    // same stream would end the process.
+    // Ignore write errors, such as a closed pipe. Reporting them on the same stream would terminate
+    // the process.
     let lines = layer()
         .with_writer(io::stderr)
         .with_ansi(false)
@@ -48,31 +48,31 @@ pub fn start(options: &LogOptions) {
         .with(lines.with_filter(filter))
         .with(recent().with_filter(LevelFilter::INFO))
         .init();
-    // `init` panics the second time.
+    // Cannot fail: on a second call, `init` would already have panicked.
     let _ = CONTROL.set(Control { filter: handle, is_json });
 }
 
-/// Writes the lines that `options` want from now on.
+/// Applies the level and format in `options` to all subsequent log lines.
 pub fn change(options: &LogOptions) {
     let Some(control) = CONTROL.get() else { return };
     control.is_json.store(options.format == LogFormat::Json, Ordering::Relaxed);
-    // It fails only when there is no log any more.
+    // Fails only if the subscriber has been dropped.
     let _ = control.filter.reload(targets(options.level));
 }
 
-/// In the code, the area of a line is its target.
+/// Builds the filter for `level`. Each log area in the configuration is a `tracing` target.
 fn targets(level: LogLevel) -> Targets {
     Targets::new().with_default(level.rest()).with_targets(level.areas())
 }
 
-/// The name that the code gives an event, such as `limit_reached`. `None` if it has none, as in
-/// libraries.
+/// The explicit name of an event, such as `limit_reached`. `None` for unnamed events, such as those
+/// from libraries.
 pub(super) fn name_of(metadata: &Metadata<'static>) -> Option<&'static str> {
-    // tracing names the others after their place: `event src/main.rs:7`.
+    // `tracing` names an unnamed event after its source location: `event src/main.rs:7`.
     Some(metadata.name()).filter(|name| !name.contains(' '))
 }
 
-/// The shape of a line.
+/// Formats an event as text or JSON, depending on the current setting.
 #[derive(Debug)]
 struct Lines {
     is_json: Arc<AtomicBool>,
@@ -110,7 +110,7 @@ where
         }
         self.json.format_event(context, Writer::new(&mut line), event)?;
         let line = plain_json(line.trim_end_matches('\n'));
-        // tracing-subscriber leaves the name out.
+        // The JSON formatter of tracing-subscriber omits the event name, so append it.
         match (name_of(event.metadata()), line.strip_suffix('}')) {
             (Some(name), Some(members)) => writeln!(writer, "{members},\"event\":\"{name}\"}}"),
             _ => writeln!(writer, "{line}"),
@@ -139,7 +139,7 @@ mod tests {
         }
     }
 
-    /// What is written behind the time.
+    /// Runs `log` and returns the output that follows the timestamp.
     fn written(format: LogFormat, log: impl FnOnce()) -> String {
         let kept = Kept::default();
         let writer = kept.clone();

@@ -1,4 +1,4 @@
-//! The last lines of the log, kept in memory for those who watch the node from afar.
+//! An in-memory ring buffer of recent log lines, for remote monitoring.
 
 use super::lines::name_of;
 use crate::plain_text::plain;
@@ -12,27 +12,27 @@ use tracing_subscriber::fmt::FormatFields as _;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::layer::Context;
 
-/// How many lines are kept.
+/// Capacity of the buffer, in lines.
 const LINES_MAX: usize = 500;
-/// The longest text that is kept, in bytes. Clients choose parts of it.
+/// Lines are truncated to this many bytes, because they can contain client-supplied text.
 const TEXT_BYTES_MAX: usize = 2_048;
 
-/// The last lines at info and above, whatever `log.level` lets through. Any thread can read them.
+/// The most recent log lines at info level and above, regardless of `log.level`. Thread-safe.
 #[derive(Debug)]
 pub struct Recent(Mutex<VecDeque<Line>>);
 
 /// A line of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Its number. Later lines have higher ones, also after a restart of the node.
+    /// Sequence number. It keeps increasing across restarts of the node.
     pub seq: u64,
-    /// When it was written, in milliseconds since 1970.
+    /// Time of the line, in milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// `info`, `warn` or `error`.
     pub level: &'static str,
-    /// The name of the event, as in `docs/events.md`. Empty for lines of libraries.
+    /// The event name, as listed in `docs/events.md`. Empty for lines from libraries.
     pub event: &'static str,
-    /// What the log says behind time and level.
+    /// The message and fields, without timestamp and level.
     pub text: String,
 }
 
@@ -41,14 +41,14 @@ impl Recent {
         Recent(Mutex::new(VecDeque::new()))
     }
 
-    /// The lines with higher numbers than `seq`, oldest first. With 0 all that are kept.
+    /// The lines with a sequence number above `seq`, oldest first. 0 returns all buffered lines.
     pub fn after(&self, seq: u64) -> Vec<Line> {
         let lines = self.lines();
         let first = lines.partition_point(|line| line.seq <= seq);
         lines.range(first..).cloned().collect()
     }
 
-    /// The number of the last line; 0 if there is none.
+    /// The sequence number of the newest line, or 0 if there is none.
     pub fn last(&self) -> u64 {
         self.lines().back().map_or(0, |line| line.seq)
     }
@@ -58,8 +58,8 @@ impl Recent {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let time_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
         let mut lines = self.lines();
-        // The first number comes from the clock, so that a reader who knows the numbers of before a
-        // restart misses nothing.
+        // Seed the sequence from the wall clock, so that a reader with a cursor from before a
+        // restart misses no lines.
         let seq = lines.back().map_or(time_ms, |line| line.seq + 1);
         if lines.len() == LINES_MAX {
             lines.pop_front();
@@ -68,7 +68,7 @@ impl Recent {
     }
 
     fn lines(&self) -> MutexGuard<'_, VecDeque<Line>> {
-        // Each change is complete, whoever panics.
+        // Poisoning can be ignored: a panic cannot leave the buffer inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -85,10 +85,10 @@ impl<S: Subscriber> Layer<S> for &'static Recent {
     }
 }
 
-/// The message and the fields, as the log writes them.
+/// Formats the message and fields as in the text log.
 fn text_of(fields: impl RecordFields) -> String {
     let mut text = String::new();
-    // Writing to memory does not fail; if a value cannot be written, the rest still helps.
+    // Writing to a `String` cannot fail. If a value fails to format, keep the partial text.
     let _ = DefaultFields::new().format_fields(Writer::new(&mut text), fields);
     plain(&text).into_owned()
 }

@@ -1,9 +1,10 @@
-//! Decides which troubles of clients are logged: those of each client at once, but never a flood.
+//! Rate-limits log lines about refused, denied and forcibly disconnected clients. The first
+//! occurrence for a client is logged immediately, but floods are suppressed.
 //!
-//! A client gets one line a minute for each kind of trouble. Clients can make up names, so each
-//! address also has a limit of lines a minute. That limit is separate for clients that were let in
-//! and for those that were not. So somebody who guesses passwords does not silence the devices
-//! behind the same address.
+//! Each client gets one line per minute for each cause. Clients can choose arbitrary names, so each
+//! IP address also has a limit per minute. That limit is counted separately for accepted and
+//! refused clients, so that password guessing cannot suppress the lines of devices behind the same
+//! address.
 
 use broker_core::event::Trouble;
 use broker_core::time::{Duration, Instant};
@@ -11,13 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The period over which lines are counted.
 const PERIOD: Duration = Duration::from_secs(60);
-/// The most lines of one address in a period. Clients that were let in are counted apart from
-/// others.
+/// Maximum lines per IP address and period, counted separately for accepted and refused clients.
 const LINES_OF_ADDRESS: u32 = 60;
-/// The most lines of all addresses together in a period.
+/// Maximum total number of lines per period.
 const LINES_OF_ALL: u32 = 1_200;
 
-/// What was written in the current period.
+/// The rate limiter's counters for the current period.
 #[derive(Debug, Default)]
 pub(super) struct Troubles {
     since: Instant,
@@ -28,7 +28,8 @@ pub(super) struct Troubles {
 }
 
 impl Troubles {
-    /// Whether to write a line. If so, returns how many were left out since the last one.
+    /// Returns `None` if the line must be suppressed. Otherwise returns the number of lines
+    /// suppressed since the last one.
     pub(super) fn admit(
         &mut self,
         now: Instant,
@@ -43,7 +44,8 @@ impl Troubles {
         }
         let address = peer.rsplit_once(':').map_or(peer, |(address, _)| address);
         let whose = if client.is_empty() && user.is_empty() { address } else { client };
-        // A client can name any number of things that it may not do, so all of them are one cause.
+        // A client can trigger denials for arbitrarily many topics, so all denials count as one
+        // cause.
         let cause = if trouble == Trouble::Denied { "" } else { why };
         let key = (whose.to_owned(), user.to_owned(), cause.to_owned());
         let was_let_in = trouble != Trouble::Refused;

@@ -1,4 +1,4 @@
-//! Asks members of a cluster, one after the other, until one answers.
+//! The admin client for a cluster. It tries the members in turn until one responds.
 
 use super::progress;
 use crate::address::Address;
@@ -19,29 +19,29 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The members that a member has no links with, and for how many seconds. `None`: there never was a
-/// link.
+/// The peers to which a member has no link, each with the seconds since the link was lost, or
+/// `None` if there never was one.
 pub(crate) type Lost = BTreeMap<NodeId, Option<u64>>;
 
-/// How long an answer may take. A member gives up on a change sooner.
+/// Response timeout. It is longer than a member's own timeout for a membership change.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// How long to repeat the request for an undecided change. Also how long to go on when no member
-/// answers while replicas move.
+/// How long to retry an undecided membership change, and how long to tolerate unresponsive members
+/// while waiting for replicas to move.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a change waits while no member can be reached, as during a restart of the whole cluster.
 const RESTART_GRACE: Duration = Duration::from_secs(10);
 /// How often to ask how far everything is.
 const ASK_EVERY: Duration = Duration::from_millis(200);
-/// How often to repeat a change that the cluster's level does not allow yet, and the pause between
-/// the attempts. The level rises shortly after the last member has started.
+/// Number of retries, and the delay between them, for a change that the cluster's feature level
+/// does not allow yet. The level rises shortly after the last member has started.
 const LEVEL_RETRIES: u32 = 4;
 const LEVEL_RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// An operator's connection with a cluster.
+/// A client for admin requests, connected to one member at a time.
 pub(crate) struct OperatorClient<N: Net> {
     net: N,
     identity: Identity,
-    /// The members to ask. `at` is the index of the one that is asked now.
+    /// The members to try. `at` is the index of the current one.
     members: Vec<(NodeId, Address)>,
     at: usize,
     connection: Option<N::Stream>,
@@ -50,13 +50,13 @@ pub(crate) struct OperatorClient<N: Net> {
     grace: Duration,
 }
 
-/// Why a member gave no useful answer.
+/// The reason why a request to a member failed.
 #[derive(Debug)]
 enum Trouble {
     Handshake(HandshakeError),
     Lost(io::Error),
     NotUnderstood,
-    /// Not all members can dial a name.
+    /// Some members run a version that does not support host names in member addresses.
     NoNames,
     /// The member's version cannot change the replica count.
     FixedReplicaCount,
@@ -99,8 +99,8 @@ impl From<io::Error> for Trouble {
 }
 
 impl<N: Net> OperatorClient<N> {
-    /// Creates a client that has not asked anybody yet. It asks the members in the configuration
-    /// `cluster`, including the member that the configuration belongs to.
+    /// Creates an unconnected client. It will contact the members listed in `cluster`, and the node
+    /// that this configuration belongs to.
     pub(crate) fn new(net: N, cluster: &ClusterOptions, secret: Secret) -> Self {
         let identity = Identity { cluster: cluster.known_as(), node: OPERATOR, life: 0, secret };
         let mut members = cluster.reached_at();
@@ -114,12 +114,12 @@ impl<N: Net> OperatorClient<N> {
         self.grace = RESTART_GRACE;
     }
 
-    /// The members' addresses in the configuration, which override those in the directory.
+    /// The members' addresses in the configuration, which override those in the cluster directory.
     pub(super) fn configured(&self) -> &BTreeMap<NodeId, Address> {
         &self.configured
     }
 
-    /// Stops asking this member, if there is another one to ask.
+    /// Stops sending requests to `node`, unless it is the only known member.
     pub(crate) fn avoid(&mut self, node: NodeId) {
         if self.members.iter().any(|(other, _)| *other != node) {
             self.members.retain(|(other, _)| *other != node);
@@ -127,7 +127,7 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// A client for the same operator that asks only this member.
+    /// A client with the same credentials that contacts only `node`.
     pub(crate) fn for_one(&self, node: NodeId, address: Address) -> Self
     where
         N: Clone,
@@ -137,10 +137,11 @@ impl<N: Net> OperatorClient<N> {
         OperatorClient { net, identity, members, at: 0, connection: None, configured, grace: Duration::ZERO }
     }
 
-    /// The members that this member has no links with. `None` if its version does not tell.
+    /// Asks the current member which peers it has no link to. `None` if its version does not report
+    /// that.
     ///
     /// # Errors
-    /// If the member does not answer.
+    /// If the member does not respond.
     pub(crate) async fn links(&mut self) -> Result<Option<Lost>, Failure> {
         let (node, address) = self.members[self.at].clone();
         match self.ask_here(node, &address, &Question::Links).await {
@@ -150,10 +151,11 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// What this member shows of itself, as JSON. `None` if its version shows nothing.
+    /// Fetches the JSON view at `path` from the current member. `None` if its version has no such
+    /// views.
     ///
     /// # Errors
-    /// If the member does not answer, or refuses the question.
+    /// If the member does not respond, or rejects the request.
     pub(crate) async fn look(&mut self, path: &str) -> Result<Option<String>, Failure> {
         let (node, address) = self.members[self.at].clone();
         match self.ask_here(node, &address, &Question::Look(path.to_owned())).await {
@@ -163,10 +165,10 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// The directory, as a member knows it.
+    /// Fetches the cluster directory from the first member that responds.
     ///
     /// # Errors
-    /// If no member answers.
+    /// If no member responds.
     pub(crate) async fn directory(&mut self) -> Result<Directory, Failure> {
         match self.ask(&Question::Members).await? {
             (_, Answer::Members(directory)) => Ok(*directory),
@@ -174,10 +176,10 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// The directory, in this version or a later one.
+    /// Polls until a member returns a cluster directory of at least `version`.
     ///
     /// # Errors
-    /// If for a minute no member answers, or none knows that version.
+    /// If no member returns that version within a minute.
     pub(crate) async fn directory_since(&mut self, version: u64) -> Result<Directory, Failure> {
         let end = Instant::now() + PATIENCE;
         loop {
@@ -195,11 +197,12 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// Asks for a change until it is decided, for a minute at most. Returns the version of the
-    /// directory that contains the change. Calls `tell` each time it asks again.
+    /// Submits `change` and retries for up to a minute until it is decided. Returns the version of
+    /// the cluster directory that contains the change. Calls `tell` with a message on each retry of
+    /// an undecided change.
     ///
     /// # Errors
-    /// If the change is refused or not decided in time, or if no member answers.
+    /// If the change is rejected or not decided in time, or if no member responds.
     pub(crate) async fn decide(
         &mut self,
         change: &Change,
@@ -241,11 +244,11 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// Waits until everything is where a directory of at least this version puts it, however long
-    /// that takes. Calls `tell` whenever the number of replicas left to move changes.
+    /// Waits without a time limit until a cluster directory of at least `version` shows that
+    /// rebalancing has finished. Calls `tell` whenever the number of replicas left to move changes.
     ///
     /// # Errors
-    /// If for a minute no member answers.
+    /// If no member responds for a minute.
     pub(crate) async fn settled(
         &mut self,
         version: u64,
@@ -265,7 +268,7 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// Asks one member after the other. Returns the first answer, and the member that gave it.
+    /// Tries the members in turn. Returns the first response and the member that sent it.
     async fn ask(&mut self, question: &Question) -> Result<(NodeId, Answer), Failure> {
         let end = Instant::now() + self.grace;
         loop {
@@ -321,7 +324,7 @@ impl<N: Net> OperatorClient<N> {
             self.connection = Some(stream);
             return Ok(answer);
         }
-        // This is the first question, or the member has restarted since the last one.
+        // There is no usable connection: this is the first request, or the member has restarted.
         let numbers = self.net.look_up(address).await?;
         let handshake = async {
             let mut stream = connect_to_any(&self.net, address, &numbers).await?;
@@ -335,10 +338,11 @@ impl<N: Net> OperatorClient<N> {
     }
 }
 
-/// The answer of whoever listens on `number`, which is one of those of `address`.
+/// Sends `question` to the member at `number`, regardless of its node ID. `number` is a socket
+/// address that `address` resolves to.
 ///
 /// # Errors
-/// If no member answers there.
+/// If no member responds at that address.
 pub(crate) async fn ask_anybody<N: Net>(
     net: &N,
     identity: &Identity,
@@ -370,8 +374,8 @@ where
     let frame = timeout(ANSWER_MAX, asking).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     match decode(&frame) {
         None | Some(Answer::NotUnderstood) => Err(Trouble::NotUnderstood),
-        // A node that has not joined yet knows nothing of the cluster. One that has left knows
-        // nothing new.
+        // A node that has not joined yet has an empty directory, and a node that has left has a
+        // stale one.
         Some(Answer::Members(directory))
             if directory.version() == 0 || (node != ANYBODY && !directory.members().contains_key(&node)) =>
         {
@@ -381,8 +385,8 @@ where
     }
 }
 
-/// Says why no member answered. Trouble that can be corrected comes before lost connections, which
-/// may only mean that a member is not running.
+/// Builds the error for the case that no member responded. Actionable errors take precedence over
+/// connection failures, which may only mean that a member is not running.
 fn nobody(troubles: &[(NodeId, Address, Trouble)]) -> Failure {
     if let Some((node, address, trouble)) = troubles.iter().find(|(.., trouble)| !trouble.is_lost()) {
         return Failure::run(format!("node {node} at {address}: {trouble}"));

@@ -1,4 +1,4 @@
-//! Collects each member's observation of the cluster, merges them, and puts the result into words.
+//! Collects each member's view of the cluster's health, merges the views, and formats the result.
 
 use super::client::{Lost, OperatorClient};
 use crate::address::Address;
@@ -12,22 +12,23 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// A running member answers within this time.
+/// Response timeout. A running member responds within this time.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// The time that a leader transfer, or a new link, gets before it is reported as a fault.
+/// Grace period before a leader transfer or a link that is being established is reported as a
+/// fault.
 const TRANSITION_MAX: Duration = Duration::from_secs(1);
 
 /// The health of the cluster, and the details that only `quorate members` shows.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     health: Health,
-    /// For how many seconds each lost member has been away, if any member knows.
+    /// For each unreachable member, the seconds since any member last had a link to it, if known.
     away_s: BTreeMap<NodeId, u64>,
-    /// The addresses in the configuration, which override those in the directory.
+    /// The addresses in the configuration, which override those in the cluster directory.
     configured: BTreeMap<NodeId, Address>,
 }
 
-/// The answer of one member. Older versions lack the second part, or both.
+/// The response of one member. Older versions provide only `lost`, or neither field.
 #[derive(Clone, Debug, Default)]
 struct Answer {
     lost: Option<Lost>,
@@ -35,7 +36,7 @@ struct Answer {
 }
 
 impl Survey {
-    /// Asks all members. Asks once more if the cluster may be in a brief transition.
+    /// Queries all members, and queries them again if the cluster may be in a brief transition.
     pub(super) async fn of<N: Net + Clone + 'static>(
         client: &OperatorClient<N>,
         directory: &Directory,
@@ -57,14 +58,15 @@ impl Survey {
             answer.health.clone().unwrap_or_else(|| Health::from_links(*node, directory, is_linked))
         };
         let mut observations: Vec<Health> = answers.iter().map(observe).collect();
-        // The first observation supplies the list of members, which must be that of the table.
+        // The first observation supplies the member list, so put one first that matches the
+        // directory.
         observations.sort_by_key(|one| !one.members.iter().eq(directory.members().keys()));
         if observations.is_empty() {
             observations.push(Health::from_links(NodeId::default(), directory, |_| false));
         }
         let mut away_s: BTreeMap<NodeId, u64> = BTreeMap::new();
         for (node, seconds) in answers.values().filter_map(|answer| answer.lost.as_ref()).flatten() {
-            // The member that had a link with it last knows best.
+            // Use the minimum, which comes from the member that had a link most recently.
             if let Some(seconds) = *seconds {
                 away_s.entry(*node).and_modify(|least| *least = seconds.min(*least)).or_insert(seconds);
             }
@@ -72,12 +74,12 @@ impl Survey {
         Survey { health: Health::merge(&observations), away_s, configured: BTreeMap::new() }
     }
 
-    /// The address at which a member is dialled.
+    /// The address used to connect to a member.
     pub(super) fn address(&self, node: NodeId, member: &Member) -> String {
         self.configured.get(&node).map_or_else(|| member.address.clone(), ToString::to_string)
     }
 
-    /// The word for a member in the table.
+    /// The member's status as shown in the table.
     pub(super) fn standing(&self, node: NodeId, standing: Standing) -> &'static str {
         match standing {
             _ if self.health.is_broken(node) => "broken",
@@ -88,7 +90,7 @@ impl Survey {
         }
     }
 
-    /// The failure tolerance in a line. A sole member has no other node to rely on.
+    /// A line that describes the cluster's fault tolerance. Omitted for a single-member cluster.
     pub(super) fn tolerance(&self) -> Option<String> {
         self.health
             .tolerance()
@@ -137,7 +139,7 @@ impl Survey {
     }
 }
 
-/// Asks all members at once, at the addresses that the members themselves dial.
+/// Queries all members concurrently, at the addresses that they use for each other.
 async fn ask_all<N: Net + Clone + 'static>(
     client: &OperatorClient<N>,
     directory: &Directory,
@@ -149,7 +151,7 @@ async fn ask_all<N: Net + Clone + 'static>(
         let mut one = client.for_one(node, address);
         let ask = async move {
             let lost = one.links().await.ok()?;
-            // Older versions refuse this question.
+            // Older versions reject this request.
             let health = one.look("/health").await.ok().flatten();
             Some((node, Answer { lost, health: health.and_then(|json| serde_json::from_str(&json).ok()) }))
         };

@@ -1,4 +1,5 @@
-//! `quorate members`: shows who the members of a cluster are and what they hold, and changes them.
+//! `quorate members`: lists the members of a cluster and their replicas, and changes the
+//! membership.
 
 mod client;
 mod health;
@@ -22,11 +23,10 @@ use table::table;
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
-/// Does what the command line asks for.
+/// Lists the members, or makes the membership change in `args`.
 ///
 /// # Errors
-/// Says in one sentence what is wrong and what to do: no member answers, or the cluster refuses the
-/// change.
+/// If the configuration is unusable, no member responds, or the cluster rejects the change.
 pub fn run(args: &MembersArgs) -> Result<(), Failure> {
     let Some(path) = &args.config else {
         return Err(Failure::usage("whose members? Give the configuration of any member with --config FILE"));
@@ -37,12 +37,12 @@ pub fn run(args: &MembersArgs) -> Result<(), Failure> {
         .build()
         .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
     let done = LocalSet::new().block_on(&runtime, operate(client, args));
-    // The lookup of a name may still go on. Nobody needs its result.
+    // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
     done
 }
 
-/// A client that asks the members in the configuration at `path`.
+/// Creates an admin client from the configuration file at `path`.
 ///
 /// # Errors
 /// If it is not a member's configuration, or its secret cannot be read.
@@ -50,7 +50,7 @@ pub(crate) fn client_of(path: &Path) -> Result<OperatorClient<SecureNet<TokioNet
     client_for(&Source::read(path)?.checked()?, path)
 }
 
-/// A client that asks the members in `config`, which is, or is to be, at `path`.
+/// Creates an admin client from `config`. `path` is only used in error messages.
 ///
 /// # Errors
 /// As [`client_of`].
@@ -87,7 +87,7 @@ async fn operate<N: Net + Clone + 'static>(
     if let Some(change) = &args.change {
         check_address_is_free(change, &before, client.configured())?;
         if let Change::Leave(old) | Change::Replace { old, .. } = change {
-            // The node that leaves may be the last to hear of it.
+            // Avoid the departing node, which may be the last to learn of the change.
             client.avoid(*old);
         }
         version = client.decide(change, say).await?;
@@ -163,7 +163,7 @@ fn done(change: &Change) -> String {
     }
 }
 
-/// How far everything is from where it should be.
+/// Describes the progress of rebalancing.
 fn progress(directory: &Directory) -> String {
     match directory.to_move() {
         0 if directory.is_at_rest() => "everything is where it should be".to_owned(),

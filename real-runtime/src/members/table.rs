@@ -1,4 +1,4 @@
-//! The members as a table for people.
+//! Formats the member list as a human-readable table.
 
 use super::health::Survey;
 use broker_core::cluster::{Directory, Member, Standing};
@@ -6,8 +6,8 @@ use broker_core::ids::NodeId;
 
 const TITLES: [&str; 7] = ["node", "address", "standing", "weight", "domain", "replicas", "share"];
 
-/// One line per member, below a line of titles. The share is what a member would hold if replicas
-/// could be divided.
+/// Renders a header and one row per member. The share column is the member's ideal, fractional
+/// number of replicas.
 pub(super) fn table(directory: &Directory, survey: &Survey) -> String {
     let members = directory.members().iter();
     let rows: Vec<[String; 7]> =

@@ -1,17 +1,17 @@
-//! Finds access rules that never decide anything, because earlier rules match first.
+//! Detects shadowed access rules, which never apply because earlier rules always match first.
 //!
-//! A rule is reported if, for each of its actions, one earlier rule covers all its clients and
-//! topics. A rule that only several earlier ones cover together is not found.
+//! A rule is reported if, for each of its actions, a single earlier rule covers all of its clients
+//! and topics. A rule that is only covered by a combination of earlier rules is not detected.
 
 use super::{ANONYMOUS, AclAccess, AclRule, glob};
 use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::topic::TopicFilter;
 use std::collections::BTreeMap;
 
-/// A warning for each shadowed rule. Rules are numbered from 1.
+/// Returns a warning for each shadowed rule. Rules are numbered from 1.
 pub(crate) fn shadowed_rules(acl: &[AclRule]) -> Vec<String> {
-    // Earlier rules by their literal user and client, so that a list with rules for each of many
-    // devices is not compared pair by pair.
+    // Index the earlier rules by literal user and client, to avoid a quadratic comparison in lists
+    // with many per-device rules.
     let mut earlier: BTreeMap<(Option<&str>, Option<&str>), Vec<usize>> = BTreeMap::new();
     let mut warnings = Vec::new();
     for (index, rule) in acl.iter().enumerate() {
@@ -47,7 +47,7 @@ fn warning(acl: &[AclRule], index: usize, mut shadows: Vec<usize>) -> String {
     )
 }
 
-/// Whether `wide` matches every attempt at `action` that `narrow` matches.
+/// Whether `wide` matches every request for `action` that `narrow` matches.
 fn covers(wide: &AclRule, narrow: &AclRule, action: Action) -> bool {
     // A rule with `%u` is skipped for clients without a user name.
     let narrow_user = narrow.user.as_deref().or(narrow.filter.contains("%u").then_some("*"));
@@ -61,7 +61,7 @@ fn covers(wide: &AclRule, narrow: &AclRule, action: Action) -> bool {
     if !(covers_user && covers_client && wide.action.actions().contains(&action)) {
         return false;
     }
-    // Where the name is not known, `%u` and `%c` stay, and equal only themselves.
+    // If the name is not a literal, `%u` and `%c` are left in place and match only themselves.
     let user = narrow.only_user().unwrap_or("%u");
     let client = literal(narrow.client.as_deref()).unwrap_or("%c");
     let filter = |rule: &AclRule| rule.filter_for(client, Some(user)).ok().flatten();
@@ -77,7 +77,7 @@ fn filter_covers(wide: TopicFilter, narrow: &TopicFilter) -> bool {
 mod tests {
     use super::{AclRule, shadowed_rules};
 
-    /// A rule from `ACCESS ACTION FILTER [KEY=VALUE]`.
+    /// Parses a rule from `ACCESS ACTION FILTER [KEY=VALUE]`.
     fn rule(text: &str) -> AclRule {
         let words: Vec<&str> = text.split(' ').collect();
         let (access, action, filter, subject) = (words[0], words[1], words[2], words[3..].join("\n"));

@@ -8,8 +8,8 @@ fn config(text: &str) -> Config {
     toml::from_str(text).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// The key and the sentence of the refusal when `what` is replaced `by` something else in the
-/// default cluster.
+/// The key and message of the validation error after replacing `what` with `by` in the default
+/// cluster configuration.
 fn refusal(what: &str, by: &str) -> (String, String) {
     let text = [CLUSTER, MEMBERS].concat();
     assert!(text.contains(what), "{what}");

@@ -1,17 +1,17 @@
-//! The description of every option and every section. `quorate config` and `docs/configuration.md`
-//! have no other source.
+//! The documentation of every option and section. This is the single source for `quorate config`
+//! and `docs/configuration.md`.
 
-/// One option.
+/// The documentation of one option.
 #[derive(Debug)]
 pub(in crate::config) struct OptionDoc {
-    /// The section that the option belongs to; empty at the top of the file.
+    /// The section that contains the option. Empty for top-level options.
     pub(in crate::config) section: &'static str,
-    /// Its name.
+    /// The option's key within its section.
     pub(in crate::config) name: &'static str,
     /// The value that the template shows if the option has no default, or if its section is absent
     /// by default.
     pub(in crate::config) example: Option<&'static str>,
-    /// Whether the option has the value `example` when its section leaves the option out.
+    /// Whether `example` is also the default when the section is present but omits the option.
     pub(in crate::config) is_default: bool,
     /// What the option does, with its unit.
     pub(in crate::config) text: &'static str,

@@ -17,7 +17,7 @@ fn every_option_is_documented_and_every_documented_option_exists() {
             None => drop(existing.insert(("", key.as_str()))),
         }
     }
-    // `acl` is documented as a section. Options with an example are missing in the defaults.
+    // `acl` is documented as a section. Options with an example are absent from the defaults.
     existing.remove(&("", "acl"));
     let with_default = OPTIONS.iter().filter(|option| option.example.is_none());
     let documented: BTreeSet<_> = with_default.map(|option| (option.section, option.name)).collect();
@@ -39,7 +39,7 @@ fn the_commented_examples_work_too() {
     assert!(parsed.acl[0].user.is_some() && parsed.acl[0].client.is_some());
     assert!(parsed.password_file.is_some());
     assert_eq!(parsed.check(), Ok(()));
-    // The example of an option that has a default shows that default.
+    // If an option has a default, its example must equal that default.
     let cluster = parsed.cluster.expect("it is among the examples");
     let left_out: String = toml::to_string(&cluster)
         .expect("TOML")
