@@ -1,4 +1,4 @@
-//! Who is in a group, and how that changes.
+//! Raft group membership and configuration changes.
 
 use crate::base::format::{self, UNMARKED, Unreadable, Versions};
 use crate::base::ids::NodeId;
@@ -7,23 +7,23 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The members of a group.
+/// The membership of a Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {
-    /// A majority of these decides; in ascending order.
+    /// The voters, in ascending order.
     pub voters: Vec<NodeId>,
-    /// While the group is between two configurations: the voters of the first, of which a majority
-    /// is needed too. Otherwise none.
+    /// During joint consensus, the voters of the old configuration, whose majority is also
+    /// required. Empty otherwise.
     pub outgoing: Vec<NodeId>,
-    /// Those that are sent everything and decide nothing.
+    /// Members that replicate the log but do not vote.
     pub learners: Vec<NodeId>,
-    /// The assignment of the shard that this one follows: see
-    /// [`Assignment`](crate::cluster::Assignment).
+    /// The epoch of the shard [`Assignment`](crate::cluster::Assignment) that this configuration
+    /// implements.
     pub epoch: u64,
 }
 
 impl Configuration {
-    /// Of these voters, each once.
+    /// Creates a configuration with only these voters, sorted and deduplicated.
     pub fn of(voters: &[NodeId]) -> Self {
         let mut voters = voters.to_vec();
         voters.sort_unstable();
@@ -40,23 +40,26 @@ impl Configuration {
             && (!self.voters.is_empty() || (self.outgoing.is_empty() && self.learners.is_empty()))
     }
 
-    /// Whether the group is between two configurations.
+    /// Whether the group is in joint consensus.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Those that decide, some perhaps twice.
+    /// The voters of the new and the old configuration. During joint consensus, a node may appear
+    /// twice.
     pub fn voting(&self) -> impl Iterator<Item = NodeId> {
         self.voters.iter().chain(&self.outgoing).copied()
     }
 
-    /// Whether those for which `agrees` is true can decide.
+    /// Whether the nodes that satisfy `agrees` form a quorum. Joint consensus requires a majority
+    /// of both configurations.
     pub fn is_majority(&self, agrees: impl Fn(NodeId) -> bool) -> bool {
         let decides = |nodes: &[NodeId]| 2 * nodes.iter().filter(|node| agrees(**node)).count() > nodes.len();
         decides(&self.voters) && (self.outgoing.is_empty() || decides(&self.outgoing))
     }
 
-    /// Whether it consists of these voters, and nothing is changing.
+    /// Whether the members are exactly `voters`, with no learners and no joint consensus in
+    /// progress.
     pub fn is_exactly(&self, voters: &[NodeId]) -> bool {
         let is_changing = self.is_joint() || !self.learners.is_empty();
         !is_changing
@@ -64,30 +67,30 @@ impl Configuration {
             && self.voters.iter().all(|voter| voters.contains(voter))
     }
 
-    /// Whether `node` is in it, as whatever.
+    /// Whether `node` is a member in any role.
     pub fn contains(&self, node: NodeId) -> bool {
         [&self.voters, &self.outgoing, &self.learners].into_iter().any(|nodes| nodes.contains(&node))
     }
 }
 
-/// A change of a group's members, one entry of its log.
+/// A configuration change, stored as one entry of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reconfigure {
-    /// The assignment that it follows.
+    /// The epoch of the shard assignment that this change implements.
     pub epoch: u64,
-    /// What changes. One step is taken at once; with several the group is between two
-    /// configurations from then on; none leaves the first of them.
+    /// The membership changes. A single step is a simple change, several steps enter joint
+    /// consensus, and an empty list leaves joint consensus.
     pub steps: Vec<MemberStep>,
 }
 
-/// What becomes of a member.
+/// A change to one member's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberStep {
-    /// It is sent everything, and decides nothing.
+    /// Adds the node as a learner, which replicates the log but does not vote.
     Learner(NodeId),
-    /// It decides.
+    /// Makes the node a voter.
     Voter(NodeId),
-    /// It is none any more.
+    /// Removes the node from the group.
     Remove(NodeId),
 }
 
@@ -95,7 +98,7 @@ pub enum MemberStep {
 #[deprecated(note = "`MemberStep` says what it is")]
 pub type Step = MemberStep;
 
-/// The versions of a [`Reconfigure`].
+/// The format versions of an encoded [`Reconfigure`].
 const VERSIONS: Versions = Versions(&[(UNMARKED, Level::FIRST)]);
 
 impl Reconfigure {
@@ -103,7 +106,7 @@ impl Reconfigure {
         format::encode_marked(VERSIONS.of(Level::FIRST), self)
     }
 
-    /// What `bytes` say, if they end where it ends.
+    /// Decodes a configuration change. Trailing bytes are an error.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
         let (version, value) = format::split_marked(bytes)?;
         if !VERSIONS.are_read_by(Level::NEWEST, version) {

@@ -1,5 +1,5 @@
-//! The log of entries of a single node: committed is what is on this disk, or with
-//! `durability = "async"` what was proposed.
+//! The entry log of a standalone node. An entry is committed once it is synced to the local disk,
+//! or as soon as it is proposed with `durability = "async"`.
 
 use super::receipt::Committed;
 use crate::base::format::{self, Unreadable, Versions};
@@ -12,16 +12,17 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use std::fmt;
 
-/// The versions of an [`Entry`]. None of them is a version of the records of a member of a cluster.
+/// The format versions of an [`Entry`]. They are disjoint from the record versions that cluster
+/// members write.
 pub(super) const VERSIONS: Versions =
     Versions(&[(5, Level::FIRST), (8, Level::OWNED_SESSIONS), (16, Level::THIRD)]);
 
-/// A record that cannot be read.
+/// An error decoding a WAL record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// It has a version that this program does not know.
+    /// The record has a format version that this binary does not support.
     Version(Lsn, u8),
-    /// Its bytes are not what they should be, although the checksum of the log is right.
+    /// The record has a valid checksum, but its body cannot be decoded.
     Malformed(Lsn),
 }
 
@@ -40,18 +41,18 @@ impl fmt::Display for RecordError {
 
 impl std::error::Error for RecordError {}
 
-/// The entry in a record.
+/// Decodes the entry in a WAL record.
 ///
 /// # Errors
-/// Says what is wrong with the record.
+/// If the record has an unsupported version or is malformed.
 pub fn decode(record: &Record) -> Result<Entry, RecordError> {
     decode_as(Level::NEWEST, record)
 }
 
-/// The entry in a record, as a program reads it whose newest level is `program`.
+/// Decodes the entry in a WAL record, as a binary whose highest feature level is `program` would.
 ///
 /// # Errors
-/// Says what is wrong with the record.
+/// If the record has an unsupported version or is malformed.
 pub fn decode_as(program: Level, record: &Record) -> Result<Entry, RecordError> {
     let entry = match record.body.first() {
         Some(&version) if !VERSIONS.are_read_by(program, version) => Err(Some(version)),
@@ -63,11 +64,10 @@ pub fn decode_as(program: Level, record: &Record) -> Result<Entry, RecordError> 
     })
 }
 
-/// An entry as [`encode_entry`] gives it.
+/// Decodes an entry produced by [`encode_entry`].
 ///
 /// # Errors
-/// Gives the version, if it is one that this program does not know, or `None` if the bytes are no
-/// entry.
+/// `Some(version)` if the format version is unsupported, or `None` if the bytes are malformed.
 pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Option<u8>> {
     match bytes.split_first() {
         Some((&version, body)) if VERSIONS.are_read_by(Level::NEWEST, version) => {
@@ -78,10 +78,11 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Option<u8>> {
     }
 }
 
-/// Whether a program whose newest level is `program` can apply an entry. Decodes all of it.
+/// Checks that a binary whose highest feature level is `program` can apply an encoded entry.
+/// Decodes the whole entry.
 ///
 /// # Errors
-/// Says why it cannot.
+/// If the entry is malformed, or its version or feature level is unsupported.
 pub fn check_entry(program: Level, bytes: &[u8]) -> Result<(), Unreadable> {
     match bytes.first() {
         Some(&version) if !VERSIONS.are_read_by(program, version) => Err(Unreadable::Version(version)),
@@ -92,28 +93,29 @@ pub fn check_entry(program: Level, bytes: &[u8]) -> Result<(), Unreadable> {
     }
 }
 
-/// An entry as it is kept and sent.
+/// Encodes an entry for storage and replication.
 pub fn encode_entry(entry: &Entry) -> Bytes {
     format::encode(VERSIONS.of(entry.op.level()), entry)
 }
 
 struct Proposal<T> {
-    /// The record it needs, or that of the last proposal before it.
+    /// The record that must be committed first: the proposal's own, or the latest earlier record if
+    /// the proposal has no entry.
     needs: Lsn,
-    /// Whether it counts before that record is on disk.
+    /// Whether the proposal commits without waiting for the record to be synced.
     at_once: bool,
     entry: Option<Entry>,
     ticket: T,
 }
 
-/// Something committed: what to apply, and for whom.
+/// A committed proposal, ready to be applied and acknowledged.
 #[derive(Debug)]
 pub struct LocalCommit<T> {
-    /// The entry, if it needed one.
+    /// The entry to apply; `None` for a proposal that only waited for earlier entries.
     pub entry: Option<Entry>,
-    /// What the proposer left to be reminded of.
+    /// The context that the proposer attached to the proposal.
     pub ticket: T,
-    /// The right to answer.
+    /// The proof of commit that is required to acknowledge the client's packet.
     pub committed: Committed,
 }
 
@@ -121,42 +123,42 @@ pub struct LocalCommit<T> {
 #[deprecated(note = "`LocalCommit` says what it is")]
 pub type Commit<T> = LocalCommit<T>;
 
-/// What is to be written at the end of a turn.
+/// A batch of records to append to the WAL at the end of an event-loop turn.
 #[derive(Debug)]
 pub struct Write {
-    /// Its number.
+    /// The identifier with which the driver reports the write as synced.
     pub id: WriteId,
-    /// The records.
+    /// The records, in log order.
     pub records: Vec<Record>,
-    /// Whether somebody waits for it.
+    /// Whether a proposal is waiting for this write, so that the fsync must not be deferred.
     pub urgent: bool,
 }
 
-/// The log of one node's entries and the proposals that are not committed yet, in order. `T` is
-/// what a proposer leaves to be reminded of.
+/// The entry log of a standalone node, with its uncommitted proposals in order. `T` is context that
+/// the proposer attaches to a proposal and gets back on commit.
 pub struct LocalGroup<T> {
     durability: Durability,
     last: Lsn,
     durable: Lsn,
-    /// The last record whose entry was handed out to be applied.
+    /// The last record whose entry was returned to the caller to be applied.
     applied: Lsn,
     queue: VecDeque<Proposal<T>>,
     unwritten: Vec<Record>,
-    /// Somebody waits for the records up to this one.
+    /// The highest record whose fsync a proposal is waiting for.
     waited_for: Lsn,
-    /// The records up to this one were handed out to be on disk at once.
+    /// The last record submitted in an urgent write.
     hurried: Lsn,
     unwritten_bytes: u64,
     writes: VecDeque<(WriteId, Lsn, Instant)>,
     next_write: WriteId,
     log_bytes: u64,
-    /// When the last entry that is on disk was written, or the log was opened.
+    /// When the most recently synced write was submitted; initially, when the log was opened.
     durable_since: Instant,
 }
 
 impl<T> LocalGroup<T> {
-    /// A log that ends with `last`, all of it on disk and applied, with `log_bytes` of records
-    /// after the last snapshot.
+    /// Creates a log that is synced and applied up to `last`, with `log_bytes` of records since the
+    /// last snapshot.
     pub fn new(durability: Durability, last: Lsn, log_bytes: u64, now: Instant) -> Self {
         LocalGroup {
             durability,
@@ -175,7 +177,8 @@ impl<T> LocalGroup<T> {
         }
     }
 
-    /// Adds an entry to the log. `urgent`: somebody waits for it.
+    /// Appends an entry to the log. Set `urgent` if a reply depends on the entry, so that its fsync
+    /// is not deferred.
     pub fn propose(&mut self, entry: Entry, ticket: T, urgent: bool) {
         self.last = self.last.next();
         let body = encode_entry(&entry);
@@ -188,24 +191,25 @@ impl<T> LocalGroup<T> {
         self.queue.push_back(Proposal { needs: self.last, at_once: false, entry: Some(entry), ticket });
     }
 
-    /// Whether everything that was proposed has been applied.
+    /// Whether all proposals have been applied.
     pub fn is_settled(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// Adds an entry that counts at once, because a crash that loses it changes nothing for
-    /// anybody. Later entries that count are behind it in the log, so it is never lost without them.
+    /// Appends an entry that commits without waiting for fsync, because losing it in a crash has no
+    /// observable effect. Later entries follow it in the log, so they cannot survive a crash
+    /// without it.
     ///
     /// # Panics
-    /// If an earlier entry still has to be applied: see [`LocalGroup::is_settled`].
+    /// If an earlier proposal has not been applied yet: see [`LocalGroup::is_settled`].
     pub fn propose_passing(&mut self, entry: Entry, ticket: T) {
         assert!(self.is_settled(), "entries are applied in their order");
         self.propose(entry, ticket, false);
         self.queue.back_mut().expect("just proposed").at_once = true;
     }
 
-    /// Takes a place in the order without an entry: it comes up when everything proposed before is
-    /// committed. Somebody waits for it.
+    /// Queues a barrier: a proposal without an entry that commits once all earlier proposals have.
+    /// With sync durability, this makes their fsync urgent.
     pub fn follow(&mut self, ticket: T) {
         if self.durability == Durability::Sync {
             self.waited_for = self.last;
@@ -213,8 +217,8 @@ impl<T> LocalGroup<T> {
         self.queue.push_back(Proposal { needs: self.last, at_once: false, entry: None, ticket });
     }
 
-    /// Whether somebody waits for a record that was handed out when nobody did: only another
-    /// record, one that is urgent, brings it to disk soon.
+    /// Whether a proposal is now waiting for a record that was submitted as non-urgent. The caller
+    /// must then propose an urgent entry to trigger a prompt fsync.
     pub fn is_to_be_hurried(&self) -> bool {
         self.unwritten.is_empty() && self.is_urgent()
     }
@@ -223,17 +227,18 @@ impl<T> LocalGroup<T> {
         self.waited_for > self.hurried.max(self.durable)
     }
 
-    /// The last record that was proposed.
+    /// The LSN of the last proposed entry.
     pub fn proposed(&self) -> Lsn {
         self.last
     }
 
-    /// The right to answer for something that no entry precedes, in the order that concerns it.
+    /// Returns a proof of commit for a reply that needs no entry and is not ordered after any
+    /// pending entry.
     pub fn at_once(&self) -> Committed {
         Committed(())
     }
 
-    /// The next proposal that is committed; the caller applies its entry.
+    /// Takes the next committed proposal. The caller must apply its entry.
     pub fn next_commit(&mut self) -> Option<LocalCommit<T>> {
         let committed = match self.durability {
             Durability::Sync => self.durable,
@@ -244,7 +249,8 @@ impl<T> LocalGroup<T> {
         Some(LocalCommit { entry: proposal.entry, ticket: proposal.ticket, committed: Committed(()) })
     }
 
-    /// What was proposed since the last call; `now` is the time of the turn that ends.
+    /// Takes the records proposed since the last call as one write. `now` is the time of the
+    /// current event-loop turn.
     pub fn take_write(&mut self, now: Instant) -> Option<Write> {
         if self.unwritten.is_empty() {
             return None;
@@ -260,20 +266,20 @@ impl<T> LocalGroup<T> {
         Some(Write { id, records: std::mem::take(&mut self.unwritten), urgent })
     }
 
-    /// A write, and all before it, is on disk.
+    /// Notes that `write` and all earlier writes are synced.
     pub fn persisted(&mut self, write: WriteId) {
         while let Some((_, last, at)) = self.writes.pop_front_if(|(id, ..)| *id <= write) {
             (self.durable, self.durable_since) = (last, at);
         }
     }
 
-    /// Since when nothing that was written has come to be on disk; `None` if nothing is being
-    /// written.
+    /// The time since which the disk has made no progress, measured from the submission of the last
+    /// synced write. `None` if no write is in flight.
     pub fn stalled_since(&self) -> Option<Instant> {
         (!self.writes.is_empty()).then_some(self.durable_since)
     }
 
-    /// The last record whose effect is in the applied state.
+    /// The last record reflected in the applied state.
     pub fn applied(&self) -> Lsn {
         self.applied
     }
@@ -288,12 +294,12 @@ impl<T> LocalGroup<T> {
         self.unwritten_bytes
     }
 
-    /// A snapshot was taken.
+    /// Resets the log size counter after a snapshot.
     pub fn reset_log_bytes(&mut self) {
         self.log_bytes = 0;
     }
 
-    /// Whether everything proposed is on disk.
+    /// Whether all proposals are synced and applied.
     pub fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.unwritten.is_empty() && self.writes.is_empty()
     }

@@ -1,5 +1,6 @@
-//! What orders entries and says when one is committed. On a single node: the node's own log. In a
-//! cluster: a consensus group a shard, all of whose records on a node are in one log.
+//! Orders log entries and decides when they are committed. A standalone node uses its local
+//! write-ahead log (WAL). A cluster runs one Raft group per shard, and all groups on a node share
+//! one WAL.
 
 pub mod configuration;
 pub mod local;

@@ -1,23 +1,23 @@
-//! The right to acknowledge.
+//! Types that prevent acknowledging a packet before its effect is committed.
 //!
-//! Session code makes a [`Receipt`] of a packet that asks for an answer, and gives it away with the
-//! intent. The answer can be sent only with a [`Committed`], and only this module's neighbours,
-//! which know what is on disk, can make one.
+//! Session code creates a [`Receipt`] for each packet that needs a response, and passes it to
+//! routing with the intent. Sending the response requires a [`Committed`] token, which only the
+//! `replication` module can create.
 
 use crate::base::ids::{ConnId, PacketId, Position, ShardId};
 use crate::base::time::Instant;
 
-/// An answer that is owed to a client; it can be spent once.
+/// A pending response to a client. It can be consumed only once.
 #[derive(Debug)]
 #[must_use = "a receipt that is dropped is an answer that is never sent"]
 pub struct Receipt {
     conn: ConnId,
     owed: Owed,
-    /// When it was asked for, if the time until the answer is measured.
+    /// When the request arrived, if its response latency is measured.
     since: Option<Instant>,
 }
 
-/// Which answer.
+/// The kind of response that is pending.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Owed {
     /// CONNACK.
@@ -34,37 +34,38 @@ pub enum Owed {
     UnsubAck(PacketId),
     /// PUBREL for the message at this position of a shard's queue.
     PubRel(ShardId, Position),
-    /// The next message of a shard's queue, after those that were dropped.
+    /// Delivery of the next message in a shard's queue, once the drop of earlier messages is
+    /// committed.
     Next(ShardId),
-    /// The end of the connection, after DISCONNECT.
+    /// Closing the connection after DISCONNECT.
     Close,
-    /// More of a shard's queue: the client has almost all that may be sent before its progress is
-    /// on disk.
+    /// Further deliveries from a shard's queue. The connection has nearly used up the span of
+    /// positions that may be sent ahead of its committed progress.
     Span(ShardId),
 }
 
 impl Receipt {
-    /// An answer owed on `conn`.
+    /// Creates a receipt for a response on `conn`.
     pub fn new(conn: ConnId, owed: Owed) -> Self {
         Receipt { conn, owed, since: None }
     }
 
-    /// An answer owed on `conn` since `now`. The time until it is sent is measured.
+    /// Creates a receipt for a response on `conn`, whose latency is measured from `now`.
     pub fn asked_at(conn: ConnId, owed: Owed, now: Instant) -> Self {
         Receipt { conn, owed, since: Some(now) }
     }
 
-    /// Since when it is owed, if that is measured.
+    /// When the request arrived, if its response latency is measured.
     pub fn since(&self) -> Option<Instant> {
         self.since
     }
 
-    /// The connection it is owed on.
+    /// The connection on which to respond.
     pub fn conn(&self) -> ConnId {
         self.conn
     }
 
-    /// The packet identifier of the PUBLISH that it answers, if it answers one.
+    /// The packet identifier of the PUBLISH to acknowledge, if the response is a PUBACK or PUBREC.
     pub(crate) fn publish_id(&self) -> Option<PacketId> {
         match self.owed {
             Owed::PubAck(id) | Owed::PubRec(id) => Some(id),
@@ -72,12 +73,12 @@ impl Receipt {
         }
     }
 
-    /// Spends it.
+    /// Consumes the receipt, given a proof of commit, and returns the response to send.
     pub fn spend(self, _proof: Committed) -> Owed {
         self.owed
     }
 }
 
-/// Proof that an entry, and everything before it, is committed.
+/// Proof that an entry and all earlier entries are committed.
 #[derive(Debug)]
 pub struct Committed(pub(super) ());

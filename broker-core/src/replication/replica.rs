@@ -1,5 +1,5 @@
-//! What a replica of a shard has on disk: its vote, the state it begins with, and the entries after
-//! that.
+//! The persistent state of a shard replica: its Raft hard state, a snapshot, and the log entries
+//! after the snapshot.
 
 use super::configuration::Configuration;
 use crate::base::format;
@@ -8,35 +8,34 @@ use bytes::Bytes;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// At most so many bytes of machine or of entries in one record, chunk or message, unless a single
-/// entry is larger.
+/// Maximum bytes of snapshot data or entries in one record, chunk or message, unless a single entry
+/// is larger.
 pub(super) const PIECE_BYTES: usize = 1 << 20;
 
-/// What a replica must remember of elections.
+/// The Raft state that a replica persists besides its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HardState {
-    /// The highest term it has heard of.
+    /// The highest term that the replica has seen.
     pub term: Term,
-    /// Whom it voted for in that term.
+    /// The candidate that the replica voted for in `term`.
     pub vote: Option<NodeId>,
-    /// All entries up to this one are committed. It may be written late: a leader tells it again.
+    /// The commit index. It may be persisted lazily, because the leader sends it again.
     pub commit: Index,
 }
 
-/// The place in the log of entries at which a replica begins: the machine holds the effect of all
-/// entries up to it.
+/// Snapshot metadata: the log position and membership at which a replica's snapshot was taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Base {
-    /// The last entry that the machine holds.
+    /// The index of the last entry included in the snapshot.
     #[serde(deserialize_with = "reachable")]
     pub index: Index,
-    /// Its term.
+    /// The term of the last entry included in the snapshot.
     pub term: Term,
-    /// The members of the group at that place.
+    /// The group's membership as of `index`.
     pub members: Configuration,
 }
 
-/// An index that a group can have reached, so that entries can follow it.
+/// Deserializes an index, rejecting values so large that appending entries could overflow.
 fn reachable<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Index, D::Error> {
     let index = Index::deserialize(deserializer)?;
     if index.0 > u64::MAX / 2 {
@@ -46,69 +45,69 @@ fn reachable<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Index, D::Err
 }
 
 impl Base {
-    /// The beginning of a new group: a machine without entries. It has an index above 0, so that
-    /// whoever does not begin with the group gets it as a snapshot, the members with it.
+    /// The base of a new group, with an empty state machine. Its index is above 0, so that a
+    /// replica that joins later always receives a snapshot, and with it the membership.
     pub fn of_new_group(voters: &[NodeId]) -> Self {
         Base { index: Index(1), term: Term(1), members: Configuration::of(voters) }
     }
 
-    /// The beginning of a replica that joins a group: it has nothing, and knows nobody.
+    /// The base of a replica that joins an existing group: no state and no known members.
     pub fn of_joining() -> Self {
         Base { index: Index(0), term: Term(0), members: Configuration::default() }
     }
 }
 
-/// An entry of a shard's log; its index follows from its place.
+/// An entry of a shard's Raft log. Its index is implied by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEntry {
     /// The term of the leader that appended it.
     pub term: Term,
-    /// For whom it is.
+    /// Whether this is a state machine command or a configuration change.
     pub kind: EntryKind,
-    /// What was proposed; empty for the entry with which a leader begins.
+    /// The proposed payload; empty for the no-op entry that a new leader appends.
     #[serde(deserialize_with = "format::shared")]
     pub data: Bytes,
 }
 
-/// For whom an entry is.
+/// The type of a Raft log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EntryKind {
-    /// The machine.
+    /// A command for the state machine.
     Machine,
-    /// The group itself: its members change.
+    /// A configuration change of the Raft group.
     Members,
 }
 
-/// All that a replica has on disk.
+/// The complete persistent state of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Of elections.
+    /// The term, vote and commit index.
     pub hard: HardState,
-    /// Where `machine` stands, and `entries` begin.
+    /// The log position of the snapshot in `machine`, after which `entries` begin.
     pub base: Base,
-    /// The machine at `base`, in the machine's own format; no chunks at all are a new machine.
+    /// The snapshot at `base`, in the state machine's own format. No chunks means the initial
+    /// state.
     pub machine: Vec<Bytes>,
     /// The entries after `base`.
     pub entries: Vec<LogEntry>,
 }
 
 impl Replica {
-    /// A replica that has nothing but its beginning.
+    /// Creates a replica from a snapshot, with no entries after it.
     pub fn at(base: Base, machine: Vec<Bytes>) -> Self {
         let hard = HardState { term: base.term, vote: None, commit: base.index };
         Replica { hard, base, machine, entries: Vec::new() }
     }
 
-    /// The last entry it has.
+    /// The index of the last entry, or of the snapshot if there are no entries.
     pub fn last(&self) -> Index {
         Index(self.base.index.0 + self.entries.len() as u64)
     }
 
-    /// Puts `entries` from `first` on in the place of whatever there was from `first` on; what the
-    /// machine holds stays.
+    /// Truncates the log from `first` on and appends `entries`.
     ///
     /// # Errors
-    /// If entries would be missing before `first`.
+    /// If `first` would leave a gap in the log, or is covered by the snapshot.
     pub(super) fn replace_from(&mut self, first: Index, entries: Vec<LogEntry>) -> Result<(), Missing> {
         if first <= self.base.index || first > self.last().next() {
             return Err(Missing { expected: self.last().next(), found: first });
@@ -120,14 +119,15 @@ impl Replica {
     }
 }
 
-/// Entries that do not follow what is there.
+/// The error for entries that are not contiguous with the existing log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Missing {
     pub(super) expected: Index,
     pub(super) found: Index,
 }
 
-/// `entries` in runs that are not too large together.
+/// Splits `entries` into batches of at most `PIECE_BYTES` of data. A larger entry forms its own
+/// batch.
 pub(super) fn pieces(entries: &[LogEntry]) -> impl Iterator<Item = &[LogEntry]> {
     let mut bytes = 0;
     entries.chunk_by(move |left, right| {

@@ -1,22 +1,22 @@
-//! The numbered stream of requests from this gateway to one shard, whoever leads it.
+//! The stream of sequenced requests from this gateway to the current leader of one shard.
 //!
-//! Requests are sent in order, without waiting for answers. At a new leader everything unanswered
-//! is sent again, in order: the shard knows by the numbers what it has applied. So a request is
-//! applied once, and in its place.
+//! Requests are pipelined in order. After a leader change, all unanswered requests are resent in
+//! order, and the shard deduplicates them by sequence number. Each request is therefore applied
+//! once, and in order.
 
 use super::receipt::Committed;
 use crate::base::ids::NodeId;
 use std::collections::VecDeque;
 
-/// The number of a request in its stream, from 1.
+/// The sequence number of a request in its stream, starting at 1.
 pub type Sequence = u64;
 
-/// A request without an answer. `T` is what the requester left to be reminded of.
+/// An outstanding request. `T` is context that the caller gets back with the response.
 #[derive(Debug)]
 struct Unanswered<O, T> {
     sequence: Sequence,
     op: O,
-    /// `None` once it is answered: an earlier one is not.
+    /// `None` if this request was answered while an earlier one is still outstanding.
     ticket: Option<T>,
 }
 
@@ -26,30 +26,31 @@ pub struct Upstream<O, T> {
     leader: Option<NodeId>,
     term: u64,
     next: Sequence,
-    /// In order, from the first that has no answer on.
+    /// All requests from the oldest unanswered one on, in order.
     unanswered: VecDeque<Unanswered<O, T>>,
-    /// What is below was sent to the leader.
+    /// Requests with a lower sequence number have been sent to the current leader.
     sent: Sequence,
 }
 
 /// A request to send.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Request<'a, O> {
-    /// Its number.
+    /// The sequence number.
     pub sequence: Sequence,
-    /// All below this have been answered: the shard may forget its answers to them.
+    /// All requests below this sequence number have been answered, so the shard may discard their
+    /// cached responses.
     pub answered: Sequence,
-    /// What is asked for.
+    /// The requested operation.
     pub op: &'a O,
 }
 
 impl<O, T> Upstream<O, T> {
-    /// A stream that has not begun.
+    /// Creates an empty stream with no known leader.
     pub fn new() -> Self {
         Upstream { leader: None, term: 0, next: 1, unanswered: VecDeque::new(), sent: 1 }
     }
 
-    /// Adds a request.
+    /// Queues a request and returns its sequence number.
     pub fn request(&mut self, op: O, ticket: T) -> Sequence {
         let sequence = self.next;
         self.next += 1;
@@ -57,28 +58,30 @@ impl<O, T> Upstream<O, T> {
         sequence
     }
 
-    /// Who leads the shard, as far as is known.
+    /// The shard's leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
         self.leader
     }
 
-    /// Who leads the shard, and the latest term in which anybody did.
+    /// The shard's leader, if known, and the latest term known to have had a leader.
     pub fn leadership(&self) -> (Option<NodeId>, u64) {
         (self.leader, self.term)
     }
 
-    /// The right to answer for something that no request precedes, in the order that concerns it.
+    /// Returns a proof of commit for a reply that needs no request and is not ordered after any
+    /// outstanding request.
     pub fn at_once(&self) -> Committed {
         Committed(())
     }
 
-    /// The shard expects this request next: it, and those after it, are to be sent again.
+    /// Marks the requests from `sequence` on for resending, because the shard expects that number
+    /// next.
     pub fn resend_from(&mut self, sequence: Sequence) {
         self.sent = self.sent.min(sequence);
     }
 
-    /// `node` leads the shard since `term`. True if that is news: then all that is unanswered is to
-    /// be sent (again).
+    /// Records that `node` leads the shard in `term`. Returns true if this is new information, in
+    /// which case all unanswered requests are marked for sending.
     pub fn on_leader(&mut self, node: NodeId, term: u64) -> bool {
         if term < self.term || (term == self.term && self.leader == Some(node)) {
             return false;
@@ -87,21 +90,22 @@ impl<O, T> Upstream<O, T> {
         true
     }
 
-    /// The link to `node` is gone, and with it what was on its way.
+    /// Handles the loss of the link to `node`. If `node` is the leader, sending pauses until a
+    /// leader is announced again.
     pub fn on_link_down(&mut self, node: NodeId) {
         if self.leader == Some(node) {
             self.leader = None;
         }
     }
 
-    /// Whether there may be requests that the leader was not sent yet. False while no leader is
-    /// known.
+    /// Whether there may be requests that have not been sent to the leader. False while no leader
+    /// is known.
     pub fn has_unsent(&self) -> bool {
         self.leader.is_some() && self.sent < self.next
     }
 
-    /// Hands out, in order, the requests that the leader was not sent yet; none while no leader is
-    /// known.
+    /// Returns the requests not yet sent to the leader, in order, and marks them as sent. Empty
+    /// while no leader is known.
     pub fn unsent(&mut self) -> impl Iterator<Item = Request<'_, O>> {
         let known = self.leader.is_some();
         let answered = self.answered();
@@ -114,7 +118,8 @@ impl<O, T> Upstream<O, T> {
         open.map(move |one| Request { sequence: one.sequence, answered, op: &one.op })
     }
 
-    /// The answer to a request came. `None` if it had come before.
+    /// Completes a request and returns its ticket. `None` if the response is a duplicate or the
+    /// request is unknown.
     pub fn on_answer(&mut self, sequence: Sequence) -> Option<(T, Committed)> {
         let first = self.unanswered.front()?.sequence;
         let index = usize::try_from(sequence.checked_sub(first)?).ok()?;
@@ -123,17 +128,17 @@ impl<O, T> Upstream<O, T> {
         Some((ticket, Committed(())))
     }
 
-    /// Of the requests that are not answered.
+    /// The tickets of all unanswered requests.
     pub fn tickets(&self) -> impl Iterator<Item = &T> {
         self.unanswered.iter().filter_map(|one| one.ticket.as_ref())
     }
 
-    /// All below have been answered.
+    /// The sequence number below which all requests have been answered.
     pub fn answered(&self) -> Sequence {
         self.unanswered.front().map_or(self.next, |one| one.sequence)
     }
 
-    /// The tickets of all requests without an answer, in order; the stream is over.
+    /// Closes the stream and returns the tickets of all unanswered requests, in order.
     pub fn abandon(self) -> impl Iterator<Item = T> {
         self.unanswered.into_iter().filter_map(|one| one.ticket)
     }

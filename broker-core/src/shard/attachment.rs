@@ -1,13 +1,14 @@
-//! Names one connection of one session.
+//! The identifier of one connection to a session.
 
 use crate::base::ids::{Epoch, Incarnation};
 use serde::{Deserialize, Serialize};
 
-/// One connection of one session. Requests with a lower epoch than the session's are refused.
+/// Identifies one connection to a session, and acts as a fencing token: requests with a lower epoch
+/// than the session's are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Attachment {
-    /// The session.
+    /// The unique ID of the session.
     pub incarnation: Incarnation,
-    /// The attach.
+    /// The connection's epoch, which increases each time a client connects to the session.
     pub epoch: Epoch,
 }

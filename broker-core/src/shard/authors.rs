@@ -1,5 +1,5 @@
-//! Who has published here lately, so that messages of a client's earlier connection do not follow
-//! those of its present one.
+//! Publisher fencing: prevents messages from a client's earlier connection from being applied after
+//! those from its current one.
 
 use super::entry::Attachment;
 use crate::base::shared_map::SharedMap;
@@ -8,17 +8,17 @@ use crate::base::time::{Duration, WallTime};
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
-/// For each client of another shard that has published here: its latest attachment. It is kept as
-/// long as publishes of an older one may arrive.
+/// The latest connection of each recent publisher whose session is on another shard. An entry is
+/// kept for as long as publishes from an older connection may still arrive.
 ///
-/// Two gateways may have publishes of one client on their way to a shard: of its present
-/// connection, and of the one before. If the older ones came last, the client's messages would
-/// change their order, or a retained message would return that the client has replaced.
+/// Two gateways may have publishes of the same client in flight to a shard: one for its current
+/// connection, and one for the previous. If the older publishes were applied last, the client's
+/// messages would be reordered, or a retained message that it has replaced would reappear.
 /// \[MQTT-4.6.0-6, MQTT-3.3.1-5\]
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Authors {
     last: SharedMap<ByteString, Author>,
-    /// When to check each of them again.
+    /// The time at which to check each client's entry for expiry.
     watch: SharedQueue<(WallTime, ByteString)>,
 }
 
@@ -29,7 +29,8 @@ pub(super) struct Author {
 }
 
 impl Authors {
-    /// Notes a publish. False if a later attachment of the client has published here.
+    /// Records a publish. Returns false if a newer connection of the client has already published
+    /// to this shard.
     pub(crate) fn admit(
         &mut self,
         client_id: &ByteString,
@@ -52,7 +53,7 @@ impl Authors {
         }
     }
 
-    /// Its parts, in the order in which they are stored.
+    /// The fields, in snapshot order.
     pub(super) fn parts(&self) -> (&SharedMap<ByteString, Author>, &SharedQueue<(WallTime, ByteString)>) {
         (&self.last, &self.watch)
     }

@@ -1,5 +1,5 @@
-//! What a machine holds for each session. It can be large, so each is counted by itself: while a
-//! copy of the state is there, a change copies what concerns one session and no more.
+//! A copy-on-write map of per-session state. Values can be large, so each is reference-counted
+//! separately: while a snapshot shares the map, a change clones the value of only one session.
 
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::{Iter, SharedMap, Walk};
@@ -8,7 +8,7 @@ use std::fmt;
 use std::ops::Index;
 use std::rc::Rc;
 
-/// Something for each session, in the order in which they began.
+/// A value per session, ordered by session ID (`Incarnation`).
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(bound(deserialize = "T: Clone + Deserialize<'de>"))]
 pub(super) struct BySession<T>(SharedMap<Incarnation, Rc<T>>);
@@ -34,7 +34,7 @@ impl<T> BySession<T> {
         self.0.values().map(|held| &**held)
     }
 
-    /// A walk through all of them as they are now.
+    /// Returns a cursor over the current contents, unaffected by later changes.
     pub(super) fn walk(&self) -> Walk<Incarnation, Rc<T>> {
         self.0.walk()
     }
@@ -78,7 +78,7 @@ impl<T: fmt::Debug> fmt::Debug for BySession<T> {
     }
 }
 
-/// For loops.
+/// Allows iterating in `for` loops.
 impl<'s, T> IntoIterator for &'s BySession<T> {
     type Item = (&'s Incarnation, &'s Rc<T>);
     type IntoIter = Iter<'s, Incarnation, Rc<T>>;

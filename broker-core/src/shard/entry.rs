@@ -19,174 +19,176 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-/// One entry of the log.
+/// One entry of a shard's log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The proposer's shard time. Shard time never goes back: a lower one counts as that of the
-    /// last entry.
+    /// The shard time at the proposer. Shard time is monotonic: an earlier value is treated as the
+    /// time of the previous entry.
     pub at: WallTime,
-    /// The producer and number of the request, so that it is applied only once. `None` for entries
-    /// of the proposer itself. Such an entry has no effect if it comes twice, or the proposer makes
-    /// sure that it does not.
+    /// The producer and sequence number of the request, used for deduplication. `None` for entries
+    /// that originate at the proposer: these are either idempotent or never proposed twice.
     pub stamp: Option<Stamp>,
-    /// What changes.
+    /// The operation to apply.
     pub op: Op,
 }
 
-/// What an entry changes. The order of variants is part of the format on disk: new ones go to the
-/// end, and belong to a level ([`Op::level`]).
+/// An operation on the shard state. The variant order is part of the on-disk format: add new
+/// variants at the end, and assign them a feature level ([`Op::level`]).
 ///
-/// [`Op::Publish`], [`Op::Release`], [`Op::Progress`] and those of the hub go to the topic's shard.
-/// Other requests of gateways go to the session's shard.
+/// [`Op::Publish`], [`Op::Release`], [`Op::Progress`] and the operations on hub queues go to the
+/// topic's shard. Other gateway requests go to the session's shard.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Op {
-    /// A new process. Connections of the previous one have ended, and these limits apply from here
-    /// on. They are in the log because they decide what becomes of an entry: with limits that were
-    /// changed in between, a replay would drop what was acknowledged.
+    /// A standalone node has started. Closes the connections of the previous process and sets the
+    /// limits for subsequent entries. Limits are logged because they affect the outcome of an
+    /// entry: a replay with different limits could drop acknowledged messages.
     Boot(QueueLimits),
-    /// Time passes: carries out what is due.
+    /// Advances shard time and processes expired deadlines.
     Tick,
-    /// A client connects.
+    /// Attaches a connecting client to its session.
     Attach(Box<Attach>),
-    /// A connection has ended.
+    /// Detaches a closed connection from its session.
     Detach(Detach),
-    /// A message.
+    /// Publishes a message.
     Publish(Publish),
-    /// PUBREL: the packet identifier of a QoS 2 publish is free again.
+    /// PUBREL: releases the packet identifier of a QoS 2 publish.
     Release {
         /// The publisher's session.
         session: Attachment,
-        /// The identifier.
+        /// The packet identifier.
         id: PacketId,
     },
     /// SUBSCRIBE.
     Subscribe {
-        /// The session.
+        /// The subscriber's session and connection.
         session: Attachment,
-        /// The subscription identifier of all of them.
+        /// The subscription identifier, which applies to all the filters.
         subscription_id: Option<u32>,
-        /// The filters.
+        /// The topic filters with their options.
         filters: Vec<(TopicFilter, SubscriptionOptions)>,
     },
     /// UNSUBSCRIBE.
     Unsubscribe {
-        /// The session.
+        /// The subscriber's session and connection.
         session: Attachment,
-        /// The filters.
+        /// The topic filters to remove.
         filters: Vec<TopicFilter>,
     },
-    /// Progress of delivery to a session.
+    /// Records the progress of delivery to a session.
     Progress {
-        /// The session.
+        /// The subscriber's session and connection.
         session: Attachment,
-        /// The positions, and what became of each.
+        /// The queue positions, each with its delivery outcome.
         steps: Vec<(Position, Step)>,
     },
-    /// The first entry of a new leader. These limits apply from here on, for the reason given at
-    /// [`Op::Boot`]. Connections stay.
+    /// The first entry of a new leader. Sets the limits for subsequent entries, so that a replay
+    /// has the same outcome. Unlike [`Op::Boot`], it closes no connections.
     Lead(QueueLimits),
-    /// A gateway was silent for the length of its lease, so its clients are closed by now, or it is
-    /// dead. It is dropped, with older lives of its node.
+    /// A gateway's lease has expired, so it has either crashed or closed its clients. Removes the
+    /// gateway and all older gateways of the same node.
     GatewayLost(GatewayId),
-    /// From here on QoS 2 publishes of the session may go to `shard`.
+    /// Records that `shard` may hold packet identifiers of the session's QoS 2 publishes from now
+    /// on.
     Touch {
-        /// The session.
+        /// The publisher's session and connection.
         session: Attachment,
-        /// The shard.
+        /// The shard that the session is about to publish to.
         shard: ShardId,
     },
-    /// The gateway hears this filter for one more of its clean sessions. Each is taken back by one
-    /// [`Op::Unhear`].
+    /// Subscribes the gateway to a filter on behalf of one clean session. These subscriptions are
+    /// reference-counted, and each is undone by one [`Op::Unhear`].
     Hear {
         /// The filter, without a share name.
         filter: TopicFilter,
-        /// Whether retained messages are wanted.
+        /// Whether to queue the matching retained messages.
         retained: bool,
-        /// A tag for them.
+        /// The tag attached to those retained messages, which identifies the SUBSCRIBE.
         tag: u64,
     },
-    /// The gateway hears this filter for one session less.
+    /// Unsubscribes the gateway from a filter on behalf of one clean session.
     Unhear {
-        /// The filter.
+        /// The topic filter.
         filter: TopicFilter,
     },
-    /// The gateway no longer needs its hub's queue below this position.
+    /// Acknowledges a prefix of the gateway's hub queue, which can then be discarded.
     Heard {
-        /// The position.
+        /// The first position that the gateway still needs.
         upto: Position,
     },
-    /// Another shard has applied this part of the outbox. Proposed by this shard's own leader.
+    /// Another shard has applied a prefix of its outbox stream. Proposed by this shard's own
+    /// leader.
     StreamConfirmed {
-        /// The other shard.
+        /// The receiving shard.
         shard: ShardId,
-        /// The last number that it has applied.
+        /// The last sequence number that the receiver has applied.
         upto: u64,
     },
-    /// From the outbox of another shard.
+    /// An operation from the outbox of another shard.
     Peer(PeerOp),
-    /// A value that a node reports about itself.
+    /// A `$SYS` message that a node publishes about itself.
     Report(Rc<Message>),
-    /// From here on the machine decides like programs of this level. All that will ever apply this
-    /// log can.
+    /// Raises the feature level of the state machine. Proposed only once every node that will apply
+    /// this log supports that level.
     Level(Level),
-    /// A client connects, and may only have a session that belongs to it.
+    /// Like `Attach`, but succeeds only if the session is available to the connecting user.
     AttachAs {
-        /// The user.
+        /// The connecting user.
         claim: Claim,
-        /// What it asks for.
+        /// The connection parameters.
         attach: Box<Attach>,
     },
-    /// If the session belongs to nobody, because it was attached before sessions had owners, it now
-    /// belongs to the user who has it.
+    /// Assigns a session to its connected user if it has no owner yet, because it was attached
+    /// before sessions had owners.
     Own {
-        /// The session.
+        /// The session and its current connection.
         session: Attachment,
-        /// The user.
+        /// The connected user.
         user: Owner,
     },
-    /// The present offset of the wall clock of a node that stands alone. (A member of a cluster
-    /// keeps it in a record of its own, because the other replicas do not need it.)
+    /// Records the wall clock offset of a standalone node. A cluster member uses a node-local WAL
+    /// record instead, because the other replicas do not need the offset.
     Clock(ClockOffset),
-    /// A client's session, or a piece of it, that another node had. It creates the session if there
-    /// is none, and belongs to no attachment.
+    /// Imports all or part of a session that is migrating from another node. Creates the session if
+    /// necessary, and is not tied to any connection.
     Adopt {
-        /// The client.
+        /// The client identifier.
         client_id: ByteString,
         /// The user to whom the session belongs.
         user: Owner,
-        /// Seconds that it outlives its connection.
+        /// The session expiry interval, in seconds.
         expiry_s: u32,
-        /// What the other node had.
+        /// The migrated session state.
         moved: Box<Moved>,
     },
-    /// A message that may have been handed out already, without an entry.
+    /// Logs a publish that may already have been delivered through the unlogged path.
     PublishAgain {
         /// The message.
         publish: Publish,
-        /// As what it was handed out.
+        /// The ID of the unlogged publish, with which gateways deduplicate it.
         passage: Passage,
     },
-    /// Asks whether the shard has a QoS 2 publish with this identifier that is not released.
+    /// Queries whether the shard holds an unreleased QoS 2 publish with this packet identifier.
     AskTaken {
         /// The publisher's session.
         session: Attachment,
-        /// The identifier.
+        /// The packet identifier.
         id: PacketId,
     },
     /// Sets the topics that a session may read. They are kept only for members of shared
     /// subscriptions.
     SetReadRules {
-        /// The session.
+        /// The session and its current connection.
         session: Attachment,
         /// The rules. `None` allows every topic.
         rules: Option<Rc<ReadRules>>,
-        /// Whether the connection has asked for a shared subscription, which may follow this entry.
+        /// Whether the connection has requested a shared subscription, whose entry may follow this
+        /// one.
         is_joining: bool,
     },
 }
 
 impl Op {
-    /// What a client publishes with it.
+    /// The client's publish, if this operation is one.
     pub fn publish(&self) -> Option<&Publish> {
         match self {
             Op::Publish(publish) | Op::PublishAgain { publish, .. } => Some(publish),
@@ -194,7 +196,7 @@ impl Op {
         }
     }
 
-    /// The level that a program needs to apply it.
+    /// The feature level required to apply this operation.
     pub fn level(&self) -> Level {
         match self {
             Op::Level(level) => *level,
@@ -230,7 +232,7 @@ impl Op {
     }
 }
 
-/// The limits that decide what becomes of an entry: those of [`Limits`] with the same names.
+/// The limits that affect the outcome of an entry. The fields mirror those of [`Limits`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names are those of `Limits`")]
 pub struct QueueLimits {
@@ -255,56 +257,56 @@ impl From<&Limits> for QueueLimits {
     }
 }
 
-/// CONNECT. The client is connected to the gateway that the entry's stamp names.
+/// CONNECT. The entry's stamp identifies the gateway to which the client is connected.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Attach {
     /// The client identifier.
     pub client_id: ByteString,
     /// Whether an existing session is discarded. \[MQTT-3.1.2-4\]
     pub clean_start: bool,
-    /// Seconds the session outlives its connection; `u32::MAX` for ever.
+    /// The session expiry interval, in seconds; `u32::MAX` never expires.
     pub expiry_s: u32,
-    /// The most unacknowledged messages the client takes at a time.
+    /// The maximum number of unacknowledged messages in flight to the client.
     pub window: u16,
-    /// The will.
+    /// The will message, if any.
     pub will: Option<Will>,
-    /// What the proposer knows about the connection that is taken over.
+    /// The delivery state of the connection being taken over, as far as the proposer knows it.
     pub old: OldConnection,
-    /// The condition for the attach.
+    /// The precondition of the attach.
     pub expected: Expected,
 }
 
-/// The state of the session that an attach expects. If it has changed, another connection came in
-/// between, and the client of this one may have given up and connected elsewhere.
+/// The compare-and-set precondition of an attach. If it fails, another connection has attached in
+/// the meantime, possibly because this client gave up and connected elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expected {
-    /// No condition: the proposer's attaches take effect in the order of their connections.
+    /// Unconditional: the proposer's attaches are applied in the order of their connections.
     Anything,
-    /// This was the session's last attachment, or there was no session.
+    /// The session's latest attachment must be this one; `None` if no session must exist.
     Last(Option<Attachment>),
 }
 
-/// What is known about a connection that is taken over.
+/// The delivery state of a connection that is being taken over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OldConnection {
-    /// Nothing: it was not the proposer's, or there is none.
+    /// The connection was not on the proposer's node, or there is none.
     Unknown,
-    /// It never sent anything.
+    /// No message was sent on the connection.
     Silent,
-    /// It had this attachment, and has sent this much.
+    /// The connection had this attachment, and its queues were sent up to these positions.
     Sent(Attachment, SentUpto),
 }
 
-/// How far a connection has sent each shard's queue: nothing from that position on. For shards that
-/// are not listed it has sent nothing.
+/// The first unsent position of each shard's queue on a connection. Nothing was sent from shards
+/// that are not listed.
 pub type SentUpto = Vec<(ShardId, Position)>;
 
-/// A will message and when to send it.
+/// A will message with its delay and expiry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Will {
-    /// Seconds between the loss of the connection and the sending.
+    /// The will delay interval, in seconds.
     pub delay_s: u32,
-    /// Seconds after sending at which it expires.
+    /// The message expiry interval in seconds, counted from when the will is published.
     pub expiry_s: Option<u32>,
     /// The message, without its expiry.
     pub message: Message,
@@ -313,47 +315,46 @@ pub struct Will {
 /// The end of a connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Detach {
-    /// The connection.
+    /// The session and the connection that ended.
     pub session: Attachment,
     /// A new session expiry, from DISCONNECT.
     pub expiry_s: Option<u32>,
     /// Whether the will is deleted without being sent: DISCONNECT with 0x00. \[MQTT-3.14.4-3\]
     pub discard_will: bool,
-    /// How far the queues were sent.
+    /// The first unsent position of each queue.
     pub sent: SentUpto,
-    /// Set if another connection of the client is about to attach: how long that may take, in
-    /// milliseconds. The session's expiry and the will's delay count from then.
+    /// If another connection of the client is about to attach, the maximum time that may take, in
+    /// milliseconds; otherwise 0. The session expiry and the will delay start after this time.
     pub grace_ms: u32,
 }
 
-/// A message. For a durable publisher with QoS 2 also its packet identifier.
+/// A published message, with its packet identifier if it is QoS 2 from a durable session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Publish {
     /// The publisher's session and epoch.
     pub session: Attachment,
-    /// The packet identifier to remember until PUBREL. [`Op::Touch`] has told the session's shard
-    /// that this one may hold it.
+    /// The packet identifier to keep until PUBREL. An earlier [`Op::Touch`] has recorded at the
+    /// session's shard that this shard may hold it.
     pub inbound: Option<PacketId>,
     /// The message.
     #[serde(deserialize_with = "Message::read_shared")]
     pub message: Rc<Message>,
 }
 
-/// What became of a position in a session's queue.
+/// The delivery outcome of a position in a session's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// PUBREC has come. Or the message is not sent again, although its client may wait for the end
-    /// of the exchange. PUBREL is owed.
+    /// PUBREL must be sent next: either PUBREC has arrived, or the message was dropped while the
+    /// client may be waiting to complete the exchange.
     Received,
-    /// The message is delivered, or was dropped for a recorded reason.
+    /// The message was delivered, or dropped with a recorded reason.
     Done,
     /// The client may not read this message of a shared subscription. It goes to another member.
     Declined,
 }
 
 impl Step {
-    /// `steps` as a cluster of this level can apply them. Below level 3 a declined message is
-    /// dropped.
+    /// Adapts `steps` to the cluster's feature level. Below level 3, a declined message is dropped.
     pub(crate) fn at_level(level: Level, mut steps: Vec<(Position, Step)>) -> Vec<(Position, Step)> {
         if level < Level::THIRD {
             let declined = steps.iter_mut().filter(|(_, step)| *step == Step::Declined);
@@ -362,15 +363,15 @@ impl Step {
         steps
     }
 
-    /// The step for a dropped message. If it has QoS 2 and may have been sent, its client may have
-    /// sent PUBREC: it is owed a PUBREL, and its PUBCOMP ends the exchange, even if it does not
-    /// know the identifier. \[MQTT-4.3.3-7, -13, MQTT-4.4.0-1\]
+    /// The step for a dropped message. If it has QoS 2 and may have been sent, the client may have
+    /// sent PUBREC, so it must get a PUBREL. Its PUBCOMP then ends the exchange, even if it does
+    /// not know the identifier. \[MQTT-4.3.3-7, -13, MQTT-4.4.0-1\]
     pub(crate) fn of_drop(qos: QoS, maybe_sent: bool) -> Self {
         if maybe_sent && qos == QoS::ExactlyOnce { Step::Received } else { Step::Done }
     }
 
-    /// The step for a message that cannot be sent to its client. QoS 2 that may have been sent
-    /// cannot go to another member of a shared subscription. \[MQTT-4.8.2-4\]
+    /// The step for a message that cannot be sent to its client. A QoS 2 message that may have been
+    /// sent must not go to another member of a shared subscription. \[MQTT-4.8.2-4\]
     pub(crate) fn of_unsendable(queued: &Queued, reason: DropReason, maybe_sent: bool) -> Self {
         match Step::of_drop(queued.qos, maybe_sent) {
             Step::Done if reason == DropReason::NotAuthorized && queued.group.is_some() => Step::Declined,

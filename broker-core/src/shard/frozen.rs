@@ -1,9 +1,10 @@
-//! The state of a machine as it was at one moment, to be encoded piece by piece while the machine
-//! goes on.
+//! A point-in-time view of the shard state, encoded incrementally while entries continue to be
+//! applied.
 //!
-//! What grows with the number of clients and messages is shared with the machine: see
-//! [`shared_map`](crate::base::shared_map). The rest is encoded at once. The bytes are those of
-//! [`OwnedState`](super::snapshot::OwnedState), and behind it [`Added`](super::snapshot::Added).
+//! Collections that grow with the number of clients and messages are shared copy-on-write: see
+//! [`shared_map`](crate::base::shared_map). The rest is encoded immediately. The output is the
+//! encoding of [`OwnedState`](super::snapshot::OwnedState), followed by that of
+//! [`Added`](super::snapshot::Added).
 
 use super::hub::HubQueue;
 use super::participant::Participant;
@@ -17,34 +18,35 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::rc::Rc;
 
-/// At most so many bytes a chunk.
+/// The maximum size of a chunk.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// An item takes as much time as so many bytes, if it has fewer: it has to be found in memory.
+/// The minimum cost charged per item against the encoding budget, since even a small item costs a
+/// memory lookup.
 const ITEM_BYTES: usize = 64;
 
-/// A machine as it was. It is encoded by [`FrozenMachine::go_on`], again and again until that
-/// returns true, and then [`FrozenMachine::into_chunks`] has all of it.
+/// A snapshot being encoded. Call [`FrozenMachine::go_on`] until it returns true, then take the
+/// result with [`FrozenMachine::into_chunks`].
 pub struct FrozenMachine {
-    /// What is to be encoded, in order.
+    /// The sections still to be encoded, in order.
     parts: VecDeque<Part>,
     chunks: Vec<Bytes>,
-    /// The last chunk, which has room left.
+    /// The chunk being filled.
     chunk: Vec<u8>,
-    /// The item that was encoded last.
+    /// Scratch buffer for the item being encoded.
     item: Vec<u8>,
 }
 
-/// Appends an item, and tells whether there was one.
+/// Encodes the next item of a section into the buffer. Returns false when the section is exhausted.
 type Part = Box<dyn FnMut(&mut Vec<u8>) -> bool>;
 
 impl FrozenMachine {
-    /// Begins with `version`.
+    /// Starts a snapshot with the format version byte `version`.
     pub(super) fn new(version: u8) -> Self {
         FrozenMachine { parts: VecDeque::new(), chunks: Vec::new(), chunk: vec![version], item: Vec::new() }
     }
 
-    /// Encodes about `bytes` more. Returns whether that was the last of it.
+    /// Encodes about `bytes` more bytes. Returns true once the snapshot is complete.
     pub fn go_on(&mut self, bytes: usize) -> bool {
         let mut done = 0;
         while let Some(part) = self.parts.front_mut() {
@@ -61,14 +63,14 @@ impl FrozenMachine {
         true
     }
 
-    /// The whole state, in chunks of bounded size.
+    /// Finishes encoding and returns the snapshot, in chunks of bounded size.
     pub fn into_chunks(mut self) -> Vec<Bytes> {
         while !self.go_on(usize::MAX) {}
         self.end_chunk();
         self.chunks
     }
 
-    /// Moves the item to the chunks.
+    /// Moves the scratch buffer's contents into the chunks.
     fn keep_item(&mut self) {
         let item = std::mem::take(&mut self.item);
         let mut rest = &item[..];
@@ -89,14 +91,14 @@ impl FrozenMachine {
         self.chunks.extend((!full.is_empty()).then(|| Bytes::from(full.into_boxed_slice())));
     }
 
-    /// Encodes a small value now.
+    /// Encodes a small value immediately. Must precede all deferred sections.
     pub(super) fn now(&mut self, value: &impl Serialize) {
         assert!(self.parts.is_empty(), "what is encoded now is before everything else");
         format::append(value, &mut self.item);
         self.keep_item();
     }
 
-    /// Then a value.
+    /// Queues a single value for encoding.
     pub(super) fn value(&mut self, value: impl Serialize + 'static) {
         let mut value = Some(value);
         self.parts.push_back(Box::new(move |out| {
@@ -104,12 +106,12 @@ impl FrozenMachine {
         }));
     }
 
-    /// Then a map.
+    /// Queues a map for encoding.
     pub(super) fn map<K: Serialize + 'static, V: Serialize + 'static>(&mut self, map: &SharedMap<K, V>) {
         self.each(map.len(), map.walk(), |key, value, out| format::append(&(key, value), out));
     }
 
-    /// Then a list with an item for each entry of a map.
+    /// Queues a list for encoding, with one item per entry of a map.
     pub(super) fn each<K: 'static, V: 'static>(
         &mut self,
         len: usize,
@@ -121,7 +123,7 @@ impl FrozenMachine {
             .push_back(Box::new(move |out| entries.next(|key, value| append(key, value, out)).is_some()));
     }
 
-    /// Then a queue.
+    /// Adds a `SharedQueue` as the next section to encode.
     pub(super) fn queue<T: Serialize + 'static>(&mut self, queue: &SharedQueue<T>) {
         self.value(queue.len());
         let mut blocks = queue.blocks();
@@ -130,7 +132,7 @@ impl FrozenMachine {
         }));
     }
 
-    /// Then what gateways hear.
+    /// Adds a gateway's hub queue and its filters as the next section to encode.
     pub(super) fn hub(&mut self, hub: &HubQueue) {
         let (filters, base, entries, bytes) = hub.parts();
         self.map(filters);
@@ -139,7 +141,8 @@ impl FrozenMachine {
         self.value(bytes);
     }
 
-    /// Then participants. The queue of one can be long.
+    /// Queues the participants for encoding. Their message queues can be long, so they are encoded
+    /// block by block.
     pub(super) fn participants(&mut self, len: usize, mut all: Walk<Incarnation, Rc<Participant>>) {
         self.value(len);
         let mut current = None;

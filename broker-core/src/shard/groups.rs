@@ -8,21 +8,21 @@ use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// One member of a group.
+/// A member of a shared subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct GroupMember {
     pub(super) session: Incarnation,
     pub(super) subscription: Subscription,
 }
 
-/// The members with the same share name and filter, and the next one in turn.
+/// The members with the same share name and filter, and their round-robin cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Group {
     members: Vec<GroupMember>,
     turn: u64,
 }
 
-/// All groups.
+/// All shared subscription groups of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Groups {
     groups: SharedMap<TopicFilter, Group>,
@@ -34,7 +34,7 @@ impl Groups {
         self.groups.iter().map(|(filter, _)| filter)
     }
 
-    /// Each group by its filter.
+    /// The groups, keyed by filter.
     pub(super) fn by_filter(&self) -> &SharedMap<TopicFilter, Group> {
         &self.groups
     }
@@ -62,7 +62,7 @@ impl Groups {
         }
     }
 
-    /// Removes a member. True if the group is empty and gone.
+    /// Removes a member. True if the group became empty and was removed.
     pub(super) fn leave(&mut self, filter: &TopicFilter, session: Incarnation) -> bool {
         let Some(group) = self.groups.get_mut(filter) else { return false };
         group.members.retain(|member| member.session != session);
@@ -73,9 +73,9 @@ impl Groups {
         empty
     }
 
-    /// Chooses the member that gets the next message of QoS 1 or 2: the next connected one in turn,
-    /// or else the next one that the message can wait for. It cannot wait for a member that takes
-    /// QoS 0 only. Members that are not `eligible` are passed over.
+    /// Chooses the member for the next QoS 1 or 2 message, round-robin among the `eligible` ones.
+    /// Prefers connected members, and otherwise picks one that can queue the message, which
+    /// excludes QoS 0 subscribers.
     pub(super) fn pick(
         &mut self,
         filter: &TopicFilter,
@@ -93,8 +93,8 @@ impl Groups {
         Some(group.members[chosen])
     }
 
-    /// Chooses the `rotation`-th connected member, for a message that leaves no trace in the
-    /// replicated state.
+    /// Chooses the `rotation`-th connected member, wrapping around, for a message that is not
+    /// logged. Leaves the replicated state unchanged.
     pub(super) fn pick_volatile(
         &self,
         filter: &TopicFilter,
@@ -116,7 +116,7 @@ mod tests {
     use bytestring::ByteString;
 
     fn member(session: u64) -> GroupMember {
-        // The third one takes QoS 0 only.
+        // Session 3 subscribes with QoS 0.
         let qos = if session == 3 { QoS::AtMostOnce } else { QoS::AtLeastOnce };
         let subscription =
             Subscription { options: SubscriptionOptions { qos, ..SubscriptionOptions::default() }, id: None };

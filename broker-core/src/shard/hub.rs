@@ -1,7 +1,7 @@
-//! One queue for all clean sessions of a gateway.
+//! The hub queue: a single queue that a shard keeps for all clean sessions of one gateway.
 //!
-//! The gateway knows which session hears what, and how. So the hub holds no QoS, identifiers or
-//! options. It is bounded like the queue of a session.
+//! The gateway tracks the subscriptions of the individual sessions, so the hub queue stores no QoS,
+//! identifiers or options. It has the same limits as a session's queue.
 
 use crate::base::ids::{Offset, Position};
 use crate::base::shared_map::SharedMap;
@@ -12,17 +12,17 @@ use serde::{Deserialize, Serialize};
 /// A message for the clean sessions of a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HubEntry {
-    /// Where the message is.
+    /// The message's offset in the shard's message store.
     pub offset: Offset,
-    /// For a retained message: the tag of the SUBSCRIBE that it is for. `None` for messages to
-    /// everybody who hears the topic.
+    /// For a retained message, the tag of the SUBSCRIBE that requested it. `None` for a message to
+    /// all matching subscribers.
     pub tag: Option<u64>,
 }
 
-/// What a shard holds for one gateway's clean sessions.
+/// The subscriptions and queued messages that a shard holds for one gateway's clean sessions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct HubQueue {
-    /// How many sessions hear each filter.
+    /// The number of sessions subscribed to each filter.
     filters: SharedMap<TopicFilter, u32>,
     base: Position,
     entries: SharedQueue<HubEntry>,
@@ -34,7 +34,7 @@ pub struct HubQueue {
 pub type Hub = HubQueue;
 
 impl HubQueue {
-    /// The gateway has heard everything below.
+    /// The first position that the gateway has not acknowledged.
     pub fn base(&self) -> Position {
         self.base
     }
@@ -44,30 +44,30 @@ impl HubQueue {
         Position(self.base.0 + self.entries.len() as u64)
     }
 
-    /// The entry at a position that is neither below the base nor at the tail or beyond.
+    /// The entry at `position`; `None` outside `base..tail`.
     pub fn get(&self, position: Position) -> Option<&HubEntry> {
         let index = position.0.checked_sub(self.base.0)?;
         self.entries.get(usize::try_from(index).ok()?)
     }
 
-    /// Messages that wait, and their bytes.
+    /// The number of queued messages and their total size in bytes.
     pub fn backlog(&self) -> (u64, u64) {
         (self.entries.len() as u64, self.bytes)
     }
 
-    /// The filters that are heard.
+    /// The filters with at least one subscriber.
     pub fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
         self.filters.iter().map(|(filter, _)| filter)
     }
 
-    /// True if nobody heard this filter before.
+    /// Adds a subscriber to `filter`. True if it is the first.
     pub(super) fn hear(&mut self, filter: &TopicFilter) -> bool {
         let count = self.filters.get_or_insert_with(filter, || 0);
         *count += 1;
         *count == 1
     }
 
-    /// True if nobody hears this filter any more.
+    /// Removes a subscriber from `filter`. True if it was the last.
     pub(super) fn unhear(&mut self, filter: &TopicFilter) -> bool {
         let Some(count) = self.filters.get_mut(filter) else { return false };
         *count -= 1;
@@ -83,7 +83,7 @@ impl HubQueue {
         self.bytes += bytes;
     }
 
-    /// Takes the first entry, if it is below `upto`.
+    /// Removes the first entry if its position is below `upto`, and returns its offset.
     pub(super) fn pop_below(&mut self, upto: Position, bytes: impl Fn(Offset) -> u64) -> Option<Offset> {
         if self.base >= upto {
             return None;
@@ -94,7 +94,7 @@ impl HubQueue {
         Some(entry.offset)
     }
 
-    /// Its parts, in the order in which they are stored.
+    /// The fields, in snapshot order.
     pub(super) fn parts(&self) -> (&SharedMap<TopicFilter, u32>, Position, &SharedQueue<HubEntry>, u64) {
         (&self.filters, self.base, &self.entries, self.bytes)
     }

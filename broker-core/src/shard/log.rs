@@ -1,4 +1,4 @@
-//! Messages that somebody still needs. Each is stored once, with a count of its references.
+//! The shard's message store. Each message is stored once, with a reference count.
 
 use crate::base::ids::Offset;
 use crate::base::shared_map::SharedMap;
@@ -14,18 +14,19 @@ pub(super) struct Held {
     references: u32,
 }
 
-/// Messages by offset. An offset is never used again.
+/// Reference-counted messages by offset. Offsets are never reused.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct MessageLog {
     next: Offset,
     held: SharedMap<Offset, Held>,
-    /// The sizes of all messages that are held. It follows from them: [`MessageLog::counted`].
+    /// The total size of the stored messages. Not serialized; recomputed by
+    /// [`MessageLog::counted`].
     #[serde(skip)]
     bytes: u64,
 }
 
 impl MessageLog {
-    /// A log that was read from a snapshot, which does not say how many bytes it has.
+    /// Recomputes the total size after decoding a snapshot.
     pub(super) fn counted(mut self) -> Self {
         self.bytes = self.held.values().map(|held| held.message.size()).sum();
         self
@@ -40,18 +41,18 @@ impl MessageLog {
         offset
     }
 
-    /// Adds a reference.
+    /// Adds a reference to a message.
     ///
     /// # Panics
-    /// If nobody holds the offset: a reference can only be copied.
+    /// If no message is stored at `offset`.
     pub(super) fn retain(&mut self, offset: Offset) {
         self.held.get_mut(&offset).expect("a referenced message is held").references += 1;
     }
 
-    /// Gives a reference back; the last one forgets the message.
+    /// Releases a reference, and removes the message if it was the last.
     ///
     /// # Panics
-    /// If nobody holds the offset.
+    /// If no message is stored at `offset`.
     pub(super) fn release(&mut self, offset: Offset) {
         let held = self.held.get_mut(&offset).expect("a referenced message is held");
         held.references -= 1;
@@ -61,37 +62,36 @@ impl MessageLog {
         }
     }
 
-    /// The message at an offset that somebody holds.
+    /// The message at `offset`.
     ///
     /// # Panics
-    /// If nobody holds the offset.
+    /// If no message is stored at `offset`.
     pub(super) fn get(&self, offset: Offset) -> &Rc<Message> {
         &self.held.get(&offset).expect("a referenced message is held").message
     }
 
-    /// All messages in order, each as often as it is referred to.
+    /// The offsets of all messages in order, each repeated once per reference.
     pub(super) fn references(&self) -> impl Iterator<Item = Offset> {
         self.held.iter().flat_map(|(offset, held)| iter::repeat_n(*offset, held.references as usize))
     }
 
-    /// The offset that the next message will get, and what is held, in the order in which they are
-    /// stored.
+    /// The next offset and the stored messages, in snapshot order.
     pub(super) fn parts(&self) -> (Offset, &SharedMap<Offset, Held>) {
         (self.next, &self.held)
     }
 
-    /// How many messages are held.
+    /// The number of stored messages.
     pub(super) fn len(&self) -> usize {
         self.held.len()
     }
 
-    /// How many bytes the messages have that are held.
+    /// The total size of the stored messages, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 }
 
-/// Shows what is stored.
+/// Shows only the serialized fields.
 impl fmt::Debug for MessageLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let MessageLog { next, held, bytes: _ } = self;

@@ -1,7 +1,7 @@
-//! The queue machine: the state that a shard's replicas hold, and how log entries change it.
+//! The replicated state machine of a shard: its state, and the log entries that change it.
 //!
-//! [`Machine::apply`] is a deterministic function of the state and the entry. It knows no
-//! connection, clock or disk. What connected clients should see of an entry is returned as a
+//! [`Machine::apply`] is a deterministic function of the state and the entry, with no access to
+//! connections, clocks or disks. The consequences for connected clients are returned as a
 //! [`Verdict`] and [`Effect`]s.
 
 mod attachment;

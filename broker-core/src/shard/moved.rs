@@ -1,4 +1,4 @@
-//! What moves with a session from one node to another.
+//! The state transferred when a session migrates between nodes.
 
 use super::queue::Slot;
 use super::subscription::Subscription;
@@ -10,34 +10,35 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-/// A part of a session: a piece of its queue, and everything else.
+/// One part of a migrating session: a slice of its queue, along with its other state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Moved {
-    /// The position of the first slot. Positions stay the same, and so do packet identifiers.
+    /// The position of the first slot. Migration preserves positions, and therefore packet
+    /// identifiers.
     pub base: Position,
-    /// Everything below may have been sent.
+    /// Messages below this position may have been sent.
     pub sent: Position,
-    /// The slots. The offset of a waiting message is its index in `messages`.
+    /// The queue slots. The offset of a waiting message is its index in `messages`.
     pub slots: Vec<Slot>,
-    /// Their messages.
+    /// The messages that the slots refer to.
     pub messages: Vec<Rc<Message>>,
-    /// QoS 2 publishes that were received and not released.
+    /// The packet identifiers of QoS 2 publishes that were received but not released.
     pub inbound: Vec<PacketId>,
-    /// What it has subscribed to.
+    /// The session's subscriptions.
     pub subscriptions: Vec<(TopicFilter, Subscription)>,
 }
 
 impl Moved {
-    /// Marks messages that came from no other node as coming from the node with this name. By now
-    /// other nodes may have them too.
+    /// Sets the publisher to the node `name` on all messages that came directly from a client,
+    /// because other nodes may already have received them too.
     pub fn set_origin(&mut self, name: &ByteString) {
         for message in self.messages.iter_mut().filter(|message| !is_node(&message.publisher)) {
             Rc::make_mut(message).publisher = name.clone();
         }
     }
 
-    /// Converts expiry times: the clock of the node that had the messages shows `theirs` when this
-    /// node's shows `ours`.
+    /// Rebases the expiry times onto this node's clock, given that the source node's clock reads
+    /// `theirs` when this node's reads `ours`.
     pub fn set_clock(&mut self, theirs: WallTime, ours: WallTime) {
         for message in &mut self.messages {
             if let Some(at) = message.expires_at {

@@ -1,4 +1,5 @@
-//! What a shard has to tell other shards, numbered from 1, until they have confirmed it.
+//! Operations for other shards, with sequence numbers from 1, kept until the receiver confirms
+//! them.
 
 use super::peer::PeerOp;
 use crate::base::ids::ShardId;
@@ -6,19 +7,19 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Everything to tell, by receiver.
+/// One outbox per receiving shard.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Outboxes {
     outboxes: BTreeMap<ShardId, ShardOutbox>,
-    /// The number of the last unconfirmed will, by client identifier and receiver. Derived from
-    /// `outboxes`.
+    /// The sequence number of the last unconfirmed will, by client identifier and receiver. Derived
+    /// from `outboxes`.
     #[serde(skip)]
     wills: BTreeMap<(ByteString, ShardId), u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct ShardOutbox {
-    /// The last number that was confirmed.
+    /// The last confirmed sequence number.
     confirmed: u64,
     ops: VecDeque<PeerOp>,
 }
@@ -44,7 +45,8 @@ impl Outboxes {
         self
     }
 
-    /// `to` has applied everything up to `upto`. Only what was sent can have been applied.
+    /// Discards the operations that shard `to` has applied, up to and including `upto`. Numbers
+    /// beyond the end of the outbox are ignored.
     pub(super) fn confirm(&mut self, to: ShardId, upto: u64) {
         let Some(outbox) = self.outboxes.get_mut(&to) else { return };
         while outbox.confirmed < upto
@@ -58,7 +60,7 @@ impl Outboxes {
         }
     }
 
-    /// What `to` has not confirmed, from this number on.
+    /// The unconfirmed operations for shard `to`, starting at `sequence`.
     pub(super) fn from(&self, to: ShardId, sequence: u64) -> impl Iterator<Item = (u64, &PeerOp)> {
         self.outboxes.get(&to).into_iter().flat_map(move |outbox| {
             let first = outbox.confirmed + 1;
@@ -69,19 +71,19 @@ impl Outboxes {
         })
     }
 
-    /// The last number of what `to` has not confirmed; `None` if it has confirmed everything.
+    /// The highest unconfirmed sequence number for shard `to`; `None` if all are confirmed.
     pub(super) fn last_unconfirmed(&self, to: ShardId) -> Option<u64> {
         let outbox = self.outboxes.get(&to).filter(|outbox| !outbox.ops.is_empty())?;
         Some(outbox.confirmed + outbox.ops.len() as u64)
     }
 
-    /// The numbers under which wills of this client are on their way.
+    /// For each receiving shard, the sequence number of this client's last unconfirmed will.
     pub(super) fn wills_of(&self, client_id: &ByteString) -> Vec<(ShardId, u64)> {
         let all = self.wills.range((client_id.clone(), ShardId(0))..);
         all.take_while(|((other, _), _)| other == client_id).map(|((_, to), last)| (*to, *last)).collect()
     }
 
-    /// The shards that have something to confirm.
+    /// The shards with unconfirmed operations.
     pub(super) fn waiting(&self) -> impl Iterator<Item = ShardId> {
         self.outboxes.iter().filter(|(_, outbox)| !outbox.ops.is_empty()).map(|(to, _)| *to)
     }

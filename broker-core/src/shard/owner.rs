@@ -5,7 +5,7 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The user who made a session. Nobody else may have it.
+/// The user who created a session. No other user may resume it or take it over.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Owner {
     /// A client that gave no user name.
@@ -20,7 +20,7 @@ impl Nothing for Owner {
 }
 
 impl Owner {
-    /// Who connects with this user name.
+    /// The owner for a client that connects with this user name.
     pub fn of(user_name: Option<&ByteString>) -> Self {
         user_name.map_or(Owner::Anonymous, |name| Owner::User(name.clone()))
     }
@@ -36,18 +36,18 @@ impl fmt::Display for Owner {
     }
 }
 
-/// The user as which a client attaches.
+/// The user identity with which a client attaches to a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// Who it is.
+    /// The connecting user.
     pub user: Owner,
-    /// Whether it may take sessions of anonymous clients, because such clients may not connect any
-    /// more.
+    /// Whether the user may take over the sessions of anonymous clients, because anonymous access
+    /// has been disabled.
     pub takes_anonymous: bool,
 }
 
 impl Claim {
-    /// Whether it may have a session that belongs to `owner`.
+    /// Whether the user may attach to a session that belongs to `owner`.
     pub fn covers(&self, owner: &Owner) -> bool {
         self.user == *owner || (self.takes_anonymous && *owner == Owner::Anonymous)
     }

@@ -1,4 +1,5 @@
-//! What a topic's shard holds for a session that subscribes there, or publishes QoS 2 there.
+//! The state that a topic's shard holds for a session that subscribes to its topics or publishes
+//! QoS 2 messages to them.
 
 use super::entry::Attachment;
 use super::queue::Queue;
@@ -10,38 +11,38 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A session, as far as one shard is concerned.
+/// The part of a session's state that one topic shard holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Participant {
-    /// Whose.
+    /// The client identifier.
     pub client_id: ByteString,
-    /// The highest epoch known here. Requests with a lower one are refused. A publish can bring a
-    /// higher one before the session's shard does.
+    /// The highest connection epoch seen by this shard. Requests with a lower epoch are rejected. A
+    /// publish may raise it before the `Bind` from the session's shard arrives.
     pub epoch: Epoch,
-    /// The connection that may read the queue, as told by the session's shard.
+    /// The connection that may read the queue, as reported by the session's shard.
     pub bound: Option<Bound>,
-    /// A gateway sends at most so many positions beyond what is committed.
+    /// The maximum number of positions that a gateway may send beyond the committed progress.
     pub span: u64,
-    /// Its subscriptions that can match here.
+    /// The session's subscriptions that can match topics of this shard.
     pub routes: BTreeMap<TopicFilter, Subscription>,
-    /// QoS 2 publishes that are received and not released.
+    /// The packet identifiers of QoS 2 publishes that were received but not released.
     pub inbound: BTreeSet<PacketId>,
-    /// Messages towards it.
+    /// The messages queued for the session.
     pub queue: Queue,
 }
 
-/// A connection that reads a queue.
+/// The connection that may read a session's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bound {
-    /// Of this attach.
+    /// The connection's epoch.
     pub epoch: Epoch,
-    /// Its gateway, as the session's shard knows it: with the generation of the gateway's stream to
-    /// that shard.
+    /// The connection's gateway as known to the session's shard, so the generation is that of the
+    /// gateway's stream to that shard.
     pub gateway: GatewayId,
 }
 
 impl Participant {
-    /// Nothing is held yet.
+    /// Creates a participant with no subscriptions, messages or connection.
     pub(super) fn new(client_id: ByteString, epoch: Epoch) -> Self {
         Participant {
             client_id,
@@ -54,13 +55,13 @@ impl Participant {
         }
     }
 
-    /// What is stored before the slots of its queue.
+    /// The fields that precede the queue's slots in a snapshot.
     pub(super) fn before_slots(&self) -> impl Serialize + '_ {
         let Participant { client_id, epoch, bound, span, routes, inbound, queue } = self;
         (client_id, epoch, bound, span, routes, inbound, queue.before_slots())
     }
 
-    /// The gateway sends nothing from this position on until more progress is committed.
+    /// The first position that the gateway may not send until more progress is committed.
     pub fn send_end(&self) -> Position {
         Position(self.queue.base().0 + self.span)
     }
@@ -71,10 +72,10 @@ impl Participant {
     }
 }
 
-/// How many positions beyond the committed ones a gateway may send: two windows and a little more,
-/// so that progress can be committed later without holding up the client. It bounds what a crash
-/// leaves in doubt. It is less than the part of the packet identifiers that each shard has, so that
-/// no two open positions share an identifier.
+/// The number of positions that a gateway may send beyond the committed progress. It is slightly
+/// over two receive windows, so that progress can be committed lazily without stalling the client,
+/// and it bounds the deliveries in doubt after a crash. It is smaller than each shard's range of
+/// packet identifiers, so that no two in-flight positions share an identifier.
 pub(super) fn send_span(window: u16, shards: u16) -> u64 {
     let max = (1 << 15) / (u64::from(shards) + 1);
     (2 * u64::from(window) + 16).min(max)

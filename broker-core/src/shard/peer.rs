@@ -1,4 +1,4 @@
-//! What a session's shard tells other shards that the session concerns.
+//! Operations that a session's shard sends to the shards of the session's topics.
 
 use super::attachment::Attachment;
 use super::read_rules::ReadRules;
@@ -12,57 +12,58 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-/// A message from the session's shard. The order of variants is part of the format on disk: new
-/// ones go to the end.
+/// An operation from a session's shard to a topic's shard. The variant order is part of the on-disk
+/// format: add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PeerOp {
-    /// This attachment has the session now. Requests with a lower epoch are refused.
+    /// Binds the session to a connection. Requests with a lower epoch are rejected from then on.
     Bind {
-        /// The attachment.
+        /// The session and its current connection.
         attachment: Attachment,
         /// The client identifier.
         client_id: ByteString,
-        /// The most unacknowledged messages the client takes at a time.
+        /// The maximum number of unacknowledged messages in flight to the client.
         window: u16,
         /// The gateway of the client. `None` if the session is not connected.
         gateway: Option<GatewayId>,
     },
-    /// The connection with this attachment is gone.
+    /// A connection has closed.
     Unbind {
-        /// The attachment.
+        /// The session and the connection that closed.
         attachment: Attachment,
-        /// How much of the queue here it has sent.
+        /// How much of the receiving shard's queue was sent on the connection.
         sent: Sent,
     },
-    /// A subscription was made or changed.
+    /// Adds or updates a subscription.
     Route {
         /// The session.
         attachment: Attachment,
-        /// The filter.
+        /// The topic filter.
         filter: TopicFilter,
-        /// Its options.
+        /// The subscription's options and identifier.
         subscription: Subscription,
-        /// Whether it replaces an earlier one: then Retain Handling 1 asks for no retained
-        /// messages. \[MQTT-3.3.1-10\]
+        /// Whether the subscription replaces an existing one, in which case Retain Handling 1
+        /// suppresses retained messages. \[MQTT-3.3.1-10\]
         existed: bool,
     },
-    /// A subscription was given up.
+    /// Removes a subscription.
     Unroute {
         /// The session.
         attachment: Attachment,
-        /// The filter.
+        /// The topic filter.
         filter: TopicFilter,
     },
-    /// A session ended.
+    /// A session has ended, so its state on the receiving shard is to be removed.
     Retire {
         /// The session.
         incarnation: Incarnation,
     },
-    /// A will.
+    /// Publishes a will message.
     Publish {
         /// The message, without its expiry.
         message: Rc<Message>,
-        /// Seconds until it expires, in the time of the receiving shard: clocks of shards differ.
+        /// The message expiry interval in seconds. It is relative because the clocks of shards
+        /// differ.
         expiry_s: Option<u32>,
     },
     /// The topics that a member of shared subscriptions may read.
@@ -75,7 +76,7 @@ pub enum PeerOp {
 }
 
 impl PeerOp {
-    /// The level that a program needs to apply it.
+    /// The feature level required to apply this operation.
     pub(crate) fn level(&self) -> Level {
         match self {
             PeerOp::ReadRules { .. } => Level::THIRD,
@@ -89,13 +90,14 @@ impl PeerOp {
     }
 }
 
-/// How much of a queue a lost connection has sent.
+/// How much of a queue was sent on a connection that has closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Sent {
-    /// Nothing.
+    /// No message was sent.
     Nothing,
-    /// Nothing from this position on.
+    /// Only positions below this one may have been sent.
     Below(Position),
-    /// Unknown: at most what a gateway may send beyond what is committed.
+    /// Not known, so any position within the send span beyond the committed progress may have been
+    /// sent.
     Unknown,
 }

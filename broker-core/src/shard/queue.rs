@@ -1,5 +1,5 @@
-//! One session's queue: positions in the order of queueing, each with a message and how far its
-//! delivery got.
+//! A session's message queue. Each position holds a message and its delivery state, in enqueue
+//! order.
 //!
 //! ```text
 //!      base            sent mark                tail
@@ -18,7 +18,7 @@ use std::rc::Rc;
 /// A message queued for one session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Queued {
-    /// Where the message is.
+    /// The message's offset in the shard's message store.
     pub offset: Offset,
     /// The QoS to deliver with: the smaller of the publisher's and the granted one.
     /// \[MQTT-3.8.4-8\]
@@ -27,18 +27,19 @@ pub struct Queued {
     pub retain: bool,
     /// Subscription identifiers to send.
     pub subscription_ids: Vec<u32>,
-    /// The shared subscription it came by, if another member could take it.
+    /// The shared subscription that matched, if any, through which the message can be reassigned to
+    /// another member.
     pub group: Option<Rc<TopicFilter>>,
 }
 
-/// How far delivery of a position got, as committed.
+/// The committed delivery state of a queue position.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Slot {
-    /// Not acknowledged.
+    /// The message has not been acknowledged.
     Waiting(Queued),
-    /// QoS 2: PUBREC was received, PUBREL is owed; the message itself is not needed any more.
+    /// QoS 2: PUBREC has arrived and PUBREL must be sent. The message itself is no longer needed.
     Received,
-    /// Complete; kept only until all before it are.
+    /// Delivery is complete. The slot is kept only until all earlier slots are complete too.
     Done,
 }
 
@@ -53,7 +54,7 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Everything below is done.
+    /// The first position whose delivery is not complete.
     pub fn base(&self) -> Position {
         self.base
     }
@@ -63,17 +64,17 @@ impl Queue {
         Position(self.base.0 + self.slots.len() as u64)
     }
 
-    /// What is below may have been sent.
+    /// The sent mark: messages below this position may have been sent.
     pub fn sent(&self) -> Position {
         self.sent
     }
 
-    /// Messages that wait, and their bytes.
+    /// The number of unacknowledged messages and their total size in bytes.
     pub fn backlog(&self) -> (u32, u64) {
         (self.waiting, self.bytes)
     }
 
-    /// The slot of a position that is neither below the base nor at the tail or beyond.
+    /// The slot at `position`; `None` outside `base..tail`.
     pub fn get(&self, position: Position) -> Option<&Slot> {
         let index = position.0.checked_sub(self.base.0)?;
         self.slots.get(usize::try_from(index).ok()?)
@@ -84,17 +85,17 @@ impl Queue {
         (self.base.0..).map(Position).zip(self.slots.iter())
     }
 
-    /// Its slots.
+    /// The slots, starting at the base.
     pub(super) fn slots(&self) -> &SharedQueue<Slot> {
         &self.slots
     }
 
-    /// What is stored before the slots, and how many there are.
+    /// The fields that precede the slots in a snapshot, including the slot count.
     pub(super) fn before_slots(&self) -> impl Serialize + use<> {
         (self.base, self.slots.len())
     }
 
-    /// What is stored behind the slots.
+    /// The fields that follow the slots in a snapshot.
     pub(super) fn behind_slots(&self) -> impl Serialize + use<> {
         (self.sent, self.waiting, self.bytes)
     }
@@ -105,8 +106,8 @@ impl Queue {
         self.slots.push_back(Slot::Waiting(queued));
     }
 
-    /// Whether slots from `position` on can follow what is here. An empty queue continues at
-    /// `position`.
+    /// Whether slots that start at `position` would be contiguous with this queue. An empty queue
+    /// is first advanced to `position`.
     pub(super) fn goes_on_at(&mut self, position: Position) -> bool {
         if self.slots.is_empty() && self.base < position {
             self.base = position;
@@ -125,11 +126,11 @@ impl Queue {
         }
     }
 
-    /// Removes the message of a waiting slot, and leaves `Received` or `Done`. Moves the base over
-    /// everything that is done.
+    /// Takes the message out of a waiting slot and marks the slot `Received` or `Done`. Then
+    /// advances the base past all completed slots.
     ///
-    /// If the slot does not wait, or does not exist, the progress was reported twice: then
-    /// `Received` may become `Done`.
+    /// Returns `None` if the slot holds no message or does not exist, as with duplicate progress
+    /// reports. A `Received` slot can still become `Done` in that case.
     pub(super) fn finish(
         &mut self,
         position: Position,

@@ -1,4 +1,4 @@
-//! The topics that a member of a shared subscription may read, as its shards know them.
+//! The replicated read permissions of a member of a shared subscription.
 //!
 //! Shards use these rules only to choose a member. The gateway enforces access at delivery.
 
@@ -7,17 +7,17 @@ use crate::topic::{TopicFilter, TopicName};
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-/// The rules for reading from a client's [`Permissions`], in the form that is replicated.
+/// The read rules of a client's [`Permissions`], in the form that is replicated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadRules {
-    /// Filters, and whether each allows. The first match decides.
+    /// Topic filters, each with whether it allows reading. The first match decides.
     rules: Vec<(TopicFilter, bool)>,
-    /// The answer if no filter matches.
+    /// Whether reading is allowed if no filter matches.
     otherwise: bool,
 }
 
 impl ReadRules {
-    /// The rules for reading in `permissions`. `None` if they allow every topic.
+    /// Extracts the read rules from `permissions`. `None` if they allow every topic.
     pub(crate) fn of(permissions: &Permissions) -> Option<Rc<Self>> {
         let reading = permissions.rules.iter().filter(|rule| rule.action == Action::Subscribe);
         let otherwise = permissions.otherwise;
@@ -57,7 +57,7 @@ mod tests {
     }
 
     proptest! {
-        /// A disagreement would have a message passed from member to member for ever.
+        /// If shards and gateways disagreed, a message would be reassigned between members forever.
         #[test]
         fn shards_and_gateways_agree(rules in collection::vec(rule(), 0..5), otherwise in any::<bool>()) {
             let permissions = Permissions { rules, otherwise };

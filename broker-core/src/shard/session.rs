@@ -1,4 +1,4 @@
-//! What a session's shard holds for it.
+//! The state of a session on its home shard.
 
 use super::attachment::Attachment;
 use super::entry::Will;
@@ -14,39 +14,41 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The session expiry that never comes. \[MQTT-3.1.2-23\]
+/// The session expiry interval of a session that never expires. \[MQTT-3.1.2-23\]
 pub const NEVER_S: u32 = u32::MAX;
 
-/// A session. Its messages are in the shards of their topics: see
+/// A session's state on its home shard. Its messages are queued on the shards of their topics: see
 /// [`Participant`](super::Participant).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SessionRecord {
     /// The client identifier.
     pub client_id: ByteString,
-    /// The number of the session.
+    /// The unique ID of the session.
     pub incarnation: Incarnation,
-    /// The number of its latest connection.
+    /// The epoch of the session's latest connection.
     pub epoch: Epoch,
-    /// Whether it was created with an expiry. Then shards hold its messages and QoS 2 identifiers.
-    /// Those of a clean session are at its gateway.
+    /// Whether the session was created with a nonzero expiry interval. Shards hold the messages and
+    /// QoS 2 packet identifiers of a durable session, and the gateway holds those of a clean
+    /// session.
     pub durable: bool,
-    /// The gateway to which it is connected, if it is.
+    /// The client's gateway, while it is connected.
     pub gateway: Option<GatewayId>,
-    /// Seconds it outlives its connection.
+    /// The session expiry interval, in seconds.
     pub expiry_s: u32,
-    /// When it ends, while it has no connection.
+    /// When the session expires. Set only while it is disconnected.
     pub expires_at: Option<WallTime>,
     /// The will of the last connection, until it is sent or deleted.
     pub will: Option<Box<Will>>,
-    /// When the will is due, while there is no connection.
+    /// When to publish the will. Set only while the session is disconnected.
     pub will_due: Option<WallTime>,
-    /// The most unacknowledged messages its client takes at a time.
+    /// The maximum number of unacknowledged messages in flight to the client.
     pub window: u16,
-    /// Its subscriptions. For a clean session only the shared ones.
+    /// The session's subscriptions. For a clean session, only the shared ones.
     pub subscriptions: Seldom<BTreeMap<TopicFilter, Subscription>>,
-    /// Shards in which a present or earlier subscription can match. Each may have a queue for it.
+    /// Shards on which a current or former subscription can match. Each may have a queue for the
+    /// session.
     pub consuming: ShardSet,
-    /// Shards that may hold packet identifiers of its QoS 2 publishes.
+    /// Shards that may hold packet identifiers of the session's QoS 2 publishes.
     pub touched: ShardSet,
 }
 
@@ -56,19 +58,19 @@ impl SessionRecord {
         Attachment { incarnation: self.incarnation, epoch: self.epoch }
     }
 
-    /// The shards that may hold something for it.
+    /// The shards that may hold state for the session.
     pub(super) fn reached(&self) -> ShardSet {
         self.consuming.union(self.touched)
     }
 
-    /// Whether something counts from the end of its connection: a session expiry, or the delay of a
-    /// will.
+    /// Whether the session is connected and its disconnect will start a timer: the session expiry
+    /// or the will delay.
     pub(super) fn is_timed(&self) -> bool {
         let delayed = self.will.as_ref().is_some_and(|will| will.delay_s > 0);
         self.gateway.is_some() && self.expiry_s > 0 && (self.expiry_s != NEVER_S || delayed)
     }
 
-    /// The connection has ended: starts the session's expiry, and the delay of its will.
+    /// Marks the session as disconnected at `closed_at`, and starts its expiry and will delay.
     pub(super) fn detach(&mut self, closed_at: WallTime) {
         self.gateway = None;
         self.expires_at = match self.expiry_s {
@@ -81,7 +83,7 @@ impl SessionRecord {
         });
     }
 
-    /// What a shard must know before it can hold something for the session.
+    /// The `Bind` operation that a topic's shard needs before it can hold state for the session.
     pub(super) fn bind(&self) -> PeerOp {
         PeerOp::Bind {
             attachment: self.attachment(),

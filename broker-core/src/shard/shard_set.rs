@@ -4,17 +4,17 @@ use crate::base::ids::ShardId;
 use crate::face::SHARDS_MAX;
 use serde::{Deserialize, Serialize};
 
-/// Some of the shards of a cluster: one bit each.
+/// A set of shards, stored as a bitmask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardSet(u64);
 
 const _: () = assert!(SHARDS_MAX as u32 == u64::BITS, "each shard has its bit");
 
 impl ShardSet {
-    /// Adds a shard; false if it was there.
+    /// Adds a shard. Returns false if it was already in the set.
     ///
     /// # Panics
-    /// If no cluster has such a shard.
+    /// If the shard ID is not below `SHARDS_MAX`.
     pub fn insert(&mut self, shard: ShardId) -> bool {
         let bit = ShardSet::bit(shard);
         let new = self.0 & bit == 0;
@@ -22,26 +22,26 @@ impl ShardSet {
         new
     }
 
-    /// Whether the shard is there.
+    /// Whether the set contains the shard.
     ///
     /// # Panics
-    /// If no cluster has such a shard.
+    /// If the shard ID is not below `SHARDS_MAX`.
     pub fn contains(self, shard: ShardId) -> bool {
         self.0 & ShardSet::bit(shard) != 0
     }
 
-    /// What is in either of the two.
+    /// The union of the two sets.
     #[must_use]
     pub fn union(self, other: ShardSet) -> ShardSet {
         ShardSet(self.0 | other.0)
     }
 
-    /// Whether no shard is there.
+    /// Whether the set is empty.
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// The shards, in order.
+    /// Iterates over the shards in ascending order.
     pub fn iter(self) -> impl Iterator<Item = ShardId> {
         let mut bits = self.0;
         std::iter::from_fn(move || {

@@ -1,8 +1,8 @@
-//! The state of a shard as bytes: a version byte, then postcard
+//! The snapshot format of a shard: a version byte, then postcard
 //! (<https://postcard.jamesmunns.com/wire-format>).
 //!
-//! A machine of the first level has nothing but [`OwnedState`]; one of a higher level has [`Added`]
-//! behind it. They are written by [`FrozenMachine`](super::frozen::FrozenMachine).
+//! At feature level 1, a snapshot contains only [`OwnedState`]. At higher levels, [`Added`]
+//! follows. Both are written by [`FrozenMachine`](super::frozen::FrozenMachine).
 
 use super::authors::Authors;
 use super::by_session::BySession;
@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-/// The versions, each with the level that began it.
+/// The format versions, each with the feature level that introduced it.
 pub(super) const VERSIONS: Versions = Versions(&[
     (3, Level::FIRST),
     (10, Level::OWNED_SESSIONS),
@@ -38,13 +38,13 @@ pub(super) const VERSIONS: Versions = Versions(&[
     (WITH_READ_RULES, Level::THIRD),
 ]);
 
-/// The version of a state with [`Added::repeated`].
+/// The format version of a snapshot that includes [`Added::repeated`].
 pub(super) const WITH_REPEATED: u8 = 11;
 
-/// The version of a state with [`Added::repeated`] and [`Added::read_rules`].
+/// The format version of a snapshot that includes [`Added::repeated`] and [`Added::read_rules`].
 pub(super) const WITH_READ_RULES: u8 = 17;
 
-/// What a snapshot holds.
+/// The part of a snapshot that is present at every feature level.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(Debug, Serialize))]
 pub(super) struct OwnedState {
@@ -65,40 +65,40 @@ pub(super) struct OwnedState {
     pub(super) retained: Vec<(TopicName, Offset)>,
 }
 
-/// What a machine holds from [`Level::OWNED_SESSIONS`] on.
+/// The shard state introduced by feature level [`Level::OWNED_SESSIONS`] and later levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Added {
-    /// The level at which it decides.
+    /// The feature level at which entries are applied.
     pub(super) level: Level,
-    /// Whom its sessions belong to. One that is not named belongs to nobody yet.
+    /// The owner of each session. A session that is not listed has no owner yet.
     pub(super) owners: SharedMap<Incarnation, Seldom<Owner>>,
-    /// The offset of the node's wall clock, if the node holds everything itself.
+    /// The wall clock offset of a standalone node.
     pub(super) clock: ClockOffset,
-    /// Which messages in the queues of hubs may have been handed out before. They stand behind the
-    /// rest, if there are any.
+    /// The messages in hub queues that may already have been delivered through the unlogged path.
+    /// Encoded after the fields above, in format versions that include them.
     #[serde(skip)]
     pub(super) repeated: Repeated,
-    /// From level 3 on, behind `repeated`: the rules of members of shared subscriptions that may not
-    /// read every topic.
+    /// The read rules of shared subscription members that may not read every topic. Encoded after
+    /// `repeated`, from feature level 3 on.
     #[serde(skip)]
     pub(super) read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
 }
 
-/// Messages by the hub and the position in its queue.
+/// The unlogged publish ID of queued messages, keyed by gateway and hub queue position.
 pub(super) type Repeated = SharedMap<(GatewayId, Position), Passage>;
 
-/// A snapshot that cannot be read.
+/// An error restoring a shard snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotError {
-    /// It has a version that this program does not know.
+    /// The snapshot has a format version that this binary does not support.
     Version(u8),
-    /// Its bytes are not what they should be.
+    /// The snapshot cannot be decoded, or is inconsistent.
     Malformed,
-    /// It is of a cluster with another number of shards.
+    /// The snapshot is from a cluster with a different number of shards.
     Shards {
-        /// How many the snapshot is of.
+        /// The number of shards recorded in the snapshot.
         held: u16,
-        /// How many there are to be.
+        /// The configured number of shards.
         expected: u16,
     },
 }
@@ -122,7 +122,7 @@ impl fmt::Display for SnapshotError {
 
 impl std::error::Error for SnapshotError {}
 
-/// The state that was encoded as `chunks`.
+/// Decodes a shard snapshot.
 pub(super) fn decode(chunks: &[Bytes]) -> Result<(OwnedState, Added), SnapshotError> {
     check(Level::NEWEST, chunks)?;
     let bytes = chunks.concat();
@@ -147,8 +147,8 @@ pub(super) fn decode(chunks: &[Bytes]) -> Result<(OwnedState, Added), SnapshotEr
     state.map(|state| (state, added)).ok_or(SnapshotError::Malformed)
 }
 
-/// Whether a program whose newest level is `program` can go on with the state that was encoded as
-/// `chunks`.
+/// Checks that a binary whose highest feature level is `program` supports the snapshot's format
+/// version.
 pub(super) fn check(program: Level, chunks: &[Bytes]) -> Result<(), SnapshotError> {
     match chunks.iter().flatten().next() {
         Some(&version) if VERSIONS.are_read_by(program, version) => Ok(()),

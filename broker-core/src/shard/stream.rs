@@ -1,24 +1,25 @@
-//! Identifies a request: who sends it, and which one it is.
+//! Request identifiers: the sender of a request and its sequence number.
 
 use crate::base::ids::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The node to which clients are connected, in one of its lives.
+/// Identifies a gateway: a node that serves clients, in one boot epoch and generation.
 ///
-/// The default is the only gateway of a node that stands alone.
+/// The default value is the only gateway of a standalone node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GatewayId {
     /// The node.
     pub node: NodeId,
-    /// Rises with every start of its process.
+    /// The boot epoch, which increases with every process start.
     pub life: u64,
-    /// Rises when the gateway must assume that this shard has dropped it.
+    /// Increases whenever the gateway must assume that the shard has dropped it, as after a lease
+    /// expiry.
     pub generation: u32,
 }
 
 impl GatewayId {
-    /// Whether it is this gateway or an older one of the same node.
+    /// Whether `self` is `other` or an older gateway of the same node.
     pub(super) fn is_covered_by(self, other: GatewayId) -> bool {
         self.node == other.node && self <= other
     }
@@ -30,27 +31,27 @@ impl fmt::Display for GatewayId {
     }
 }
 
-/// A publish that its gateway gave to a shard's leader to be handed out without an entry. If it becomes
-/// an entry after all, whoever has got it knows it by this.
+/// The ID of an unlogged publish, which a shard's leader delivers without a log entry. If the
+/// publish is later retried through the log, gateways use this ID to deduplicate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Passage {
     /// The publisher's gateway.
     pub gateway: GatewayId,
-    /// Its number among those that the gateway has handed to the shard's leaders.
+    /// The sequence number among the gateway's unlogged publishes to this shard.
     pub number: u64,
 }
 
-/// The sender of a numbered stream.
+/// The sender of a stream of sequenced requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Producer {
     /// A gateway.
     Gateway(GatewayId),
-    /// The shard of a session.
+    /// Another shard, acting for its sessions.
     Shard(ShardId),
 }
 
 impl Producer {
-    /// The gateway, if it is one.
+    /// The gateway's ID, if the producer is a gateway.
     pub fn gateway(self) -> Option<GatewayId> {
         match self {
             Producer::Gateway(gateway) => Some(gateway),
@@ -68,13 +69,14 @@ impl fmt::Display for Producer {
     }
 }
 
-/// The place of an entry in the stream of its producer.
+/// The position of a request in its producer's stream, used for ordering and deduplication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     /// The sender.
     pub producer: Producer,
-    /// The number of the request, from 1 on without gaps.
+    /// The sequence number, starting at 1 and without gaps.
     pub sequence: u64,
-    /// The producer has the answers to all requests below this one, so they can be forgotten.
+    /// The producer has received the responses to all requests below this number, so they can be
+    /// discarded.
     pub answered: u64,
 }

@@ -1,5 +1,5 @@
-//! Numbered streams of requests: how much of each was applied, and the answers that may be asked
-//! for again.
+//! Request deduplication: the last applied sequence number of each producer, and cached responses
+//! for retries.
 
 use super::stream::{GatewayId, Producer, Stamp};
 use super::verdict::{Answered, Verdict};
@@ -7,11 +7,11 @@ use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// All streams of a shard.
+/// The request streams of all producers of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Streams {
     streams: BTreeMap<Producer, Stream>,
-    /// For each node the newest gateway ever seen or dropped. Only a newer one can begin a stream.
+    /// The newest gateway ever seen or dropped, per node. Only a newer gateway may start a stream.
     newest: BTreeMap<NodeId, GatewayId>,
 }
 
@@ -19,27 +19,27 @@ pub(super) struct Streams {
 struct Stream {
     /// The last request applied.
     last: u64,
-    /// The answers to the last requests, including those that must still wait.
+    /// Cached responses to the latest requests, including responses that cannot be sent yet.
     answers: VecDeque<Answered>,
 }
 
-/// What to do with a request.
+/// How to handle a request, given its sequence number.
 #[derive(Debug, PartialEq)]
 pub(super) enum Turn {
-    /// Apply it: it is the next one.
+    /// Apply the request: it is the next in its stream.
     Next,
-    /// Apply it after dropping older lives of its gateway: it is the first request of this one.
+    /// The first request of a new gateway: drop the node's older gateways, then apply it.
     First(GatewayId),
-    /// Do nothing, and answer this.
+    /// Do not apply the request, and respond with this verdict.
     Past(Verdict),
 }
 
 impl Streams {
-    /// Decides what to do with a request.
+    /// Checks a request's sequence number and decides how to handle it.
     pub(super) fn turn(&self, stamp: Stamp) -> Turn {
         let Some(stream) = self.streams.get(&stamp.producer) else {
             return match stamp.producer {
-                // All shards of the cluster are known from the beginning.
+                // Shards need no registration: any shard's stream starts at sequence number 1.
                 Producer::Shard(_) if stamp.sequence == 1 => Turn::Next,
                 Producer::Shard(_) => Turn::Past(Verdict::OutOfTurn { expected: 1 }),
                 Producer::Gateway(gateway) if stamp.sequence == 1 && self.is_newer(gateway) => {
@@ -59,7 +59,8 @@ impl Streams {
         }
     }
 
-    /// Stores the answer to a request that was applied, and forgets answers that the producer has.
+    /// Records an applied request and caches its response. Evicts responses that the producer has
+    /// received.
     pub(super) fn applied(&mut self, stamp: Stamp, answered: Answered) {
         if let Producer::Gateway(gateway) = stamp.producer {
             let newest = self.newest.entry(gateway.node).or_insert(gateway);
@@ -68,7 +69,7 @@ impl Streams {
         let stream = self.streams.entry(stamp.producer).or_default();
         stream.last = stamp.sequence;
         if matches!(stamp.producer, Producer::Shard(_)) {
-            // A shard needs no verdict: it is told how far its stream was applied.
+            // Shards need no cached verdict: they only receive a cumulative acknowledgement.
             return;
         }
         stream.answers.push_back(answered);
@@ -78,7 +79,7 @@ impl Streams {
         }
     }
 
-    /// Forgets this gateway and older ones of its node, for ever.
+    /// Permanently drops the streams of this gateway and of older gateways of the same node.
     pub(super) fn drop_gateway(&mut self, lost: GatewayId) {
         let newest = self.newest.entry(lost.node).or_insert(lost);
         *newest = lost.max(*newest);
@@ -86,12 +87,12 @@ impl Streams {
             .retain(|producer, _| producer.gateway().is_none_or(|gateway| !gateway.is_covered_by(lost)));
     }
 
-    /// The last applied request of a producer, or 0.
+    /// The sequence number of a producer's last applied request, or 0.
     pub(super) fn last_of(&self, producer: Producer) -> u64 {
         self.streams.get(&producer).map_or(0, |stream| stream.last)
     }
 
-    /// The answer to a request, if it is kept.
+    /// The cached response to a request, if any.
     pub(super) fn answer(&self, producer: Producer, sequence: u64) -> Option<&Answered> {
         self.streams.get(&producer)?.answer(sequence)
     }
@@ -107,7 +108,7 @@ impl Streams {
 }
 
 impl Stream {
-    /// The first request whose answer is kept.
+    /// The sequence number of the oldest cached response.
     fn first_kept(&self) -> u64 {
         self.last + 1 - self.answers.len() as u64
     }
@@ -131,7 +132,7 @@ mod tests {
     }
 
     fn answered(expected: u64) -> Answered {
-        // A verdict that differs from others.
+        // Any verdict will do, as long as it differs per request.
         Answered { verdict: Verdict::OutOfTurn { expected }, awaits: Vec::new() }
     }
 

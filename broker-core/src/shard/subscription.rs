@@ -14,9 +14,9 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Whether the subscription of `client_id` excludes a message that its filter matches: because
-    /// of who published it, or because it belongs to a node and is [for retained messages
-    /// only](Subscription::is_for_retained).
+    /// Whether this subscription of `client_id` excludes a message that its filter matches: either
+    /// because of the publisher, or because the subscriber is a node that wants [only retained
+    /// messages](Subscription::is_for_retained).
     pub fn leaves_out(&self, client_id: &str, message: &Message) -> bool {
         if message::is_node(client_id) {
             return message::is_second_hop(client_id, &message.publisher)
@@ -26,9 +26,8 @@ impl Subscription {
         self.options.no_local && client_id == &*message.publisher
     }
 
-    /// Whether a subscription of another node is for retained messages only. It is marked by No
-    /// Local being off, which has no other meaning there: a node's own messages never come back to
-    /// it.
+    /// Whether a subscription held by another node wants only retained messages. This is encoded by
+    /// clearing No Local, which is otherwise unused there: a node never receives its own messages.
     pub fn is_for_retained(&self) -> bool {
         !self.options.no_local
     }

@@ -23,7 +23,7 @@ use crate::topic::{TopicFilter, TopicName};
 use std::fmt;
 use std::rc::Rc;
 
-/// An attach as only programs from [`Level::OWNED_SESSIONS`] on know it.
+/// An `AttachAs` operation, which requires feature level [`Level::OWNED_SESSIONS`].
 pub(crate) fn attach_as(user: &'static str) -> Op {
     let attach = Attach {
         client_id: "sensor 1".into(),
@@ -50,7 +50,7 @@ pub(super) fn message() -> Message {
     }
 }
 
-/// Two positions of a queue: a message that was sent, and a PUBREL that is owed.
+/// A migrating session with two queue slots: a sent message and a pending PUBREL.
 fn moved() -> Moved {
     let queued = Queued {
         offset: Offset(0),
@@ -70,7 +70,7 @@ fn moved() -> Moved {
     }
 }
 
-/// A message that may have been handed out already.
+/// A publish that may already have been delivered through the unlogged path.
 fn publish_again(session: Attachment) -> Op {
     let gateway = GatewayId { node: NodeId(2), life: 300, generation: 2 };
     let publish = Publish { session, inbound: None, message: message().into() };
@@ -140,7 +140,7 @@ fn what_entries_and_answers_hold_keeps_its_form() {
     hold_part::<Answered>("Answered", &[]);
 }
 
-/// A machine, as what its chunks hold.
+/// A restored state machine, together with the decoded contents of its snapshot.
 struct SnapshotState(Machine, OwnedState, Added);
 
 impl fmt::Debug for SnapshotState {
@@ -191,7 +191,7 @@ fn a_session_is_kept_from_other_users_and_free_when_it_ends() {
         panic!("it is new")
     };
     assert_eq!(ask(attach_as("bob")), Verdict::NotOwner { owner: Owner::User("alice".into()) });
-    // A gateway that does not know yet that sessions belong to somebody is to ask again.
+    // A gateway that is still below the feature level for session owners must retry.
     let Op::AttachAs { attach, .. } = attach_as("bob") else { unreachable!("it is one") };
     assert_eq!(ask(Op::Attach(attach)), Verdict::AttachedSince { last: Some(session) });
     let again = ask(attach_as("alice"));

@@ -13,101 +13,104 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-/// The answer to whoever proposed an entry. It is stored for producers that ask again, so the order
-/// of variants is part of the format on disk: new ones go to the end.
+/// The result of applying an entry, returned to its proposer. Verdicts are cached for retries, so
+/// the variant order is part of the on-disk format: add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// The connection has lost its session, or the session is gone. Nothing changed.
+    /// The session was taken over by another connection, or has ended. Nothing changed.
     Fenced,
-    /// The session is attached.
+    /// The client was attached to its session.
     Attached {
-        /// The attachment.
+        /// The session and the epoch of the new connection.
         session: Attachment,
         /// Whether the session existed. \[MQTT-3.2.2-2\]
         present: bool,
-        /// Whether it outlives its connection.
+        /// Whether the session outlives its connection.
         durable: bool,
-        /// Shards that may have a queue for it.
+        /// Shards that may have a queue for the session.
         consuming: ShardSet,
-        /// Shards that may hold packet identifiers of its QoS 2 publishes.
+        /// Shards that may hold packet identifiers of the session's QoS 2 publishes.
         touched: ShardSet,
     },
-    /// `sessions_max` is reached.
+    /// The attach was rejected because `sessions_max` is reached.
     SessionsFull,
     /// The message was accepted.
     Accepted {
-        /// Whether a session here gets it.
+        /// Whether the message matched a session on this shard, or was queued for a gateway's clean
+        /// sessions.
         matched: bool,
     },
-    /// The packet identifier is in use: the publish is a repetition, without effect.
+    /// The packet identifier is in use, so the publish is a retransmission and has no effect.
     /// \[MQTT-4.3.3-10\]
     Duplicate,
     /// A limit on retained messages is reached. The message was refused.
     RetainedFull,
-    /// The answer to PUBREL, and to the question whether a publish was taken.
+    /// The result of `Op::Release` (PUBREL) or `Op::AskTaken`.
     Released {
-        /// Whether the identifier was in use.
+        /// Whether the packet identifier was in use.
         known: bool,
     },
-    /// The answers to SUBSCRIBE, in order.
+    /// The result for each filter of a SUBSCRIBE, in order.
     Subscribed(Vec<Result<QoS, ReasonCode>>),
-    /// Whether each subscription existed, in order.
+    /// For each filter of an UNSUBSCRIBE, whether the subscription existed.
     Unsubscribed(Vec<bool>),
-    /// It was applied.
+    /// The entry was applied and has no further result.
     Applied,
     /// The request is not the next one in its stream. Nothing changed.
     OutOfTurn {
-        /// The next number.
+        /// The next sequence number that the shard expects.
         expected: u64,
     },
-    /// The producer was dropped, or is unknown and does not begin with this request, or may not ask
-    /// for this. Nothing changed.
+    /// The producer was dropped, or is unknown and this is not its first request, or may not
+    /// request this operation. Nothing changed.
     UnknownProducer,
-    /// The request was applied before, and its producer has confirmed the answer.
+    /// The request is a duplicate whose response the producer has already confirmed.
     AnsweredBefore,
-    /// The session may publish QoS 2 to the shard it asked for.
+    /// The session may now publish QoS 2 messages to the requested shard.
     Touched,
-    /// The gateway hears the filter.
+    /// The gateway is now subscribed to the filter.
     Hearing {
-        /// The position of its hub's queue from which on it does. Retained messages that it asked
-        /// for come before that, with its tag.
+        /// The hub queue position at which the subscription takes effect. Any requested retained
+        /// messages precede it, and carry the request's tag.
         from: Position,
     },
-    /// The session has changed since the gateway asked. Nothing changed.
+    /// The attach's precondition failed, so the gateway must retry. Nothing changed.
     AttachedSince {
-        /// Its last attachment.
+        /// The session's latest attachment; `None` if there is no session.
         last: Option<Attachment>,
     },
     /// The session belongs to another user. Nothing changed.
     NotOwner {
-        /// That user.
+        /// The session's owner.
         owner: Owner,
     },
 }
 
-/// The answer to a request of a numbered stream, as it is kept until the producer has it.
+/// The response to a sequenced request, cached until the producer confirms receiving it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Answered {
-    /// The answer.
+    /// The result of the request.
     pub verdict: Verdict,
-    /// It may be sent when these shards have confirmed the outbox up to these numbers.
+    /// The response may be sent only after each of these shards has confirmed its outbox up to the
+    /// given sequence number.
     pub awaits: Vec<(ShardId, u64)>,
 }
 
-/// What a connected client should notice of an entry.
+/// A side effect of applying an entry, for the caller to act on.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// A message has taken effect. Connected clean sessions that match get it.
+    /// A message was published, and must be delivered to the matching connected clean sessions.
     Live {
         /// The message.
         message: Rc<Message>,
-        /// For QoS 0: the gateways whose clean sessions heard it when it took effect. Messages of
-        /// higher QoS are in their queues.
+        /// For QoS 0, the gateways with matching clean sessions when the message was applied. Empty
+        /// for higher QoS, which goes through the hub queues.
         hearers: Vec<GatewayId>,
     },
-    /// A durable session has something new in its queue.
+    /// A session's queue has new messages.
     Ready(Incarnation),
-    /// QoS 0 for a session that is held here. It is lost if the session is not connected.
+    /// A QoS 0 delivery to a session subscribed on this shard. It is lost if the session is not
+    /// connected.
     Volatile {
         /// The session.
         session: Incarnation,
@@ -122,46 +125,47 @@ pub enum Effect {
     Evicted {
         /// The old attachment.
         session: Attachment,
-        /// Its gateway.
+        /// The gateway of the old connection.
         gateway: GatewayId,
     },
     /// A session ended.
     Ended {
         /// The session.
         session: Incarnation,
-        /// Its client.
+        /// The client identifier.
         client_id: ByteString,
         /// The reason.
         why: SessionEnd,
     },
     /// A will was published.
     WillSent {
-        /// The client.
+        /// The client identifier.
         client_id: ByteString,
     },
-    /// A message does not reach a session.
+    /// A message was dropped.
     Dropped {
-        /// The client. `None` if the message reached nobody.
+        /// The subscriber that misses the message. `None` if the drop is not specific to one
+        /// session.
         client_id: Option<ByteString>,
         /// The message.
         message: Rc<Message>,
         /// The reason.
         reason: DropReason,
     },
-    /// From here on this attachment may read its session's queue.
+    /// This connection may now read its session's queue.
     Bound(Attachment),
-    /// This attachment may no longer read it.
+    /// This connection may no longer read its session's queue.
     Unbound {
-        /// The attachment.
+        /// The session and the connection.
         session: Attachment,
-        /// Its gateway.
+        /// The connection's gateway.
         gateway: GatewayId,
     },
-    /// There is something new in the queue of a gateway's hub.
+    /// A gateway's hub queue has new messages.
     HubReady(GatewayId),
-    /// There is something new in the outbox for this shard.
+    /// The outbox for another shard has new operations.
     Forward {
-        /// The receiver.
+        /// The receiving shard.
         to: ShardId,
     },
 }

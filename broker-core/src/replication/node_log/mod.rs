@@ -1,8 +1,8 @@
-//! The log of a node of a cluster: one write-ahead log for all its groups, so that one sync covers
-//! all of a turn.
+//! The write-ahead log (WAL) of a cluster node. All Raft groups on the node share it, so that one
+//! fsync covers a whole event-loop turn.
 //!
-//! A record is the turn of one group, or about the node itself. What a record means does not depend
-//! on the records of other groups. The bytes are in `docs/wal-format.md`.
+//! A record holds either an update of one group or node-wide metadata. Its meaning does not depend
+//! on the records of other groups. The format is specified in `docs/wal-format.md`.
 
 mod past;
 mod record;
@@ -26,15 +26,15 @@ use snapshot::NodeRecord;
 pub use snapshot::NodeSnapshot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The records of a node: what is to be written, what is being written, and what is on disk.
+/// A node's WAL. Tracks which records are buffered, in flight and synced.
 #[derive(Debug)]
 pub struct NodeLog {
     life: u64,
     directory: Option<Directory>,
-    /// What replicas that were given up had said in elections.
+    /// The hard state of replicas that were removed from this node.
     given_up: BTreeMap<ShardId, HardState>,
     folder: Option<u64>,
-    /// Members, as they introduced themselves last.
+    /// The latest introduction (data directory and process identity) received from each member.
     met: BTreeMap<NodeId, Introduction>,
     /// The offset of the node's wall clock from the time of each shard.
     clocks: BTreeMap<ShardId, ClockOffset>,
@@ -42,23 +42,23 @@ pub struct NodeLog {
     durable: Lsn,
     unwritten: Vec<Record>,
     unwritten_bytes: u64,
-    /// Whose records are in `unwritten`.
+    /// The groups with records in `unwritten`.
     groups: BTreeSet<ShardId>,
     writes: VecDeque<Writing>,
     next_write: WriteId,
     log_bytes: u64,
-    /// When the last write that is on disk was handed out, or the log was opened.
+    /// When the most recently synced write was submitted; initially, when the log was opened.
     durable_since: Instant,
 }
 
-/// What was found on a node's disk.
+/// The state recovered from a node's disk.
 #[derive(Debug)]
 pub struct Opened {
-    /// The log, to go on with.
+    /// The log, ready for appending.
     pub log: NodeLog,
-    /// The replicas that are in it.
+    /// The recovered replicas, by shard.
     pub replicas: BTreeMap<ShardId, Replica>,
-    /// The directory as the node knew it; `None` if it never started.
+    /// The last recorded cluster directory; `None` on the node's first start.
     pub directory: Option<Directory>,
 }
 
@@ -71,15 +71,15 @@ struct Writing {
 }
 
 impl NodeLog {
-    /// Opens the log that was found on disk.
+    /// Opens the log from the recovered snapshot and records.
     ///
     /// # Errors
-    /// Says what cannot be read, and what to do.
+    /// If the snapshot or a record cannot be decoded, or the records are inconsistent.
     pub fn open(recovered: &Recovered, now: Instant) -> Result<Opened, NodeLogError> {
         NodeLog::open_as(Level::NEWEST, recovered, now)
     }
 
-    /// Opens the log as a program does whose newest level is `program`.
+    /// Opens the log as a binary whose highest feature level is `program` would.
     ///
     /// # Errors
     /// As [`NodeLog::open`].
@@ -105,27 +105,29 @@ impl NodeLog {
         Ok(Opened { log, replicas: found.replicas, directory: found.directory })
     }
 
-    /// The node's life: how often a process has begun with this data folder. 0 before the first.
+    /// The node's boot epoch: the number of process starts with this data directory. 0 before the
+    /// first start.
     pub fn life(&self) -> u64 {
         self.life
     }
 
-    /// Writes a record that changes nothing.
+    /// Appends a no-op record, which repeats the current boot epoch.
     pub fn repeat_life(&mut self) -> Lsn {
         self.push(&Body::Life(self.life))
     }
 
-    /// Begins the next life. It is to be used only when the record that is returned is on disk: see
-    /// [`NodeLog::durable`].
+    /// Increments the boot epoch. The new epoch must not be used until the returned record is
+    /// synced: see [`NodeLog::durable`].
     ///
     /// # Panics
-    /// If there were 2^64 lives.
+    /// If the boot epoch overflows.
     pub fn begin_life(&mut self) -> Lsn {
         self.life = self.life.checked_add(1).expect("fewer than 2^64 lives");
         self.push(&Body::Life(self.life))
     }
 
-    /// What was recorded since the last call; `now` is the time of the turn that ends.
+    /// Takes the records appended since the last call as one write. `now` is the time of the
+    /// current event-loop turn.
     pub fn take_write(&mut self, now: Instant) -> Option<Write> {
         if self.unwritten.is_empty() {
             return None;
@@ -139,12 +141,12 @@ impl NodeLog {
             groups: std::mem::take(&mut self.groups),
         });
         self.unwritten_bytes = 0;
-        // Whatever a group records, it has something to say that waits for the sync.
+        // Always urgent: a group that appends a record has Raft messages waiting for the fsync.
         Some(Write { id, records: std::mem::take(&mut self.unwritten), urgent: true })
     }
 
-    /// A write, and all before it, is on disk. These groups may have been waiting for it: they are
-    /// to be advanced.
+    /// Notes that `write` and all earlier writes are synced. Returns the groups with records in
+    /// those writes, which the caller must advance.
     pub fn persisted(&mut self, write: WriteId) -> BTreeSet<ShardId> {
         let mut groups = BTreeSet::new();
         while let Some(mut writing) = self.writes.pop_front_if(|writing| writing.id <= write) {
@@ -154,18 +156,18 @@ impl NodeLog {
         groups
     }
 
-    /// All records up to this one are on disk.
+    /// The LSN up to which all records are synced.
     pub fn durable(&self) -> Lsn {
         self.durable
     }
 
-    /// Since when nothing that was written has come to be on disk; `None` if nothing is being
-    /// written.
+    /// The time since which the disk has made no progress, measured from the submission of the last
+    /// synced write. `None` if no write is in flight.
     pub fn stalled_since(&self) -> Option<Instant> {
         (!self.writes.is_empty()).then_some(self.durable_since)
     }
 
-    /// Whether everything recorded is on disk.
+    /// Whether all appended records are synced.
     pub fn is_idle(&self) -> bool {
         self.unwritten.is_empty() && self.writes.is_empty()
     }
@@ -180,18 +182,18 @@ impl NodeLog {
         self.unwritten_bytes
     }
 
-    /// The snapshot of the node: `replicas` are all that it has, each as it is now. A group that is
-    /// left out is forgotten when the records before it go.
+    /// Builds a snapshot of the node. `replicas` must hold the current state of all its replicas:
+    /// an omitted group is lost when the WAL is compacted.
     ///
     /// # Panics
-    /// If something was recorded since the last [`NodeLog::take_write`]: the snapshot holds the
-    /// effect of it, and would be stored before it.
+    /// If a record was appended since the last [`NodeLog::take_write`]. The snapshot would include
+    /// that record's effect but be stored before it.
     pub fn snapshot(&mut self, replicas: BTreeMap<ShardId, Replica>) -> Snapshot {
         self.begin_snapshot(replicas).complete([])
     }
 
-    /// The same, but machines may be missing: [`NodeSnapshot::complete`] takes them later. They are to
-    /// be as they are now.
+    /// Begins a snapshot of the node whose shard snapshots may be supplied later, through
+    /// [`NodeSnapshot::complete`]. They must reflect the state at the time of this call.
     ///
     /// # Panics
     /// As [`NodeLog::snapshot`].
@@ -204,7 +206,7 @@ impl NodeLog {
         NodeSnapshot { upto: self.last, held }
     }
 
-    /// The number of the data folder; `minted`, and on record, if it has none.
+    /// Returns the ID of the data directory. If there is none yet, records `minted` as the ID.
     pub fn folder(&mut self, minted: u64) -> u64 {
         if self.folder.is_none() {
             self.folder = Some(minted);
@@ -213,10 +215,11 @@ impl NodeLog {
         self.folder.unwrap_or(minted)
     }
 
-    /// Judges who says that it is `member`, and records it.
+    /// Validates the introduction of a peer that claims to be `member` against its previous one,
+    /// and records it.
     ///
     /// # Errors
-    /// Says why it cannot be the member; nothing was recorded then.
+    /// If the peer cannot be that member. Nothing is recorded in that case.
     pub fn meet(&mut self, member: NodeId, as_whom: Introduction) -> Result<(), Stranger> {
         let known = self.met.get(&member);
         known.map_or(Ok(()), |known| as_whom.follows(known))?;
@@ -244,19 +247,19 @@ impl NodeLog {
         self.push(&Body::Met { member: IDENTITY_SLOT, as_whom });
     }
 
-    /// The offset of this node's wall clock from the time of each shard, as last recorded. What is
-    /// not there is 0.
+    /// The last recorded offset of this node's wall clock from the time of each shard. A missing
+    /// shard has offset 0.
     pub fn clocks(&self) -> &BTreeMap<ShardId, ClockOffset> {
         &self.clocks
     }
 
-    /// Records these offsets in the place of those before.
+    /// Records the clock offsets, replacing all previous ones.
     pub fn set_clocks(&mut self, clocks: BTreeMap<ShardId, ClockOffset>) {
         self.push(&Body::Clocks(clocks.clone()));
         self.clocks = clocks;
     }
 
-    /// Records what this node knows of the cluster now.
+    /// Records this node's current copy of the cluster directory.
     pub fn directory(&mut self, directory: &Directory) {
         self.directory = Some(directory.clone());
         self.push(&match directory.level() {
@@ -265,25 +268,25 @@ impl NodeLog {
         });
     }
 
-    /// Records that the group has no replica on this node any more, which had said `hard` in
-    /// elections.
+    /// Records the removal of this node's replica of `group`. Its hard state `hard` is kept, so
+    /// that a later replica cannot vote twice in a term.
     pub fn give_up(&mut self, group: ShardId, hard: HardState) {
         self.given_up.insert(group, hard);
         self.push(&Body::GivenUp { group });
     }
 
-    /// What a replica of the group that was given up had said in elections.
+    /// The hard state of this node's removed replica of `group`, or the default if there is none.
     pub fn voted(&self, group: ShardId) -> HardState {
         self.given_up.get(&group).copied().unwrap_or_default()
     }
 
-    /// Whether the group had a replica on this node, which was given up.
+    /// Whether this node's replica of `group` was removed and has not been recreated.
     pub fn has_given_up(&self, group: ShardId) -> bool {
         self.given_up.contains_key(&group)
     }
 
-    /// Records the turn of a group: its vote, if it changed, and its new entries, which replace
-    /// what it had from `first` on.
+    /// Records an update of a group: its hard state, if changed, and new entries, which replace its
+    /// log from `first` on.
     pub(super) fn turn(
         &mut self,
         group: ShardId,
@@ -304,7 +307,7 @@ impl NodeLog {
         self.last
     }
 
-    /// Records that a group goes on from `base` with this machine, and without entries.
+    /// Records that a group restarts from the snapshot `machine` at `base`, with an empty log.
     pub(super) fn base(&mut self, group: ShardId, base: &Base, machine: &[Bytes]) -> Lsn {
         self.groups.insert(group);
         self.given_up.remove(&group);

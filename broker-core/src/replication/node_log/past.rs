@@ -1,7 +1,7 @@
-//! What earlier versions wrote, and the first level still does.
+//! Legacy formats, written by earlier releases and by clusters at feature level 1.
 //!
-//! This file and `snapshot` import each other: an earlier form turns into today's, and whoever reads
-//! today's has to try the earlier one.
+//! This module and `snapshot` import each other: the legacy format converts into the current one,
+//! and the snapshot decoder must handle both.
 
 use super::snapshot::{Contents, SnapshotGroup};
 use crate::base::ids::{NodeId, ShardId};
@@ -10,7 +10,7 @@ use crate::replication::replica::HardState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The first chunk of a node's snapshot in version 7.
+/// The header chunk of a node snapshot in format version 7.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Contents7 {
     pub(super) life: u64,

@@ -1,4 +1,4 @@
-//! The bodies of a node's records: a version byte, then a [`Body`] in postcard.
+//! The WAL record format of a cluster node: a version byte, then a postcard-encoded [`Body`].
 
 use crate::base::format::{self, Unreadable, Versions};
 use crate::base::ids::{Index, Lsn, NodeId, ShardId};
@@ -13,47 +13,47 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The versions of [`Body`] and of the node's snapshots. None of them is a version of the records
-/// of a node that holds everything itself: by that one is told from the other.
+/// The format versions of [`Body`] and of node snapshots. They are disjoint from the record
+/// versions of a standalone node, so that the two kinds of log can be distinguished.
 pub(super) const VERSIONS: Versions = Versions(&[(7, Level::FIRST), (9, Level::OWNED_SESSIONS)]);
 
-/// What a record says. The order of variants is part of the format: new ones go to the end, and
-/// belong to a level.
+/// The content of a WAL record. The variant order is part of the format: add new variants at the
+/// end, and assign them a feature level.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Body {
-    /// The node began this life.
+    /// The node started with this boot epoch.
     Life(u64),
-    /// The turn of one group.
+    /// An update of one group's hard state and log.
     Turn {
         group: ShardId,
-        /// If it changed.
+        /// `None` if unchanged.
         hard: Option<HardState>,
-        /// The index of the first of `entries`, which replace whatever there was from it on.
+        /// The index of the first of `entries`, which replace the log from that index on.
         first: Index,
         entries: Vec<LogEntry>,
     },
-    /// A piece of a machine that a group was sent.
+    /// One piece of a group's snapshot.
     Machine { group: ShardId, piece: Bytes },
-    /// The group goes on from here: with the machine of the last `pieces` records of that kind, and
-    /// without entries.
+    /// The group restarts with an empty log, from the snapshot in its last `pieces` `Machine`
+    /// records.
     Base { group: ShardId, base: Base, pieces: u32 },
-    /// The group has no replica on this node any more. What it said in elections is not forgotten.
+    /// The group's replica was removed from this node. Its hard state is kept.
     GivenUp { group: ShardId },
-    /// The cluster's directory, as far as this node knows it, while it is of the first level.
+    /// This node's copy of the cluster directory, in the format of feature level 1.
     Directory(Directory),
-    /// The number of this folder, minted when it was first used.
+    /// The ID of this data directory, generated on first use.
     Folder(u64),
-    /// A member as it introduced itself.
+    /// The introduction received from a member.
     Met { member: NodeId, as_whom: Introduction },
-    /// The cluster's directory, in the form that [`Directory::encode`] gives it.
+    /// The cluster directory, encoded by [`Directory::encode`].
     Cluster(Bytes),
-    /// The offset of this node's wall clock from the time of each shard that it holds. All of them:
-    /// earlier ones do not count.
+    /// The offset of this node's wall clock from the time of each shard that it hosts. Replaces all
+    /// earlier offsets.
     Clocks(BTreeMap<ShardId, ClockOffset>),
 }
 
 impl Body {
-    /// The level that a program must have to read it.
+    /// The feature level required to read this record.
     fn level(&self) -> Level {
         match self {
             Body::Cluster(_) | Body::Clocks(_) => Level::OWNED_SESSIONS,
@@ -72,10 +72,10 @@ impl Body {
         format::encode(VERSIONS.of(self.level()), self)
     }
 
-    /// The body of `record`, as a program reads it whose newest level is `program`.
+    /// Decodes the body of `record`, as a binary whose highest feature level is `program` would.
     ///
     /// # Errors
-    /// Says what is wrong with the record.
+    /// If the record has an unsupported version or is malformed.
     pub(super) fn decode(program: Level, record: &Record) -> Result<Body, NodeLogError> {
         let malformed = NodeLogError::Malformed(record.lsn);
         match record.body.split_first() {
@@ -88,31 +88,31 @@ impl Body {
     }
 }
 
-/// A node's log or snapshot that cannot be read.
+/// An error reading a node's WAL or snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeLogError {
-    /// A record has a version that this program does not read.
+    /// A record has a format version that this binary does not support.
     Version(Lsn, u8),
-    /// A record's bytes are not what they should be, although the checksum of the log is right.
+    /// A record has a valid checksum, but its body cannot be decoded.
     Malformed(Lsn),
-    /// Entries of a group are missing before those of this record.
+    /// A record's entries are not contiguous with the log of their group.
     Gap {
-        /// The record.
+        /// The LSN of the record.
         lsn: Lsn,
-        /// The group.
+        /// The affected group.
         group: ShardId,
-        /// The index its entries go on with.
+        /// The next index of the group's log.
         expected: Index,
-        /// The index that the record has.
+        /// The index of the record's first entry.
         found: Index,
     },
-    /// A record is for a group of which nothing was said before.
+    /// A record refers to a group that neither the snapshot nor an earlier record created.
     UnknownGroup(Lsn, ShardId),
-    /// The snapshot has a version that this program does not read.
+    /// The snapshot has a format version that this binary does not support.
     SnapshotVersion(u8),
-    /// The snapshot's bytes are not what they should be.
+    /// The snapshot cannot be decoded.
     SnapshotMalformed,
-    /// The cluster's directory, in a record or in the snapshot, cannot be read.
+    /// The cluster directory in a record or in the snapshot cannot be decoded.
     Directory(Unreadable),
 }
 

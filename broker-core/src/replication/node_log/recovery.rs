@@ -1,4 +1,4 @@
-//! What a node finds on its disk when it starts.
+//! Recovery of a node's state from its snapshot and WAL at startup.
 
 use super::record::{Body, NodeLogError};
 use super::snapshot;
@@ -11,34 +11,34 @@ use crate::replication::replica::{HardState, Replica};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// No node has begun so many lives: there are always others to come.
+/// Upper bound on a stored boot epoch, so that incrementing it cannot overflow.
 const LIFE_MAX: u64 = u64::MAX / 2;
 
-/// What was on a node's disk.
+/// The state recovered from a node's disk.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct FoundOnDisk {
-    /// The last life that the node began, 0 if it is its first start.
+    /// The last recorded boot epoch; 0 on the first start.
     pub(super) life: u64,
-    /// Its replicas.
+    /// The node's replicas, by shard.
     pub(super) replicas: BTreeMap<ShardId, Replica>,
-    /// What replicas that were given up had said in elections.
+    /// The hard state of replicas that were removed from this node.
     pub(super) given_up: BTreeMap<ShardId, HardState>,
-    /// The directory as it knew it, `None` before the first start.
+    /// The last recorded cluster directory; `None` on the first start.
     pub(super) directory: Option<Directory>,
-    /// The number of the folder, `None` before the first start.
+    /// The ID of the data directory; `None` on the first start.
     pub(super) folder: Option<u64>,
-    /// Members, as they introduced themselves last.
+    /// The latest introduction (data directory and process identity) received from each member.
     pub(super) met: BTreeMap<NodeId, Introduction>,
-    /// The offsets of the wall clock.
+    /// The offset of the node's wall clock from the time of each shard.
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
-    /// The last record.
+    /// The LSN of the last record.
     pub(super) last: Lsn,
     /// Bytes of records after the snapshot.
     pub(super) log_bytes: u64,
 }
 
-/// Reads the snapshot, and then what the records after it changed, as a program does whose newest
-/// level is `program`.
+/// Loads the snapshot and replays the records after it, as a binary whose highest feature level is
+/// `program` would.
 pub(super) fn read(program: Level, recovered: &Recovered) -> Result<FoundOnDisk, NodeLogError> {
     let mut found = FoundOnDisk::default();
     if let Some(snapshot) = &recovered.snapshot {
@@ -52,8 +52,8 @@ pub(super) fn read(program: Level, recovered: &Recovered) -> Result<FoundOnDisk,
         found.clocks = held.clocks;
         found.last = snapshot.upto;
     }
-    // Pieces of machines without the record that ends them: they came before a crash, and may be
-    // followed by others.
+    // Snapshot pieces whose `Base` record has not been read yet. A crash can leave an incomplete
+    // snapshot, followed by the pieces of a later one.
     let mut pieces: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
     for record in &recovered.records {
         match Body::decode(program, record)? {
@@ -68,7 +68,8 @@ pub(super) fn read(program: Level, recovered: &Recovered) -> Result<FoundOnDisk,
                     .map(|begin| all.split_off(begin))
                     .ok_or(NodeLogError::Malformed(record.lsn))?;
                 let mut replica = Replica::at(base, machine);
-                // The term of the base is at least known of, even if the record of that is lost.
+                // Keep the previous hard state, unless the snapshot's term is higher: the record of
+                // that term may be lost.
                 let before = found.given_up.remove(&group);
                 let before = found.replicas.get(&group).map(|old| old.hard).or(before);
                 if let Some(hard) = before.filter(|hard| hard.term >= replica.hard.term) {
@@ -111,8 +112,9 @@ pub(super) fn read(program: Level, recovered: &Recovered) -> Result<FoundOnDisk,
     Ok(found)
 }
 
-/// A turn of many entries is several records, of which the first tells what is committed; after a
-/// power loss the later ones may be missing. Nothing was said to anybody that depends on them.
+/// Clamps the commit index to the recovered log. A large append spans several records, the first of
+/// which holds the commit index, and a power loss can drop the later ones. No message that depends
+/// on them has been sent.
 fn bound_commit(replica: &mut Replica) {
     let bounds: (Index, Index) = (replica.base.index, replica.last());
     replica.hard.commit = replica.hard.commit.clamp(bounds.0, bounds.1);

@@ -1,5 +1,5 @@
-//! The snapshot of a node: a chunk that tells what follows, then for each group the chunks of its
-//! machine as they are, and its entries.
+//! The snapshot format of a node: a header chunk, then for each group the unmodified chunks of its
+//! state machine snapshot, followed by its log entries.
 
 use super::past::Contents7;
 use super::record::{NodeLogError, VERSIONS};
@@ -14,12 +14,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The first chunk, after a version byte. While the cluster is of the first level, [`Contents7`]
-/// takes its place.
+/// The header chunk, after a version byte. Clusters at feature level 1 use [`Contents7`] instead.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Contents {
     pub(super) life: u64,
-    /// In the form that [`Directory::encode`] gives it.
+    /// The cluster directory, encoded by [`Directory::encode`].
     pub(super) directory: Option<Bytes>,
     pub(super) given_up: BTreeMap<ShardId, HardState>,
     pub(super) folder: Option<u64>,
@@ -28,7 +27,7 @@ pub(super) struct Contents {
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
 }
 
-/// What a node has on record, but for what is on its way.
+/// The persistent state of a node, as stored in its snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct NodeRecord {
     pub(super) life: u64,
@@ -40,7 +39,7 @@ pub(super) struct NodeRecord {
     pub(super) replicas: BTreeMap<ShardId, Replica>,
 }
 
-/// A snapshot of a node whose machines are still being encoded.
+/// A node snapshot whose shard states are still being encoded.
 #[derive(Debug)]
 pub struct NodeSnapshot {
     pub(super) upto: Lsn,
@@ -48,12 +47,12 @@ pub struct NodeSnapshot {
 }
 
 impl NodeSnapshot {
-    /// The last record whose effect it holds.
+    /// The last WAL record covered by the snapshot.
     pub fn upto(&self) -> Lsn {
         self.upto
     }
 
-    /// The whole snapshot, with the machines that were missing.
+    /// Adds the missing shard states and encodes the complete snapshot.
     pub fn complete(mut self, machines: impl IntoIterator<Item = (ShardId, Vec<Bytes>)>) -> Snapshot {
         for (group, machine) in machines {
             if let Some(replica) = self.held.replicas.get_mut(&group) {
@@ -69,17 +68,17 @@ pub(super) struct SnapshotGroup {
     group: ShardId,
     hard: HardState,
     base: Base,
-    /// How many chunks of machine follow, and then how many of entries.
+    /// The number of state machine chunks. They are followed by `entries` chunks of log entries.
     machine: u32,
     entries: u32,
 }
 
-/// The node's state as chunks.
+/// Encodes the node's state as chunks.
 pub(super) fn encode(held: NodeRecord) -> Vec<Bytes> {
     let NodeRecord { life, directory, given_up, folder, met, clocks, replicas } = held;
     let level = directory.as_ref().map_or(Level::FIRST, Directory::level);
     let mut groups = Vec::new();
-    // The first chunk comes first and is known last.
+    // Reserve a slot for the header, which can only be built after all groups.
     let mut chunks = vec![Bytes::new()];
     for (group, replica) in replicas {
         let entries: Vec<Bytes> =
@@ -104,7 +103,7 @@ pub(super) fn encode(held: NodeRecord) -> Vec<Bytes> {
     chunks
 }
 
-/// What was encoded as `chunks`, as a program reads it whose newest level is `program`.
+/// Decodes a node snapshot, as a binary whose highest feature level is `program` would.
 pub(super) fn decode(program: Level, chunks: &[Bytes]) -> Result<NodeRecord, NodeLogError> {
     let (first, rest) = chunks.split_first().ok_or(NodeLogError::SnapshotMalformed)?;
     let contents: Option<Contents> = match first.split_first() {

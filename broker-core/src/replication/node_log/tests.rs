@@ -30,7 +30,7 @@ fn hard(term: u64, commit: u64) -> HardState {
     HardState { term: Term(term), vote: Some(NodeId(1)), commit: Index(commit) }
 }
 
-/// The log and all records of it.
+/// A log together with the simulated disk that holds its records.
 struct Written {
     log: NodeLog,
     disk: Recovered,
@@ -63,7 +63,7 @@ fn what_groups_recorded_is_found_again() {
     written.log.base(ShardId(4), &base(), &[Bytes::from_static(b"machine")]);
     written.log.turn(GROUP, Some(hard(2, 1)), Index(2), &[entry(2, "a"), entry(2, "b"), entry(2, "c")]);
     written.store();
-    // A new leader's entries take the place of what was not committed.
+    // A new leader's entries overwrite the uncommitted ones.
     written.log.turn(GROUP, Some(hard(5, 2)), Index(3), &[entry(5, "B")]);
     written.store();
     let (log, replicas) = written.read().expect("it can be read");
@@ -222,12 +222,12 @@ fn a_replica_that_was_given_up_leaves_what_it_had_promised() {
     let Opened { log, replicas, directory: found } = reopen(&written.disk);
     assert_eq!((replicas.len(), found), (0, Some(directory.clone())));
     assert_eq!((log.has_given_up(GROUP), log.voted(GROUP)), (true, hard(5, 1)));
-    // The same out of a snapshot.
+    // The vote is also recovered from a snapshot.
     let snapshot = written.log.snapshot(BTreeMap::new());
     let disk = Recovered { snapshot: Some(snapshot), ..Recovered::default() };
     let Opened { mut log, directory: found, .. } = reopen(&disk);
     assert_eq!((log.voted(GROUP), found), (hard(5, 1), Some(directory)));
-    // It comes back without entries, and with its vote.
+    // A recreated replica has no entries, but keeps its vote.
     log.base(GROUP, &Base::of_joining(), &[]);
     assert!(!log.has_given_up(GROUP));
     let records = log.take_write(Instant::ZERO).expect("something was recorded").records;

@@ -1,8 +1,8 @@
-//! Whether what another replica says can be true.
+//! Validation of Raft messages from other replicas.
 //!
-//! The crate takes messages of members for granted, and panics where they contradict what it knows.
-//! A member that has lost what it had acknowledged, or is not what it says, must not end this node:
-//! what cannot be true is refused before.
+//! raft-rs trusts its peers and panics on messages that contradict its state. A member that has
+//! lost acknowledged entries, or is not the node it claims to be, must not crash this node, so such
+//! messages are rejected before raft-rs sees them.
 
 use super::ids::node_of;
 use super::tail::GroupLog;
@@ -13,25 +13,25 @@ use crate::base::level::Level;
 use raft::{RawNode, StateRole};
 use std::fmt;
 
-/// A message that was refused. The group is as it was before.
+/// The reason why a Raft message was rejected. The replica's term, vote and log are unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepError {
-    /// It has a version that this program does not know.
+    /// The message has a format version that this binary does not support.
     Version(u8),
-    /// It is of a cluster that uses a level which this program does not know.
+    /// The message requires a feature level that this binary does not support.
     Level(Level),
-    /// Its bytes are not what they should be.
+    /// The message cannot be decoded.
     Malformed,
-    /// It comes from this node itself.
+    /// The sender is this node itself.
     Own,
-    /// It contradicts itself or what is known.
+    /// The message is inconsistent in itself, or contradicts this replica's state.
     Impossible(&'static str),
-    /// The leader counts on entries that this replica has acknowledged, and that are gone: its disk
-    /// lost them. It must not go on as the member it was.
+    /// The leader relies on entries that this replica acknowledged but has since lost from its
+    /// disk. The replica must not continue under the same member identity.
     LostEntries {
-        /// The last entry that it has.
+        /// The last index in this replica's log.
         last: Index,
-        /// An entry that it had.
+        /// A higher index that this replica had acknowledged.
         had: Index,
     },
     /// The leader has committed other entries than this replica, so data directories were rolled back.
@@ -73,7 +73,7 @@ impl From<Unreadable> for StepError {
     }
 }
 
-/// Checks `wire` against what the replica `raw` knows.
+/// Validates the message `wire` against the state of the replica `raw`.
 pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepError> {
     let term = term_of(wire);
     require((1..=COUNTER_MAX).contains(&term.0), "its term is none")?;
@@ -91,7 +91,7 @@ pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepErro
             require(before <= term, "it follows an entry of a later term")
         }
         Wire::Appended { index, refused, .. } => {
-            // What an earlier leader was told is not this one's business, nor what a later one is.
+            // Only a response to this leader in its current term can be checked against its log.
             let concerns = raw.raft.state == StateRole::Leader && term.0 == raw.raft.term;
             let hint = refused.map_or(0, |place| place.index.0);
             require(!concerns || (index.0 <= last && hint <= last), "it has entries that its leader has not")
@@ -121,7 +121,7 @@ pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepErro
     }
 }
 
-/// The term in which `wire` was said, or for which it asks.
+/// The term of a message: the sender's term, or for a pre-vote the proposed term.
 pub(super) fn term_of(wire: &Wire) -> Term {
     match wire {
         Wire::Append { term, .. }

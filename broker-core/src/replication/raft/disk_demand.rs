@@ -8,14 +8,14 @@ use crate::base::ids::{Index, NodeId};
 use crate::replication::replica::LogEntry;
 use raft::ProgressState;
 
-/// The positions of [`Wire::Append`] and [`Wire::Piece`] among the variants.
+/// The variant indices of [`Wire::Append`] and [`Wire::Piece`] in the encoded message.
 const APPEND: u8 = 0;
 const PIECE: u8 = 7;
 
-/// What a follower has to write if it accepts a message.
+/// The data that a follower must write to disk if it accepts a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskDemand {
-    /// At most a vote.
+    /// No significant space: at most a hard state update.
     Nothing,
     /// The entries in the message. An empty append counts too: answering it would make the leader
     /// send all missing entries again.
@@ -25,7 +25,8 @@ pub(crate) enum DiskDemand {
 }
 
 impl DiskDemand {
-    /// The demand of an encoded message. Pieces of snapshots are assumed to have `piece_bytes`.
+    /// Estimates the disk space that an encoded message needs, assuming snapshot pieces of
+    /// `piece_bytes`.
     pub(crate) fn of(message: &[u8], piece_bytes: usize) -> Self {
         // Decoding an append would copy all its entries.
         match message {
@@ -54,14 +55,15 @@ impl DiskDemand {
 }
 
 impl RaftGroup {
-    /// Compacts the log in memory past the position of `followers`, so that they get a snapshot.
-    /// Entries that other responsive followers lack, or that follow a snapshot in transit, are kept.
+    /// Compacts the in-memory log past the match index of `followers`, so that they are sent a
+    /// snapshot. Keeps entries that other responsive followers lack, or that follow a snapshot in
+    /// transit.
     pub(crate) fn compact_past(&mut self, followers: &[NodeId]) {
         if !self.is_leader() {
             return;
         }
         let ids: Vec<u64> = followers.iter().map(|follower| raft_id(*follower)).collect();
-        // They dropped the appends in flight.
+        // These followers have discarded the appends in flight, so switch them back to probing.
         for id in &ids {
             self.raw.report_unreachable(*id);
         }

@@ -1,4 +1,4 @@
-//! Replicas whose data directory was rolled back, for example to a copy.
+//! Handling of replicas whose data directory was rolled back, for example by restoring a backup.
 //!
 //! Raft assumes that an acknowledged entry stays on disk. A rollback breaks that in two ways:
 //!
@@ -20,12 +20,14 @@ use raft::{INVALID_ID, ProgressState, StateRole};
 pub(super) struct Conflict {
     /// The two logs differ at or before this index.
     pub(super) index: Index,
-    /// Whether the leader has committed its version. Without that, it may just be a deposed leader.
+    /// Whether the leader has committed its conflicting entry. If not, the sender may just be a
+    /// deposed leader.
     pub(super) is_committed: bool,
 }
 
 impl RaftGroup {
-    /// `peer` has restarted, so a leader verifies its log again before relying on it.
+    /// Resets the match index of `peer` after it has restarted, so that the leader probes its log
+    /// again.
     pub(crate) fn reset_progress(&mut self, peer: NodeId) {
         if !self.is_leader() {
             return;
@@ -63,14 +65,16 @@ impl RaftGroup {
         }
         let committed = Index(self.raw.raft.raft_log.committed);
         let (index, leader_commit) = match wire {
-            // The usual append continues the current term behind the committed log.
+            // Fast path: the append follows an entry of the leader's term that is above our commit
+            // index.
             Wire::Append { term, previous, .. } if previous.term == *term && previous.index > committed => {
                 return None;
             }
             Wire::Append { previous, commit, entries, .. } => {
                 let indices = (previous.index.0 + 1..).map(Index);
                 let places = indices.zip(entries).map(|(index, entry)| LogPlace { index, term: entry.term });
-                // Terms never fall, so no entry behind the committed log can be the first conflict.
+                // Terms never decrease, so an entry above our commit index cannot be the first
+                // conflict.
                 let overlap = places.take_while(|place| place.index <= committed);
                 let mut all = std::iter::once(*previous).chain(overlap);
                 (all.find(|place| self.contradicts(*place))?.index, *commit)
@@ -84,7 +88,7 @@ impl RaftGroup {
         Some(Conflict { index, is_committed: leader_commit >= index })
     }
 
-    /// Whether a log with an entry at `place` cannot have the committed entries of this replica.
+    /// Whether a log with an entry at `place` must conflict with this replica's committed entries.
     fn contradicts(&self, place: LogPlace) -> bool {
         let log = &self.raw.raft.raft_log;
         let (committed, committed_term) = log.commit_info();

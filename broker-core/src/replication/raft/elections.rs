@@ -1,4 +1,4 @@
-//! What passes with time: heartbeats, and when a replica campaigns.
+//! Tick-driven behaviour: heartbeats and election timing.
 
 use super::group::RaftGroup;
 use super::ids::{hard_state_of, node_of, raft_id};
@@ -8,25 +8,26 @@ use crate::base::ids::{NodeId, Term};
 use crate::base::rng::mix;
 use raft::{SnapshotStatus, StateRole};
 
-/// Ticks, four seconds, that a replica lets pass for others to lead if its node has little room:
-/// enough for two elections.
+/// Ticks (4 s) for which a replica that is low on disk space delays its campaign, so that another
+/// replica can win. Long enough for two elections.
 const RELUCTANT_TICKS: usize = 40;
 
-/// Ticks, at least, between the loss of the link to the leader and the first campaign: long enough
-/// for the other replicas to have lost theirs.
+/// Minimum ticks between losing the link to the leader and the first campaign. Long enough for the
+/// other replicas to notice the loss too.
 const ORPHANED_TICKS: usize = 1;
-/// Ticks between the campaigns of one replica and of the next: enough for an election.
+/// Ticks between the staggered campaigns of successive replicas. Long enough for one election.
 const TURN_TICKS: usize = 3;
 
 impl RaftGroup {
-    /// A [`TICK`](super::TICK) has passed.
+    /// Advances the Raft timers by one [`TICK`](super::TICK).
     pub fn tick(&mut self) {
         for to in self.sending.tick() {
             self.raw.report_snapshot(raft_id(to), SnapshotStatus::Failure);
         }
         let needed = !self.sending.is_empty();
         self.raw.mut_store().age_offer(needed);
-        // While a snapshot is installed, the entries with which it would campaign are not on disk.
+        // Do not campaign while installing a snapshot, because the log position to advertise is not
+        // synced yet.
         if self.is_installing() || self.is_quarantined {
             return;
         }
@@ -39,8 +40,8 @@ impl RaftGroup {
         self.raw.tick();
     }
 
-    /// Lets ticks pass at a follower that hears its leader. False if more hangs on them: then
-    /// [`RaftGroup::tick_in_step`] is to be called.
+    /// Fast path for ticks at a follower with a live leader: only advances the election timer. If
+    /// this returns false, the caller must call [`RaftGroup::tick_in_step`] instead.
     pub fn pass_quietly(&mut self, ticks: u32) -> bool {
         let is_quiet = !self.is_orphaned && self.held_back_ticks == 0 && !self.is_installing();
         let raft = &mut self.raw.raft;
@@ -52,11 +53,12 @@ impl RaftGroup {
         may_pass
     }
 
-    /// Leaves a leader's heartbeats to its node, which names all groups that it still leads in one frame
-    /// ([`RaftGroup::hear_again`]). That is enough while every follower is in `linked`, has every entry, and
-    /// knows that all are committed. False if the leader has something new to say. False also once a second,
-    /// because the leader must hear that a majority follows. Then [`RaftGroup::tick_in_step`] is to be
-    /// called.
+    /// Whether this leader's next heartbeat can be coalesced into the node-level frame that lists
+    /// all groups the node still leads (see [`RaftGroup::hear_again`]).
+    ///
+    /// That suffices while every follower is in `linked`, has every entry, and knows that all are
+    /// committed. Returns false if the leader has anything new to send, and once a second for the
+    /// quorum check. The caller must then call [`RaftGroup::tick_in_step`].
     pub fn leads_on(&mut self, linked: &[NodeId]) -> bool {
         if !self.is_leader() {
             return false;
@@ -77,21 +79,23 @@ impl RaftGroup {
         leads_on
     }
 
-    /// All other replicas, as a leader knows them.
+    /// All other replicas that the leader tracks, including learners.
     pub fn followers(&self) -> impl Iterator<Item = NodeId> {
         let known = self.raw.raft.prs().iter().filter_map(|(id, _)| node_of(*id));
         known.filter(|known| *known != self.node())
     }
 
-    /// `leader` still leads, and has nothing new to say.
+    /// Handles a coalesced heartbeat from `leader`: resets the election timer if that is the
+    /// current leader.
     pub fn hear_again(&mut self, leader: NodeId) {
         if matches!(self.role(), Role::Follower { leader: Some(known), .. } if known == leader) {
             self.raw.raft.election_elapsed = 0;
         }
     }
 
-    /// Ticks have passed on a node that has many groups. `beats` is true for every other tick. All that
-    /// lead take two ticks at once then, so that their heartbeats leave together.
+    /// Advances the timers in step with the other groups on this node. `beats` is true on every
+    /// second tick. Leaders tick only then, twice at once, so that all their heartbeats are sent
+    /// together.
     pub fn tick_in_step(&mut self, ticks: u32, beats: bool) {
         let ticks = if !self.is_leader() {
             ticks as usize
@@ -103,7 +107,8 @@ impl RaftGroup {
         (0..ticks).for_each(|_| self.tick());
     }
 
-    /// Whether nothing hangs on a single tick: it leads and does nothing else, or hears its leader.
+    /// Whether this replica can tolerate a delayed tick: it is a leader with no snapshot or
+    /// leadership transfer in progress, or a follower with a live leader.
     pub fn is_calm(&self) -> bool {
         match self.role() {
             Role::Leader { .. } => self.sending.is_empty() && self.handing_over_to().is_none(),
@@ -115,8 +120,8 @@ impl RaftGroup {
         }
     }
 
-    /// The crate draws it from the system's randomness at every change of state; this takes the
-    /// place of what it drew.
+    /// A deterministic election timeout in ticks. It overrides the one that raft-rs draws from
+    /// system randomness at every state change.
     pub(super) fn election_timeout(&self) -> usize {
         if self.reluctant || self.is_orphaned {
             return ELECTION_TICKS_END - 1;
@@ -129,8 +134,8 @@ impl RaftGroup {
         ELECTION_TICKS + usize::try_from(drawn % range).expect("below ten")
     }
 
-    /// Whether it lets a tick pass at which it might campaign, for others to be faster. It is out
-    /// of its leader's lease by then, and votes for them.
+    /// Whether a replica that avoids leadership should skip this tick, so that others campaign
+    /// first. Its leader lease has expired by then, so it still votes for them.
     pub(super) fn holds_back(&mut self) -> bool {
         let raft = &self.raw.raft;
         if !self.reluctant || self.is_leader() || raft.election_elapsed <= ELECTION_TICKS {
@@ -141,10 +146,10 @@ impl RaftGroup {
         self.held_back_ticks <= RELUCTANT_TICKS
     }
 
-    /// The link to `peer` is lost. If `peer` leads, its process has probably ended, and every replica
-    /// has lost its link within moments. So they campaign one after the other, without the silence
-    /// that an election otherwise needs. If the leader still runs, the others hear it, and refuse the
-    /// pre-vote.
+    /// Speeds up the election if `peer`, whose link is down, is the leader. Its process has
+    /// probably exited, and all replicas lose their links at about the same time. They therefore
+    /// campaign in a fixed, staggered order without waiting for the election timeout. If the leader
+    /// is still alive, the other replicas reject the pre-vote.
     pub(super) fn note_lost_leader(&mut self, peer: NodeId) {
         if self.role() != (Role::Follower { leader: Some(peer), term: Term(self.raw.raft.term) }) {
             return;
@@ -152,7 +157,8 @@ impl RaftGroup {
         let others = self.members().voters.iter().filter(|voter| **voter != peer);
         let (count, place) = (others.clone().count(), others.clone().position(|voter| *voter == self.node()));
         let Some(place) = place else { return };
-        // Each group begins with another one, so that the leads of a node are spread.
+        // Rotate the order per group, so that the failed node's leaderships spread over the other
+        // nodes.
         let turn = (place + usize::from(self.setup.group.0)) % count;
         let wait = ORPHANED_TICKS + turn * TURN_TICKS;
         let elapsed = (ELECTION_TICKS_END - 2).saturating_sub(wait).max(ELECTION_TICKS);
@@ -160,21 +166,22 @@ impl RaftGroup {
         self.is_orphaned = true;
     }
 
-    /// The leader wants this replica to lead.
+    /// Handles a leadership transfer to this replica (`MsgTimeoutNow`).
     pub(super) fn take_over(&mut self, from: NodeId, term: Term) {
-        // It would campaign with nothing, or with a log that is being replaced.
+        // A joining or installing replica must not campaign: its log is empty or being replaced.
         if !self.declines && !self.reluctant && !self.is_joining() && !self.is_installing() {
             let message = Wire::TakeOver { term }.into_raft(from, self.node()).expect("it is the crate's");
             self.raw.step(message).expect("a request to lead is taken");
         }
-        // The crate does not say that it does not campaign. If it does, this is a later term.
+        // raft-rs does not report whether it campaigned. A campaign raises the term, so an
+        // unchanged term means that it did not.
         if term.0 >= self.raw.raft.term {
             self.outbox.push((from, Wire::Declined { term }.encode()));
         }
     }
 
-    /// Whether it is a candidate in `term` whose log or vote for itself is not on disk, so that it
-    /// has asked nobody yet.
+    /// Whether this replica is a candidate in `term` whose log or own vote is not synced yet, so
+    /// that it cannot have sent any vote request.
     pub(super) fn cannot_have_campaigned(&self, term: Term) -> bool {
         let hard = hard_state_of(&self.raw.raft.hard_state());
         let on_disk = self.unsynced.is_empty() && (hard.term, hard.vote) == (self.hard.term, self.hard.vote);

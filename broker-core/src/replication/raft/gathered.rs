@@ -1,30 +1,30 @@
-//! Proposals that wait for the end of the turn.
+//! Proposals buffered until the end of the event-loop turn.
 
 use crate::base::ids::Term;
 use bytes::Bytes;
 use raft::eraftpb::Entry;
 
-/// What the crate counts for an entry beside its data, at most.
+/// Upper bound on the per-entry overhead that raft-rs counts in addition to the payload.
 const ENTRY_BYTES: usize = 32;
 
-/// Proposals that the crate does not know yet.
+/// Proposals not yet submitted to raft-rs.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
-    /// The term in which they were proposed.
+    /// The term in which the entries were proposed.
     term: Term,
     entries: Vec<Entry>,
     bytes: usize,
 }
 
 impl Gathered {
-    /// Forgets what was proposed in an earlier term.
+    /// Starts buffering for `term`, discarding the proposals of any other term.
     pub(super) fn begin(&mut self, term: Term) {
         if self.term != term {
             *self = Gathered { term, ..Gathered::default() };
         }
     }
 
-    /// Adds a proposal of the term that was begun last.
+    /// Buffers a proposal for the term last passed to `begin`.
     pub(super) fn add(&mut self, data: Bytes) {
         self.bytes += data.len();
         self.entries.push(Entry { data, ..Default::default() });
@@ -34,12 +34,13 @@ impl Gathered {
         self.entries.is_empty()
     }
 
-    /// How many bytes of data there are.
+    /// The total payload size of the buffered proposals.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Takes what was proposed in `term`, in runs of at most `bytes_max` or of one entry.
+    /// Takes the proposals of `term`, in batches of at most `bytes_max`. A larger entry forms its
+    /// own batch.
     pub(super) fn take(&mut self, term: Term, bytes_max: u64) -> Vec<Vec<Entry>> {
         let Gathered { term: proposed_in, entries, .. } = std::mem::take(self);
         let mut runs: Vec<Vec<Entry>> = Vec::new();

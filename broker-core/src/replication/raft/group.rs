@@ -1,12 +1,12 @@
-//! One replica of a shard's group: what is proposed, what is said to the others and when, what is
-//! committed.
+//! One replica of a shard's Raft group. Drives raft-rs: persists its state, sends its messages and
+//! returns committed entries.
 //!
-//! The order that everything hangs on, for each step that the crate takes:
+//! Safety depends on this order for each `Ready` that raft-rs produces:
 //!
 //! ```text
-//!   new entries, vote ──► node's log ──► sync ──► what a follower says
+//!   new entries, vote ──► node's WAL ──► fsync ─► a follower's responses
 //!        │                                 │
-//!        └─► a leader's appends, at once   └────► entries that are committed, and on disk here
+//!        └─► a leader's appends, at once   └────► apply entries that are committed and synced here
 //! ```
 
 use super::check::{self, StepError};
@@ -25,87 +25,94 @@ use raft::{RawNode, Ready, SnapshotStatus, StateRole};
 use std::collections::VecDeque;
 use std::fmt;
 
-/// A step of the crate whose records may not be on disk yet.
+/// A raft-rs `Ready` whose WAL records may not be synced yet.
 #[derive(Debug)]
 pub(super) struct Unsynced {
-    /// The crate's number for it.
+    /// The sequence number of the `Ready`.
     ready: u64,
-    /// The record that it needs, or that of the step before it.
+    /// The WAL record that must be synced: its own last record, or the group's previous one if it
+    /// wrote none.
     needs: Lsn,
-    /// Messages to send when it is on disk.
+    /// Messages to send after the fsync.
     messages: Vec<Message>,
-    /// The machine with which it continues.
+    /// A received snapshot to apply after the fsync.
     pub(super) machine: Option<(Index, Vec<Bytes>)>,
-    /// Whether it records that a configuration change is committed.
+    /// Whether the `Ready` commits a configuration change.
     pub(super) reconfigures: bool,
 }
 
-/// What the crate has handed out and that is not applied yet.
+/// A committed entry or a snapshot that is waiting to be applied.
 #[derive(Debug)]
 pub(super) enum Handed {
     Entry(Entry),
     Machine { index: Index, chunks: Vec<Bytes> },
 }
 
-/// One replica of a shard's group.
+/// One replica of a shard's Raft group.
 pub struct RaftGroup {
     pub(super) setup: GroupSetup,
     pub(super) raw: RawNode<GroupLog>,
-    /// The hard state recorded last.
+    /// The hard state last appended to the WAL.
     pub(super) hard: HardState,
     pub(super) recorded: Lsn,
     pub(super) unsynced: VecDeque<Unsynced>,
     pub(super) commits: VecDeque<Handed>,
-    /// New entries since the last question, as runs. Each run replaces everything from its first
-    /// entry on.
+    /// Index ranges appended since the last `take_appended`. Each range replaces the log from its
+    /// first index on.
     appended: Vec<(Index, Index)>,
     applied: Index,
     pub(super) sending: Sending,
     pub(super) receiving: Option<Receiving>,
-    /// A complete machine with which the crate continues in its next step.
+    /// A fully received snapshot, to be installed with the next `Ready`.
     pub(super) received: Option<(Base, Vec<Bytes>)>,
-    /// The sender of the last machine.
+    /// The node that sent the most recent snapshot.
     pub(super) sender: Option<NodeId>,
-    /// Messages that arose while another one was handled.
+    /// Messages produced while handling an incoming message, sent by the next `advance`.
     pub(super) outbox: Vec<(NodeId, Bytes)>,
-    /// Whether the members have changed, so that messages wait since [`RaftGroup::advance`].
+    /// Whether the membership has changed since the last [`RaftGroup::advance`], which may have
+    /// produced new messages.
     unsaid: bool,
-    /// Whether it leads only if nobody else does, and how many ticks it has waited for that.
+    /// Whether this replica avoids leadership unless no other replica is elected. `held_back_ticks`
+    /// counts how long it has delayed campaigning.
     pub(super) reluctant: bool,
     pub(super) held_back_ticks: usize,
-    /// What was proposed in this turn.
+    /// The proposals of the current event-loop turn.
     pub(super) gathered: Gathered,
-    /// Whether its node has no room for new requests.
+    /// Whether this node has too little disk space to accept new requests.
     is_full: bool,
-    /// The term and the last entry that it told all others of with its last heartbeats, if they have all.
+    /// The term and last index at this leader's last full heartbeat, if all followers were
+    /// connected and up to date then.
     pub(super) told: Option<(Term, Index)>,
-    /// Whether the link to its leader is lost, so that it campaigns in its turn and not at random.
+    /// Whether the link to the leader is down, so that this replica campaigns after a fixed,
+    /// staggered delay instead of a random timeout.
     pub(super) is_orphaned: bool,
-    /// Whether it declines to take over from another leader.
+    /// Whether this replica declines leadership transfers.
     pub(super) declines: bool,
-    /// What can be applied: everything, unless set.
+    /// Checks that received entries and snapshots can be applied. If `None`, all are accepted.
     pub(super) reader: Option<Reader>,
-    /// Whether a received snapshot can be restored, beyond the check of `reader`.
+    /// Checks that a received snapshot can be restored, in addition to the check by `reader`.
     pub(super) validate_snapshot: Option<SnapshotValidator>,
-    /// See [`RaftGroup::quarantine`].
+    /// Whether this replica has diverged and was stopped by [`RaftGroup::quarantine`].
     pub(super) is_quarantined: bool,
 }
 
 impl RaftGroup {
-    /// Opens a replica from the log. Its machine comes first from [`RaftGroup::next_committed`].
+    /// Opens a replica recovered from the WAL. [`RaftGroup::next_committed`] returns its snapshot
+    /// first, if it has one.
     pub fn open(setup: GroupSetup, replica: Replica, log: &NodeLog) -> Self {
         let recorded = log.durable();
         RaftGroup::new(setup, replica, recorded)
     }
 
-    /// Begins a group with this machine (without chunks: a new one), as one of its first `voters`,
-    /// and records that. The machine comes first from [`RaftGroup::next_committed`].
+    /// Bootstraps a group, as one of its initial `voters`, and records that in the WAL. `machine`
+    /// is the initial snapshot. Unless it is empty, [`RaftGroup::next_committed`] returns it first.
     pub fn found(setup: GroupSetup, voters: &[NodeId], machine: Vec<Bytes>, log: &mut NodeLog) -> Self {
         RaftGroup::begin(setup, Base::of_new_group(voters), machine, log)
     }
 
-    /// Begins a replica that joins a group, and records that. It is empty until the leader sends
-    /// the machine, but keeps the votes of an earlier replica of the group on this node.
+    /// Creates a replica that joins an existing group, and records that in the WAL. It is empty
+    /// until the leader sends a snapshot, but keeps the term and vote of any earlier replica of the
+    /// group on this node.
     pub fn join(setup: GroupSetup, log: &mut NodeLog) -> Self {
         RaftGroup::begin(setup, Base::of_joining(), Vec::new(), log)
     }
@@ -157,28 +164,29 @@ impl RaftGroup {
         }
     }
 
-    /// From now on accepts only what `reader` can apply. Everything that it has must be of that
-    /// kind.
+    /// From now on, accepts only entries and snapshots that `reader` can apply. The replica's
+    /// existing state must already pass that check.
     pub fn take_only(&mut self, reader: Reader) {
         self.reader = Some(reader);
     }
 
-    /// Ends the replica, and records that. Its group continues without it.
+    /// Removes this replica from the node, and records that in the WAL. The group continues without
+    /// it.
     pub fn give_up(self, log: &mut NodeLog) {
         log.give_up(self.setup.group, hard_state_of(&self.raw.raft.hard_state()));
     }
 
-    /// The node that this replica is on.
+    /// The node that hosts this replica.
     pub fn node(&self) -> NodeId {
         self.setup.node
     }
 
-    /// The latest term that it knows.
+    /// The current term of this replica.
     pub fn term(&self) -> Term {
         Term(self.raw.raft.term)
     }
 
-    /// What this replica is to its group now.
+    /// The current Raft role of this replica.
     pub fn role(&self) -> Role {
         let term = self.term();
         match self.raw.raft.state {
@@ -188,32 +196,34 @@ impl RaftGroup {
         }
     }
 
-    /// The last entry that was handed out, or that the machine included from the start.
+    /// The applied index: the last entry or snapshot consumed through `next_committed`, or
+    /// initially the snapshot index.
     pub fn applied(&self) -> Index {
         self.applied
     }
 
-    /// The last entry that it has.
+    /// The last index in this replica's log.
     pub fn last(&self) -> Index {
         Index(self.raw.raft.raft_log.last_index())
     }
 
-    /// Sets whether its node has no room for new requests.
+    /// Sets whether this node has too little disk space to accept new requests.
     pub fn set_full(&mut self, is_full: bool) {
         self.is_full = is_full;
     }
 
-    /// Whether its node has no room for new requests.
+    /// Whether this node has too little disk space to accept new requests.
     pub fn is_full(&self) -> bool {
         self.is_full
     }
 
-    /// Handles a message of another replica.
+    /// Handles a Raft message from another replica.
     ///
     /// # Errors
-    /// Why it was refused. The group is unchanged then.
+    /// If the message is rejected. The replica's term, vote and log are unchanged in that case.
     pub fn step(&mut self, from: NodeId, message: &[u8]) -> Result<(), StepError> {
-        // The leader may have become a member by entries that have not come here yet.
+        // Non-members are not rejected: the leader may have joined through entries that this
+        // replica has not received yet.
         if from == self.setup.node {
             return Err(StepError::Own);
         }
@@ -233,7 +243,8 @@ impl RaftGroup {
         if let Wire::Vote { granted: false, committed, .. } = &wire {
             self.abandon_campaign_if_behind(committed.index);
         }
-        // A stored entry is applied one day. A node that cannot do that could not start any more.
+        // Never store an entry that this binary cannot apply: the node would then be unable to
+        // start.
         if let (Some(reader), Wire::Append { entries, .. }) = (self.reader, &wire) {
             entries.iter().try_for_each(|entry| reader.check_entry(entry)).map_err(StepError::from)?;
         }
@@ -246,12 +257,12 @@ impl RaftGroup {
                     self.raw.report_snapshot(raft_id(from), SnapshotStatus::Finish);
                 }
             }
-            // Its request waits for the sync of what it has.
+            // Our vote request is still waiting for fsync, so no genuine response can exist yet.
             Wire::Vote { pre: false, term, .. } if self.cannot_have_campaigned(term) => {
                 return Err(StepError::Impossible("a vote that was not asked for"));
             }
-            // It does not know what it had before it was given up. A candidate without those
-            // entries could win with this vote.
+            // A joining replica does not vote. It may have acknowledged entries before it was
+            // removed and recreated, and its vote could elect a candidate that lacks them.
             Wire::Campaign { .. } if self.is_joining() => {}
             Wire::TakeOver { term } => self.take_over(from, term),
             Wire::Declined { term } => self.on_declined(from, term),
@@ -259,7 +270,7 @@ impl RaftGroup {
                 let message =
                     wire.into_raft(from, self.setup.node).expect("all that is not ours is the crate's");
                 match self.raw.step(message) {
-                    // An answer of a node that is no longer a member.
+                    // `StepPeerNotFound` is a response from a node that is no longer a member.
                     Ok(()) | Err(raft::Error::StepPeerNotFound) => {}
                     Err(error) => unreachable!("messages that are possible are taken: {error}"),
                 }
@@ -268,7 +279,7 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// The link to `peer` is lost, with everything that was on its way.
+    /// Handles the loss of the link to `peer`, including all messages in flight.
     pub fn unreachable(&mut self, peer: NodeId) {
         if self.sending.cancel(peer) {
             self.raw.report_snapshot(raft_id(peer), SnapshotStatus::Failure);
@@ -281,8 +292,8 @@ impl RaftGroup {
         self.note_lost_leader(peer);
     }
 
-    /// Ends the turn: records what is new, and sends what may be sent. Call it again when
-    /// [`NodeLog::persisted`] names this group.
+    /// Finishes an event-loop turn: appends new state to the WAL and adds the messages that may be
+    /// sent to `out`. Call it again when [`NodeLog::persisted`] returns this group.
     pub fn advance(&mut self, log: &mut NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
         self.unsaid = false;
         out.append(&mut self.outbox);
@@ -298,12 +309,12 @@ impl RaftGroup {
             self.sending.clear();
             self.raw.mut_store().set_offer(None);
         }
-        // The machine is no longer needed: the entries came instead.
+        // Discard a partially received snapshot if the log has caught up through entries instead.
         let committed = Index(self.raw.raft.raft_log.committed);
         self.receiving.take_if(|receiving| receiving.index() <= committed);
     }
 
-    /// Whether [`RaftGroup::advance`] has nothing to do until something new happens.
+    /// Whether there is nothing to advance or apply until the next input or fsync.
     pub fn is_settled(&self, log: &NodeLog) -> bool {
         let durable = log.durable();
         !self.is_unsaid()
@@ -314,8 +325,8 @@ impl RaftGroup {
             && !self.raw.has_ready()
     }
 
-    /// Whether [`RaftGroup::advance`] must be called again in this turn: the members have changed,
-    /// or something was proposed.
+    /// Whether [`RaftGroup::advance`] must be called again in this event-loop turn, because the
+    /// membership has changed or there are new proposals.
     pub fn is_unsaid(&self) -> bool {
         self.unsaid || self.has_gathered()
     }
@@ -324,12 +335,14 @@ impl RaftGroup {
         self.unsaid = true;
     }
 
-    /// Entries appended since the last call, as runs. Each replaces everything from its first on.
+    /// Takes the index ranges appended since the last call. Each range replaces the log from its
+    /// first index on.
     pub fn take_appended(&mut self) -> Vec<(Index, Index)> {
         std::mem::take(&mut self.appended)
     }
 
-    /// The next thing to apply, before anything else is asked for.
+    /// Takes the next committed entry or snapshot. The caller must apply it before using the group
+    /// again.
     pub fn next_committed(&mut self) -> Option<Commit> {
         loop {
             match self.commits.pop_front()? {
@@ -354,25 +367,27 @@ impl RaftGroup {
         }
     }
 
-    /// Whether a follower needs the machine, from [`RaftGroup::offer_machine`].
+    /// Whether a follower needs a snapshot, which the caller supplies through
+    /// [`RaftGroup::offer_machine`].
     pub fn wants_machine(&self) -> bool {
         self.is_leader() && self.raw.store().wants_offer()
     }
 
-    /// The machine, with everything applied that was handed out.
+    /// Supplies a snapshot for lagging followers, taken at the current applied index.
     pub fn offer_machine(&mut self, chunks: &[Bytes]) {
         let base = self.begin_offer();
         self.offer_machine_at(base, chunks);
     }
 
-    /// The place of the machine as it is now, with everything applied that was handed out. It is to
-    /// be told to [`RaftGroup::offer_machine_at`]; until then all entries behind it are kept.
+    /// Begins a snapshot at the current applied index and returns its base, to be passed to
+    /// [`RaftGroup::offer_machine_at`]. Until then, later entries are not compacted.
     pub fn begin_offer(&mut self) -> Base {
         self.raw.mut_store().hold_from(self.applied);
         self.raw.store().base_at(self.applied)
     }
 
-    /// The machine as it was at `base`. Nobody needs it if this replica does not lead any more.
+    /// Supplies the snapshot taken at `base` for lagging followers. Ignored if this replica is no
+    /// longer the leader.
     pub fn offer_machine_at(&mut self, base: Base, chunks: &[Bytes]) {
         if !self.is_leader() {
             return;
@@ -380,9 +395,9 @@ impl RaftGroup {
         self.raw.mut_store().set_offer(Some(Offer::cut(base, chunks, self.setup.limits.piece_bytes_max)));
     }
 
-    /// All of this replica, for the node's snapshot: `machine` with everything applied that was
-    /// handed out. It is to be taken at the end of a turn, when this group was advanced and the
-    /// turn is written.
+    /// The persistent state of this replica, for the node's snapshot. `machine` must encode the
+    /// state at the applied index. Call this at the end of an event-loop turn, after advancing the
+    /// group and taking the WAL write.
     pub fn replica(&self, machine: impl FnOnce() -> Vec<Bytes>) -> Replica {
         let hard = hard_state_of(&self.raw.raft.hard_state());
         let installing = self.unsynced.iter().rev().find_map(|step| step.machine.as_ref());
@@ -390,7 +405,7 @@ impl RaftGroup {
             Handed::Machine { index, chunks } => Some((*index, chunks)),
             Handed::Entry(_) => None,
         });
-        // A machine that is to come takes the place of the one that is there.
+        // A snapshot that is waiting to be applied supersedes the current state.
         let (index, machine) = match installing.map(|(index, chunks)| (*index, chunks)).or(handed_out) {
             Some((index, chunks)) => (index, chunks.clone()),
             None => (self.applied, machine()),
@@ -403,12 +418,13 @@ impl RaftGroup {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Whether it has nothing yet of what its group has.
+    /// Whether this replica has joined the group but not yet received its first snapshot.
     pub(super) fn is_joining(&self) -> bool {
         self.raw.raft.raft_log.committed == 0
     }
 
-    /// Carries out one step of the crate: records what is new, sends what may go before the sync.
+    /// Processes one `Ready`: appends its state to the WAL and sends the messages that need not
+    /// wait for fsync.
     fn take_ready(&mut self, log: &mut NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
         let mut ready = self.raw.ready();
         let machine = if ready.snapshot().is_empty() { None } else { self.install(log) };
@@ -430,7 +446,7 @@ impl RaftGroup {
         let hard = hard_state_of(&self.raw.raft.hard_state());
         let entries = ready.take_entries();
         let voted = (hard.term, hard.vote) != (self.hard.term, self.hard.vote);
-        // What is committed is told again by a leader: it is written with other things only.
+        // A new commit index alone is not worth a write, because the leader sends it again.
         if entries.is_empty() && !voted && !must_record {
             return;
         }
@@ -447,7 +463,8 @@ impl RaftGroup {
         self.raw.mut_store().append(entries);
     }
 
-    /// Says what waited for the sync, and takes note of what is on disk.
+    /// Completes each `Ready` whose records are now synced: notifies raft-rs and sends the deferred
+    /// messages.
     fn release(&mut self, log: &NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
         let durable = log.durable();
         while let Some(step) = self.unsynced.pop_front_if(|step| step.needs <= durable) {

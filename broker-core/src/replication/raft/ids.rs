@@ -1,19 +1,19 @@
-//! Nodes and positions as the crate `raft` numbers them.
+//! Conversions between our types and those of raft-rs.
 
 use crate::base::ids::{Index, NodeId, Term};
 use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
 use crate::replication::replica::{Base, HardState};
 use raft::eraftpb::{self, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2};
 
-/// Its number for a node: 0 means nobody there.
+/// The raft-rs ID of a node. It is offset by one, because raft-rs reserves 0 for "no node".
 pub(super) fn raft_id(node: NodeId) -> u64 {
     u64::from(node.0) + 1
 }
 
-/// The node of a number; `None` for nobody.
+/// The node with this raft-rs ID; `None` for ID 0.
 ///
 /// # Panics
-/// If no node has such a number.
+/// If the ID is out of range for a node.
 pub(super) fn node_of(id: u64) -> Option<NodeId> {
     id.checked_sub(1).map(|node| NodeId(u32::try_from(node).expect("made of a node's number")))
 }
@@ -41,8 +41,8 @@ pub(super) fn members_to_raft(members: &Configuration) -> eraftpb::ConfState {
     }
 }
 
-/// The configuration that the crate came to, by the assignment `epoch`. The crate's order is that
-/// of a hash table.
+/// Converts a raft-rs configuration for the shard assignment `epoch`. Sorts the nodes, which
+/// raft-rs returns in hash order.
 pub(super) fn members_of(state: &eraftpb::ConfState, epoch: u64) -> Configuration {
     let nodes = |ids: &[u64]| -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = ids.iter().filter_map(|id| node_of(*id)).collect();
@@ -66,13 +66,14 @@ pub(super) fn change_to_raft(change: &Reconfigure) -> ConfChangeV2 {
         raft.changes.push(single);
     }
     if change.steps.len() > 1 {
-        // Who leaves it is a leader's decision: one that leads by then, whichever began it.
+        // Leave joint consensus explicitly, so that whichever replica is leader by then makes that
+        // decision.
         raft.set_transition(ConfChangeTransition::Explicit);
     }
     raft
 }
 
-/// The position of a snapshot, without the machine: that travels apart.
+/// A raft-rs snapshot with metadata only. The snapshot data is transferred separately.
 pub(super) fn base_to_raft(base: &Base) -> eraftpb::Snapshot {
     let mut snapshot = eraftpb::Snapshot::default();
     let metadata = snapshot.mut_metadata();

@@ -1,5 +1,4 @@
-//! A machine that a leader sends: it comes in pieces, and the replica goes on with it when it has
-//! come whole.
+//! Receives a snapshot from the leader in pieces, and installs it once it is complete.
 
 use super::check::StepError;
 use super::group::RaftGroup;
@@ -16,7 +15,7 @@ impl RaftGroup {
         self.validate_snapshot = Some(Box::new(is_valid));
     }
 
-    /// A piece has arrived.
+    /// Handles one piece of a snapshot.
     pub(super) fn on_piece(
         &mut self,
         from: NodeId,
@@ -30,7 +29,7 @@ impl RaftGroup {
         }
         let index = base.index;
         if index.0 <= self.raw.raft.raft_log.committed {
-            // The crate knows what to say to a leader that is behind.
+            // The snapshot is stale. raft-rs ignores it and responds with our commit index.
             let message = snapshot_to_raft(&base, term, from, self.setup.node);
             self.raw.step(message).expect("a snapshot that is not needed is taken");
             return Ok(());
@@ -61,24 +60,24 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// Begins to go on with the machine that has come.
+    /// Starts installing the received snapshot: appends it to the WAL and resets the in-memory log.
     pub(super) fn install(&mut self, log: &mut NodeLog) -> Option<(Index, Vec<Bytes>)> {
         let (base, chunks) = self.received.take().expect("the crate goes on with what it was told of");
         self.recorded = log.base(self.setup.group, &base, &chunks);
         let index = base.index;
         self.raw.mut_store().restart(base);
-        // What was not applied is in the machine.
+        // The snapshot covers all entries that were still waiting to be applied.
         self.commits.clear();
         Some((index, chunks))
     }
 
-    /// Who has sent the machine that was handed out last; `None` if it was here at the start, or if
-    /// that was asked before.
+    /// Takes the sender of the most recent snapshot. `None` if the snapshot was loaded from disk,
+    /// or if the sender was already taken.
     pub fn take_sender(&mut self) -> Option<NodeId> {
         self.sender.take()
     }
 
-    /// Whether a machine that was sent is not on disk yet.
+    /// Whether a received snapshot is not synced to disk yet.
     pub(super) fn is_installing(&self) -> bool {
         self.received.is_some() || self.unsynced.iter().any(|step| step.machine.is_some())
     }

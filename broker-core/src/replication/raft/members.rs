@@ -1,4 +1,4 @@
-//! Who is in the group, how that changes, and whom a leader hands over to.
+//! Membership changes and leadership transfer.
 
 use super::group::RaftGroup;
 use super::ids::{change_to_raft, members_of, node_of, raft_id};
@@ -7,16 +7,17 @@ use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
 use raft::INVALID_ID;
 use std::collections::BTreeMap;
 
-/// Entries that a follower may be behind what is committed, and counts as one that keeps up.
+/// Maximum number of entries by which a follower may trail the commit index and still count as
+/// caught up.
 const CAUGHT_UP_ENTRIES: u64 = 64;
 
 impl RaftGroup {
-    /// The members, after all that was handed out.
+    /// The membership as of the applied index.
     pub fn members(&self) -> &Configuration {
         self.raw.store().members()
     }
 
-    /// How many entries each member is behind this replica, if that leads.
+    /// The replication lag of each member, in entries. Only meaningful on the leader.
     pub fn behind(&self) -> BTreeMap<NodeId, u64> {
         let last = self.last().0;
         let progress = self.raw.raft.prs().iter();
@@ -25,20 +26,19 @@ impl RaftGroup {
         behind.collect()
     }
 
-    /// Proposes a change of the members. It is decided one at a time: nothing comes of it if this
-    /// replica does not lead, if it has not applied the last one yet, or if too much is not
-    /// committed.
+    /// Proposes a configuration change. The proposal is silently dropped if this replica is not the
+    /// leader, if the previous change is not applied yet, or if too much data is uncommitted.
     pub(super) fn reconfigure(&mut self, change: &Reconfigure) {
         let steady = self.is_leader() && !self.raw.raft.has_pending_conf();
         if steady {
             self.submit();
-            // What is refused is tried again by whoever wants it.
+            // Errors are ignored, because the caller retries until the change takes effect.
             drop(self.raw.propose_conf_change(change.encode().to_vec(), change_to_raft(change)));
         }
     }
 
-    /// Asks `to` to lead, if this replica does. Until that is decided, a second at most, proposals
-    /// are refused.
+    /// Starts a leadership transfer to `to`, if this replica is the leader. Proposals are rejected
+    /// until the transfer ends, which takes at most a second.
     pub fn transfer_leader(&mut self, to: NodeId) {
         if self.is_leader() {
             self.submit();
@@ -46,67 +46,70 @@ impl RaftGroup {
         }
     }
 
-    /// To whom it is handing over, if it is.
+    /// The target of the leadership transfer in progress, if any.
     pub fn handing_over_to(&self) -> Option<NodeId> {
         self.raw.raft.lead_transferee.and_then(node_of)
     }
 
-    /// Whether it leads, and could let `to` lead now: that one votes and keeps up, and no change of
-    /// the members waits to be applied (who has to apply one does not campaign).
+    /// Whether this replica is the leader and could transfer leadership to `to` now: `to` is a
+    /// caught-up voter, and no configuration change is pending. A replica with an unapplied change
+    /// does not campaign.
     pub fn can_hand_over_to(&self, to: NodeId) -> bool {
         let votes = to != self.node() && self.members().voters.contains(&to);
         votes && !self.raw.raft.has_pending_conf() && self.is_caught_up(to)
     }
 
-    /// From now on it does not take the lead over from another replica, and says so: its node
-    /// stops.
+    /// Makes this replica decline all future leadership transfers, because its node is shutting
+    /// down.
     pub fn decline_to_lead(&mut self) {
         self.declines = true;
     }
 
-    /// Whether it is to lead only where nobody else does: its node has little room.
+    /// Sets whether this replica avoids leadership unless no other replica is elected, because its
+    /// node is low on disk space.
     pub fn set_reluctant(&mut self, reluctant: bool) {
         (self.reluctant, self.held_back_ticks) = (reluctant, 0);
     }
 
-    /// `from` does not take over: there is no need to wait until it should have.
+    /// Aborts a leadership transfer that `from` has declined, without waiting for its timeout.
     pub(super) fn on_declined(&mut self, from: NodeId, term: Term) {
         if self.is_leader() && self.raw.raft.term == term.0 && self.handing_over_to() == Some(from) {
             self.raw.raft.abort_leader_transfer();
         }
     }
 
-    /// Whether `peer` keeps up, as far as this leader knows: it answers, and has almost everything
-    /// that is committed. False if this one does not lead.
+    /// Whether `peer` is responsive and at or close to the commit index. False if this replica is
+    /// not the leader.
     pub fn is_caught_up(&self, peer: NodeId) -> bool {
         let progress = self.raw.raft.prs().get(raft_id(peer)).filter(|_| self.is_leader());
-        // Who has just come counts as active for the crate, before it has anything.
+        // raft-rs marks a newly added member as active before it has replicated anything.
         let answered = progress.filter(|progress| progress.recent_active && progress.matched > 0);
         answered
             .is_some_and(|progress| progress.matched + CAUGHT_UP_ENTRIES >= self.raw.raft.raft_log.committed)
     }
 
-    /// Whether this replica leads, and has its group on `wanted`, which is the assignment `epoch`.
-    /// Removed replicas are deleted after that, so the configuration must be durable here.
+    /// Whether this replica is the leader and the group's members are exactly `wanted`, the shard
+    /// assignment of `epoch`. Removed replicas are deleted once this holds, so the configuration
+    /// must also be durable on this node.
     pub fn is_at(&self, wanted: &[NodeId], epoch: u64) -> bool {
         let is_durable = || !self.unsynced.iter().any(|step| step.reconfigures);
         self.members().epoch <= epoch && self.is_leader() && self.members().is_exactly(wanted) && is_durable()
     }
 
-    /// Takes the next step, if this replica leads, towards having the replicas on `wanted`, which
-    /// is the assignment `epoch`. True if they are there.
+    /// On the leader, takes the next step towards the membership `wanted`, the shard assignment of
+    /// `epoch`. Returns true once that membership is reached.
     ///
-    /// A new replica is a learner until it has caught up; then it takes the place of the one that
-    /// goes, in one joint change: at no moment do fewer than a majority of the old replicas, or of
-    /// the new ones, have to agree. Who is to go does not lead meanwhile. If nobody stays who
-    /// could, as when a group has a single replica, the new one votes beside the old ones first.
-    /// A voter is removed without a successor only if a majority of the remaining voters keeps up.
+    /// A new replica is a learner until it has caught up. It then replaces the departing voter
+    /// through joint consensus, so commits need a majority of both the old and the new voters. A
+    /// departing leader transfers leadership first. If no current voter stays, as in a group with a
+    /// single replica, the new replica is first added as an extra voter. A voter is removed without
+    /// a replacement only if a majority of the remaining voters is caught up.
     pub fn steer(&mut self, wanted: &[NodeId], epoch: u64) -> bool {
         if self.is_at(wanted, epoch) {
             return true;
         }
         let members = self.members().clone();
-        // An assignment that is older than what the group follows.
+        // Ignore an assignment that is older than the group's configuration.
         if members.epoch > epoch || !self.is_leader() {
             return false;
         }
@@ -115,7 +118,7 @@ impl RaftGroup {
             self.reconfigure(&change(Vec::new()));
             return false;
         }
-        // Unresponsive members go first, so that each step keeps its quorum.
+        // Remove unresponsive members first, so that each step keeps its quorum.
         let to_go = |of: &[NodeId]| {
             let unwanted = of.iter().copied().filter(|member| !wanted.contains(member));
             unwanted.min_by_key(|member| self.is_responsive(*member))
@@ -146,7 +149,7 @@ impl RaftGroup {
         false
     }
 
-    /// Whether `member` is this leader, or keeps up with it.
+    /// Whether `member` is this leader or a caught-up follower.
     fn is_responsive(&self, member: NodeId) -> bool {
         member == self.node() || self.is_caught_up(member)
     }
@@ -157,7 +160,7 @@ impl RaftGroup {
         Configuration::of(&remaining).is_majority(|voter| self.is_responsive(voter))
     }
 
-    /// Lets another of `voters` lead, one that stays.
+    /// Transfers leadership to a caught-up voter that stays in the group.
     fn hand_over(&mut self, voters: &[NodeId], wanted: &[NodeId]) {
         let stays = |member: &&NodeId| **member != self.node() && wanted.contains(member);
         let able = voters.iter().filter(stays).copied().find(|member| self.is_caught_up(*member));
@@ -166,16 +169,17 @@ impl RaftGroup {
         }
     }
 
-    /// A change of the members is committed.
+    /// Applies a committed configuration change.
     pub(super) fn apply_members(&mut self, data: &[u8]) {
         let change = Reconfigure::decode(data).expect("what was proposed can be read");
-        // One that does not fit what came before it changes nothing, at any replica.
+        // A change that is invalid for the current configuration is ignored, on every replica
+        // alike.
         let Ok(state) = self.raw.apply_conf_change(&change_to_raft(&change)) else { return };
         let members = members_of(&state, self.members().epoch.max(change.epoch));
         let excluded = !members.voters.contains(&self.node()) && !members.outgoing.contains(&self.node());
         self.raw.mut_store().set_members(members);
         if excluded && self.is_leader() {
-            // It has nothing to lead any more, and the crate would go on.
+            // raft-rs would let a removed leader continue, so step down explicitly.
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, INVALID_ID);
         }

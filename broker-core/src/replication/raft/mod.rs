@@ -1,20 +1,20 @@
-//! Consensus: a Raft group a shard, by the crate `raft`, behind a face of our own.
+//! Consensus: one Raft group per shard, built on raft-rs (the `raft` crate) behind our own
+//! interface.
 //!
-//! From the ground up: `ids` (nodes as the crate numbers them), `setup` (settings, and what comes
-//! out), `wire` (what replicas say to each other, in our own format), `tail` (the entries in
-//! memory), `check` (whether what another replica says can be true), `transfer` (machines sent in
-//! pieces), `install` (and received), `gathered` and `propose` (what a leader proposes), `keep`
-//! (what is kept for others), `group` (the order of things), `elections` (when a replica campaigns),
-//! `members` (who is in the group, whom a leader hands over to), `divergence` (replicas that were
-//! rolled back).
+//! Modules, from the bottom up: `ids` (conversions to and from raft-rs types), `setup` (settings
+//! and output types), `wire` (our message format), `tail` (the in-memory log), `check` (message
+//! validation), `transfer` (chunked snapshot transfer), `install` (snapshot installation),
+//! `gathered` and `propose` (proposal batching), `keep` (log compaction), `group` (persisting,
+//! sending and applying), `elections` (ticks and election timing), `members` (membership changes
+//! and leadership transfer), `divergence` (rolled-back replicas).
 //!
-//! What must be kept, because the crate does not enforce it:
-//! - the only randomness in it is the election timeout; it is set from the seed before every tick;
-//! - messages are never batched by it: with links that reorder, an append then carried entries that
-//!   do not follow its previous one. Proposals are batched instead;
-//! - what a replica says is sent when it is on disk; only a leader's appends may go before;
-//! - no entry is applied here before it is on disk here;
-//! - it panics on messages that contradict what it knows, so they are checked before it sees them.
+//! Rules that this module must uphold, because raft-rs does not:
+//! - The election timeout, the only randomness in raft-rs, is set from the seed before every tick.
+//! - Append batching in raft-rs stays off: over links that reorder messages, it can produce an
+//!   append whose entries do not follow its previous index. Proposals are batched instead.
+//! - Messages are sent only after the state they depend on is synced, except a leader's appends.
+//! - No entry is applied before it is synced to the local disk.
+//! - raft-rs panics on messages that contradict its state, so messages are validated first.
 
 mod check;
 mod disk_demand;

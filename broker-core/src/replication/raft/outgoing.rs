@@ -1,4 +1,4 @@
-//! Encodes the crate's outgoing messages.
+//! Encodes the outgoing messages of raft-rs.
 
 use super::group::RaftGroup;
 use super::ids::node_of;
@@ -9,8 +9,8 @@ use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
 
 impl RaftGroup {
-    /// Sends what may go before the sync. Most of it are appends of the same entries to each
-    /// follower, which are encoded once.
+    /// Sends the messages that need not wait for fsync. Most are identical appends to each
+    /// follower, which are encoded only once.
     pub(super) fn send_at_once(&mut self, messages: Vec<Message>, out: &mut Vec<(NodeId, Bytes)>) {
         let mut last = None;
         for message in messages {
@@ -37,7 +37,8 @@ impl RaftGroup {
         }
         match self.raw.store().offer().cloned().filter(|_| self.is_leader()) {
             Some(offer) => self.sending.begin(to, Term(message.term), offer, out),
-            // It was forgotten within this turn, or this replica does not lead any more.
+            // The snapshot was discarded during this event-loop turn, or this replica is no longer
+            // the leader.
             None => self.raw.report_snapshot(message.to, SnapshotStatus::Failure),
         }
     }

@@ -1,7 +1,7 @@
-//! What a leader proposes.
+//! Proposals on the leader.
 //!
-//! Proposals are gathered until the end of the turn, and then handed to the crate together: each
-//! follower gets one message for all of them, and answers once.
+//! Proposals are buffered until the end of the event-loop turn and then submitted to raft-rs as a
+//! batch, so that each follower receives one append and responds once.
 
 use super::group::RaftGroup;
 use super::ids::node_of;
@@ -11,14 +11,15 @@ use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
 
 impl RaftGroup {
-    /// Proposes an entry. It is committed when [`RaftGroup::next_committed`] returns it. After a
-    /// change of leader that may never happen.
+    /// Proposes an entry. It is committed when [`RaftGroup::next_committed`] returns it, which may
+    /// never happen if the leader changes.
     ///
     /// # Errors
-    /// Why it was refused.
+    /// If this replica is not the leader, is transferring leadership, or has too much uncommitted
+    /// data.
     ///
     /// # Panics
-    /// If `data` is empty: that is how a new leader's first entry looks.
+    /// If `data` is empty, which is reserved for the no-op entry of a new leader.
     pub fn propose(&mut self, data: Bytes) -> Result<(), ProposeError> {
         assert!(!data.is_empty(), "an empty entry has nothing to apply");
         if !self.is_leader() {
@@ -35,19 +36,20 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// Whether there is room for half of what may be uncommitted.
+    /// Whether the group can accept new requests: the disk is not full, and uncommitted data is at
+    /// most half of its limit.
     pub fn has_room(&self) -> bool {
         !self.is_full() && self.uncommitted_bytes() as u64 <= self.setup.limits.uncommitted_bytes_max / 2
     }
 
-    /// Whether something was proposed that the crate does not know yet.
+    /// Whether there are buffered proposals not yet submitted to raft-rs.
     pub(super) fn has_gathered(&self) -> bool {
         !self.gathered.is_empty()
     }
 
-    /// Hands the crate what was proposed, in runs that each fit into a message. To be called before
-    /// anything that has the crate refuse proposals. If this replica has stepped down since, they
-    /// are lost, like entries that reached no follower.
+    /// Submits the buffered proposals to raft-rs, in batches that each fit one message. Call this
+    /// before any operation that makes raft-rs reject proposals. If this replica has stepped down
+    /// in the meantime, they are lost, like entries that reached no follower.
     pub(super) fn submit(&mut self) {
         let term = Term(self.raw.raft.term);
         for run in self.gathered.take(term, self.setup.limits.append_bytes_max) {
@@ -61,7 +63,7 @@ impl RaftGroup {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
         message.set_entries(run.into());
-        // It is refused only if this replica is no member any more, and then it steps down.
+        // This fails only if this replica is no longer a member, in which case it steps down.
         drop(self.raw.step(message));
     }
 

@@ -1,4 +1,5 @@
-//! What a replica is told, how the crate is set, and what comes out.
+//! The settings of a replica, the raft-rs configuration derived from them, and the group's output
+//! types.
 
 use super::ids::raft_id;
 use crate::base::format::Unreadable;
@@ -11,62 +12,62 @@ use crate::replication::replica::{EntryKind, LogEntry, Replica};
 use bytes::Bytes;
 use raft::{Config, ReadOnlyOption};
 
-/// How often [`RaftGroup::tick`](super::RaftGroup::tick) is to be called.
+/// The interval at which [`RaftGroup::tick`](super::RaftGroup::tick) must be called.
 pub const TICK: Duration = Duration::from_millis(100);
 
 /// Ticks between two heartbeats of a leader.
 pub(super) const HEARTBEAT_TICKS: usize = 2;
-/// Ticks without a leader after which a replica may campaign, and after which a leader without a
-/// quorum steps down.
+/// The minimum election timeout, in ticks. Also the interval after which a leader without a quorum
+/// steps down.
 pub(super) const ELECTION_TICKS: usize = 10;
-/// One more than the ticks without a leader after which a replica does campaign.
+/// Exclusive upper bound of the randomized election timeout, in ticks.
 pub(super) const ELECTION_TICKS_END: usize = 20;
-/// Appends on the way to one follower.
+/// Maximum number of appends in flight to one follower.
 const APPENDS_IN_FLIGHT: usize = 64;
 
-/// What a replica is told when it opens.
+/// The settings with which a replica is opened.
 #[derive(Clone, Debug)]
 pub struct GroupSetup {
-    /// The shard whose group it is.
+    /// The shard that the group replicates.
     pub group: ShardId,
-    /// The node that this replica is on.
+    /// The node that hosts this replica.
     pub node: NodeId,
-    /// The seed of the election timeouts: of the node or of the whole run.
+    /// The seed for election timeouts. It may be per node or shared by a whole run.
     pub seed: u64,
-    /// What it holds and sends at a time.
+    /// Limits on the in-memory log, message sizes and uncommitted data.
     pub limits: GroupLimits,
 }
 
-/// Which entries and machines this program can apply, as those say who will. A replica that is told
-/// so takes in nothing else.
+/// Compatibility checks, supplied by the state machine, for the entries and snapshots that this
+/// binary can apply. A replica with a `Reader` rejects all others.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader {
-    /// The newest level of the program.
+    /// The highest feature level that this binary supports.
     pub program: Level,
-    /// Whether a program of that level can apply what was proposed.
+    /// Checks that a binary of the given feature level can apply an entry's payload.
     pub entry: fn(Level, &[u8]) -> Result<(), Unreadable>,
-    /// Whether it can go on with a machine.
+    /// Checks that a binary of the given feature level can restore a snapshot.
     pub machine: fn(Level, &[Bytes]) -> Result<(), Unreadable>,
 }
 
 impl Reader {
-    /// Whether an entry can be applied.
+    /// Checks that an entry can be applied.
     ///
     /// # Errors
-    /// Says why not.
+    /// If the entry is malformed, or its version or feature level is unsupported.
     pub fn check_entry(&self, entry: &LogEntry) -> Result<(), Unreadable> {
         match entry.kind {
             EntryKind::Members => Reconfigure::decode(&entry.data).map(drop),
-            // With that a leader begins.
+            // The no-op entry of a new leader.
             EntryKind::Machine if entry.data.is_empty() => Ok(()),
             EntryKind::Machine => (self.entry)(self.program, &entry.data),
         }
     }
 
-    /// Whether all of a replica can be applied.
+    /// Checks that a replica's snapshot and all its entries can be applied.
     ///
     /// # Errors
-    /// Says why not.
+    /// If any of them is malformed, or has an unsupported version or feature level.
     pub fn check(&self, replica: &Replica) -> Result<(), Unreadable> {
         if !replica.machine.is_empty() {
             (self.machine)(self.program, &replica.machine)?;
@@ -78,64 +79,65 @@ impl Reader {
 /// Decides whether the chunks of a snapshot can be restored.
 pub(super) type SnapshotValidator = Box<dyn Fn(&[Bytes]) -> bool>;
 
-/// Why a proposal was refused. Nothing came of it.
+/// The reason why a proposal was rejected. The proposal had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposeError {
-    /// This replica does not lead.
+    /// This replica is not the leader.
     NotLeader {
-        /// Who does, if it knows.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// It is handing over to another leader, or too much is not committed; to be tried again.
+    /// A leadership transfer is in progress, or too much data is uncommitted. Retry later.
     Busy,
 }
 
-/// What a replica is to its group.
+/// The Raft role of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It leads. It may serve when an entry of this term is applied: until then it may not know of
-    /// all that is committed.
+    /// The leader. It may serve requests only after applying an entry of its own term, because
+    /// until then its commit index may be stale.
     Leader {
-        /// Since this term.
+        /// The term in which it was elected.
         term: Term,
     },
-    /// It follows.
+    /// A follower or learner.
     Follower {
-        /// Whom, if it knows.
+        /// The current leader, if known.
         leader: Option<NodeId>,
-        /// In this term.
+        /// The current term.
         term: Term,
     },
-    /// It wants to lead.
+    /// A candidate or pre-candidate.
     Candidate {
-        /// In this term, or the next.
+        /// The current term. A pre-candidate is campaigning for the following term.
         term: Term,
     },
 }
 
-/// Something to be applied to the machine, at once, in the order handed out.
+/// A committed entry or a snapshot. The caller must apply these to the state machine immediately
+/// and in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Commit {
-    /// An entry is committed, and on disk here.
+    /// An entry that is committed and synced to the local disk.
     Entry {
-        /// Its index.
+        /// The entry's log index.
         index: Index,
         /// The term of the leader that appended it.
         term: Term,
-        /// What was proposed.
+        /// The proposed payload.
         data: Bytes,
     },
-    /// The machine goes on as this one: it is as found on disk, or was sent by the leader. No
-    /// chunks are a new machine.
+    /// A snapshot that replaces the state, either loaded from disk or sent by the leader. No chunks
+    /// means the initial state.
     Machine {
-        /// The last entry whose effect it holds.
+        /// The index of the last entry included in the snapshot.
         index: Index,
-        /// Its chunks.
+        /// The encoded snapshot.
         chunks: Vec<Bytes>,
     },
 }
 
-/// The crate's settings for a replica whose machine holds all up to `applied`.
+/// The raft-rs configuration for a replica whose applied index is `applied`.
 pub(super) fn config(setup: &GroupSetup, applied: Index) -> Config {
     Config {
         id: raft_id(setup.node),
@@ -149,8 +151,8 @@ pub(super) fn config(setup: &GroupSetup, applied: Index) -> Config {
         check_quorum: true,
         pre_vote: true,
         read_only_option: ReadOnlyOption::Safe,
-        // Followers hear what is committed with the next append or heartbeat: a message less each
-        // way for every entry.
+        // Piggyback the commit index on the next append or heartbeat, which saves one message in
+        // each direction per entry.
         skip_bcast_commit: true,
         batch_append: false,
         priority: 0,

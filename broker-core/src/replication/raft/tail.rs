@@ -1,5 +1,5 @@
-//! The entries of a group in memory: those that are not applied, and a tail of those that are, for
-//! replicas that are a little behind.
+//! The in-memory Raft log of a group: all unapplied entries, plus recently applied entries for
+//! followers that lag slightly.
 
 use super::ids::{base_to_raft, hard_state_to_raft, members_to_raft, node_of};
 use super::wire::{entry_of_raft, entry_to_raft};
@@ -14,21 +14,21 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// Ticks for which an offer is kept that is not being sent: a follower that failed to take it is
-/// soon sent it again.
+/// Ticks for which an unused snapshot stays cached, because a failed transfer is usually retried
+/// soon.
 const OFFER_TICKS: u32 = 30;
 
-/// Applied entries that are kept in any case, with what they take beside their data: so much that a
-/// replica which was away for a moment need not be sent the machine.
+/// Lower bound on the memory budget for applied entries, including their overhead. Large enough
+/// that a briefly disconnected follower does not need a snapshot.
 const KEPT_BYTES_MIN: usize = 512 << 10;
 
-/// What an entry takes in memory beside its data.
+/// The memory overhead of one entry, excluding its payload.
 const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
 
-/// Room for so many entries is not given back.
+/// The entry buffer is not shrunk while its capacity is at most this.
 const ROOM_MIN: usize = 64;
 
-/// A machine that can be sent, and its place.
+/// A snapshot prepared for lagging followers, with its log position.
 #[derive(Clone, Debug)]
 pub(super) struct Offer {
     pub(super) base: Base,
@@ -36,8 +36,8 @@ pub(super) struct Offer {
 }
 
 impl Offer {
-    /// The machine at `base` in pieces that are not too large. How it is cut does not matter to
-    /// whoever restores it.
+    /// Splits the snapshot at `base` into pieces of at most `piece_bytes_max`. Restoring does not
+    /// depend on the piece boundaries.
     pub(super) fn cut(base: Base, chunks: &[Bytes], piece_bytes_max: usize) -> Self {
         let pieces = chunks.iter().flat_map(|chunk| {
             let begins = (0..chunk.len()).step_by(piece_bytes_max);
@@ -47,33 +47,33 @@ impl Offer {
     }
 }
 
-/// The log as the crate reads it.
+/// The in-memory log, which implements `Storage` for raft-rs.
 #[derive(Debug)]
 pub(super) struct GroupLog {
     limits: GroupLimits,
-    /// What was on disk at opening; the crate asks once.
+    /// The hard state when the log was opened. raft-rs reads it only once.
     hard: HardState,
-    /// The place before the first of `entries`; its members are those that hold after what is
-    /// applied.
+    /// The log position just before `entries`. Its `members` are those as of the applied index.
     base: Base,
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// Applied entries are kept up to this, if nobody who answers lacks them.
+    /// The memory budget for entries. Applied entries beyond it are compacted, unless a responsive
+    /// follower needs them.
     worth_bytes: usize,
-    /// The first entry that somebody who answers lacks, if this replica leads.
+    /// On the leader, the lowest index that a responsive follower still needs.
     lacked: Option<Index>,
     offer: Option<Offer>,
-    /// Where the machine stands that is being made ready to be sent. Whoever gets it needs the
-    /// entries that follow.
+    /// The index of the snapshot being prepared. Later entries are kept, because its receiver will
+    /// need them.
     held_from: Option<Index>,
-    /// For how long it was not being sent.
+    /// Ticks since `offer` was last being sent.
     idle_ticks: u32,
-    /// Whether somebody needs the machine, and there is none that will do.
+    /// Whether a follower needs a snapshot and no suitable one is cached.
     wanted: Cell<bool>,
 }
 
 impl GroupLog {
-    /// The log of a replica that was found on disk.
+    /// Creates the log from a replica's persistent state.
     pub(super) fn new(replica: Replica, limits: GroupLimits) -> Self {
         let Replica { hard, base, entries, .. } = replica;
         let mut tail = GroupLog {
@@ -94,10 +94,10 @@ impl GroupLog {
         tail
     }
 
-    /// Puts these entries in the place of whatever there was from the first of them on.
+    /// Appends entries, replacing the log from the index of the first one on.
     ///
     /// # Panics
-    /// If they do not follow what is there.
+    /// If they would leave a gap, or overlap the compacted prefix.
     pub(super) fn append(&mut self, entries: impl IntoIterator<Item = Entry>) {
         let mut entries = entries.into_iter().peekable();
         let Some(first) = entries.peek() else { return };
@@ -118,14 +118,14 @@ impl GroupLog {
         }
     }
 
-    /// Goes on from `base`, without entries.
+    /// Discards all entries and restarts the log at `base`.
     pub(super) fn restart(&mut self, base: Base) {
         self.base = base;
         self.entries.clear();
         self.bytes = 0;
     }
 
-    /// Forgets entries that are applied and more than are kept.
+    /// Compacts applied entries that exceed the retention limits.
     pub(super) fn trim(&mut self, applied: Index) {
         let limits = self.limits;
         while let Some(first) = self.entries.front() {
@@ -144,9 +144,9 @@ impl GroupLog {
         }
     }
 
-    /// Forgets applied entries that are not worth their memory. That is all that would take more than
-    /// the machine, which has `machine_bytes`: whoever lacks so much is sent that instead. But
-    /// entries from `lacked` on are on their way to somebody, who would else never catch up.
+    /// Compacts applied entries once they take more memory than a snapshot of `machine_bytes`,
+    /// which is then cheaper to send. Entries from `lacked` on are exempt from this rule, because
+    /// the follower that is receiving them would otherwise never catch up.
     pub(super) fn give_back(&mut self, applied: Index, machine_bytes: u64, lacked: Option<Index>) {
         self.worth_bytes = usize::try_from(machine_bytes).unwrap_or(usize::MAX).max(KEPT_BYTES_MIN);
         self.lacked = lacked;
@@ -156,7 +156,8 @@ impl GroupLog {
         }
     }
 
-    /// Forgets the entries up to `upto`, which must be applied, unless a snapshot needs them.
+    /// Compacts the entries up to `upto`, which must be applied. Keeps those that follow a snapshot
+    /// being prepared.
     pub(super) fn compact(&mut self, upto: Index) {
         let upto = self.held_from.map_or(upto, |base| base.min(upto));
         while let Some(first) = self.entries.pop_front_if(|first| first.index <= upto.0) {
@@ -165,16 +166,16 @@ impl GroupLog {
         }
     }
 
-    /// The place of the entry `index`, which is the last that is applied and not trimmed.
+    /// The snapshot metadata for `index`, which must be the applied index.
     ///
     /// # Panics
-    /// If it is.
+    /// If the term of `index` is no longer available.
     pub(super) fn base_at(&self, index: Index) -> Base {
         let term = self.term(index.0).expect("what was applied last is not trimmed");
         Base { index, term: Term(term), members: self.base.members.clone() }
     }
 
-    /// The members that hold after what is applied.
+    /// The membership as of the applied index.
     pub(super) fn members(&self) -> &Configuration {
         &self.base.members
     }
@@ -188,17 +189,17 @@ impl GroupLog {
         self.entries.range(self.position(index.0 + 1)..).cloned().map(entry_of_raft).collect()
     }
 
-    /// Whether a machine is to be offered.
+    /// Whether a snapshot must be prepared for a follower.
     pub(super) fn wants_offer(&self) -> bool {
         self.wanted.get()
     }
 
-    /// Keeps all entries behind `base` until there is a machine that can be sent.
+    /// Prevents compaction of the entries after `base` until the snapshot at `base` is ready.
     pub(super) fn hold_from(&mut self, base: Index) {
         self.held_from = Some(base);
     }
 
-    /// A machine that can be sent.
+    /// Sets or clears the snapshot for lagging followers.
     pub(super) fn set_offer(&mut self, offer: Option<Offer>) {
         self.offer = offer;
         self.held_from = None;
@@ -206,8 +207,8 @@ impl GroupLog {
         self.wanted.set(false);
     }
 
-    /// A tick has passed. A machine that is not being sent is forgotten after a while: it is as
-    /// large as the machine.
+    /// Ages the cached snapshot by one tick, unless a transfer needs it. An unused snapshot is
+    /// eventually dropped, because it is as large as the shard state.
     pub(super) fn age_offer(&mut self, needed: bool) {
         self.idle_ticks = if needed { 0 } else { self.idle_ticks.saturating_add(1) };
         if self.idle_ticks > OFFER_TICKS {
@@ -215,7 +216,7 @@ impl GroupLog {
         }
     }
 
-    /// The machine that can be sent.
+    /// The snapshot prepared for lagging followers.
     pub(super) fn offer(&self) -> Option<&Offer> {
         self.offer.as_ref()
     }
@@ -224,7 +225,7 @@ impl GroupLog {
         self.base.index.0 + self.entries.len() as u64
     }
 
-    /// Where the entry `index` is, or would be, among `entries`.
+    /// The offset of log index `index` in `entries`. It may be past the end.
     fn position(&self, index: u64) -> usize {
         usize::try_from(index - self.base.index.0 - 1).expect("as many fit into memory")
     }
@@ -278,8 +279,8 @@ impl Storage for GroupLog {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
-        // Entries follow it without a gap, or it would have to be sent again; and whoever gets it
-        // is a member there.
+        // The snapshot must reach the start of the log, or the follower would need another one. Its
+        // configuration must also include the follower.
         let least = request_index.max(self.base.index.0);
         let fits = |offer: &&Offer| {
             offer.base.index.0 >= least && node_of(to).is_some_and(|to| offer.base.members.contains(to))

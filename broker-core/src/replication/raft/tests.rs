@@ -36,14 +36,14 @@ fn empty_log() -> NodeLog {
     NodeLog::open(&Recovered::default(), Instant::ZERO).expect("nothing to read").log
 }
 
-/// A replica whose disk syncs when it is told to.
+/// A single replica whose fsyncs are controlled by the test.
 struct One {
     log: NodeLog,
     group: RaftGroup,
     writing: Option<WriteId>,
     said: Vec<(NodeId, Wire)>,
     applied: Vec<Commit>,
-    /// How often it gave its machine to be sent.
+    /// The number of snapshots prepared for followers.
     machines: usize,
 }
 
@@ -101,7 +101,7 @@ fn a_follower_says_nothing_of_an_entry_before_it_is_on_disk() {
     one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
     one.turn(false);
     assert_eq!((one.said(), &one.applied[..]), (vec![], &[][..]));
-    // The same again: that it is there already is not to be said either.
+    // A duplicate append must not be acknowledged before the fsync either.
     one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
     one.turn(false);
     assert_eq!((one.said(), &one.applied[..]), (vec![], &[][..]));
@@ -282,7 +282,7 @@ fn who_is_asked_to_lead_campaigns_or_says_that_it_does_not() {
     }
 }
 
-/// Lets it campaign and win.
+/// Makes the replica campaign and win the election.
 fn lead(one: &mut One) -> Term {
     while !matches!(one.group.role(), Role::Candidate { .. }) {
         one.group.tick();
@@ -297,7 +297,7 @@ fn lead(one: &mut One) -> Term {
     Term(2)
 }
 
-/// For each append to `to`: what it follows, and how many entries it has.
+/// The previous index and the entry count of each append sent to `to`.
 fn sent_entries(said: &[(NodeId, Wire)], to: NodeId) -> Vec<(Index, usize)> {
     let append = |(other, wire): &(NodeId, Wire)| match wire {
         Wire::Append { previous, entries, .. } if *other == to => Some((previous.index, entries.len())),
@@ -316,7 +316,7 @@ fn a_machine_takes_the_place_of_what_was_not_applied_when_it_is_on_disk() {
     };
     let entry = write(&mut one);
     one.log.persisted(entry);
-    // The entry is committed and not asked for yet.
+    // The entry is now committed, but not yet taken by `next_committed`.
     one.group.advance(&mut one.log, &mut Vec::new());
     let base = Base { index: Index(9), term: Term(2), members: Configuration::of(&members()) };
     let piece = Bytes::from_static(b"machine");
@@ -390,8 +390,7 @@ fn only_the_leader_who_sent_entries_knows_that_nobody_has_more() {
     }
 }
 
-/// Whatever members say, in whatever order, a replica goes on: it may come to nothing, but it does
-/// not end the node.
+/// No sequence of messages from members may make a replica panic, even if it stops making progress.
 #[test]
 fn no_message_ends_a_node() {
     let (mut installs, mut refused) = (0, 0);
@@ -422,7 +421,7 @@ fn no_message_ends_a_node() {
     assert!(refused > 1_000, "{refused} messages were refused");
 }
 
-/// A message of any kind, whose numbers are near those of the group.
+/// A random message whose term and indices are close to those of the group.
 fn anything(rng: &mut Rng, group: &RaftGroup) -> Wire {
     let applied = group.applied().0;
     let near = |rng: &mut Rng| (applied + rng.below(6)).saturating_sub(2);

@@ -1,9 +1,9 @@
-//! Machines on their way between replicas, in pieces.
+//! Chunked snapshot transfer between replicas.
 //!
-//! A few pieces are on the way at a time; each that arrives is told, and lets the next one go. What
-//! was lost is noticed because nothing is told any more: then the crate is told that the snapshot
-//! failed, asks for another one, and whoever has the first pieces of the same machine says so at
-//! once.
+//! The leader keeps a small window of pieces in flight, and each acknowledgement advances the
+//! window. Loss is detected by a timeout: the failure is then reported to raft-rs, which requests a
+//! new transfer. A receiver that already has a prefix of the same snapshot acknowledges it at once,
+//! so the transfer resumes from there.
 
 use super::tail::Offer;
 use super::wire::Wire;
@@ -12,13 +12,13 @@ use crate::replication::replica::Base;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Pieces on the way to one replica.
+/// Maximum number of pieces in flight to one replica.
 const WINDOW: usize = 4;
 
-/// Ticks without a word of the receiver after which a transfer is given up.
+/// Ticks without an acknowledgement after which a transfer is aborted.
 const SILENCE_TICKS: u32 = 20;
 
-/// The machines that a leader is sending.
+/// A leader's snapshot transfers in progress.
 #[derive(Debug, Default)]
 pub(super) struct Sending {
     to: BTreeMap<NodeId, Transfer>,
@@ -28,31 +28,31 @@ pub(super) struct Sending {
 struct Transfer {
     term: Term,
     offer: Offer,
-    /// How many pieces have arrived, and how many were sent.
+    /// The number of pieces acknowledged; `sent` is the number sent.
     taken: usize,
     sent: usize,
     silent_ticks: u32,
 }
 
-/// How a transfer stands.
+/// The progress of a snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Arrived {
-    /// Pieces are missing.
+    /// Some pieces are not acknowledged yet.
     Partly,
-    /// All have arrived.
+    /// All pieces are acknowledged.
     Whole,
 }
 
 impl Sending {
-    /// Begins to send `offer` to `to`, in place of what was being sent to it.
+    /// Starts sending `offer` to `to`, replacing any transfer in progress to that node.
     pub(super) fn begin(&mut self, to: NodeId, term: Term, offer: Offer, out: &mut Vec<(NodeId, Bytes)>) {
         let mut transfer = Transfer { term, offer, taken: 0, sent: 0, silent_ticks: 0 };
         transfer.send(to, out);
         self.to.insert(to, transfer);
     }
 
-    /// `from` has the first `taken` pieces of the machine at `index`. `None` if that is not being
-    /// sent to it.
+    /// Handles the acknowledgement from `from` of the first `taken` pieces of the snapshot at
+    /// `index`. `None` if it matches no transfer in progress.
     pub(super) fn on_taken(
         &mut self,
         from: NodeId,
@@ -68,7 +68,7 @@ impl Sending {
             return None;
         }
         transfer.silent_ticks = 0;
-        // Less than before is a word that was overtaken by a later one.
+        // A lower count is a reordered, stale acknowledgement.
         transfer.taken = transfer.taken.max(taken);
         transfer.sent = transfer.sent.max(transfer.taken);
         if transfer.taken == pieces {
@@ -79,7 +79,7 @@ impl Sending {
         Some(Arrived::Partly)
     }
 
-    /// A tick has passed; tells whose transfers are given up.
+    /// Advances the timeouts by one tick, and returns the receivers whose transfers timed out.
     pub(super) fn tick(&mut self) -> Vec<NodeId> {
         let silent = self.to.iter_mut().filter_map(|(to, transfer)| {
             transfer.silent_ticks += 1;
@@ -92,17 +92,17 @@ impl Sending {
         silent
     }
 
-    /// Gives up the transfer to `to`. True if there was one.
+    /// Aborts the transfer to `to`. True if there was one.
     pub(super) fn cancel(&mut self, to: NodeId) -> bool {
         self.to.remove(&to).is_some()
     }
 
-    /// Whether nothing is being sent.
+    /// Whether no transfer is in progress.
     pub(super) fn is_empty(&self) -> bool {
         self.to.is_empty()
     }
 
-    /// Gives up everything: the sender does not lead any more.
+    /// Aborts all transfers, because this replica is no longer the leader.
     pub(super) fn clear(&mut self) {
         self.to.clear();
     }
@@ -117,7 +117,7 @@ impl Transfer {
                 base: self.offer.base.clone(),
                 number: u32_of(number),
                 count: u32_of(self.offer.count()),
-                // A machine without any piece is sent as one that is empty.
+                // An empty snapshot is sent as a single empty piece.
                 piece: self.offer.pieces.get(number).cloned().unwrap_or_default(),
             };
             out.push((to, wire.encode()));
@@ -132,35 +132,35 @@ impl Offer {
     }
 }
 
-/// A machine that is arriving.
+/// A snapshot being received.
 #[derive(Debug)]
 pub(super) struct Receiving {
     base: Base,
     count: u32,
     pieces: BTreeMap<u32, Bytes>,
-    /// How many have arrived in order from the first.
+    /// The number of contiguous pieces received, counted from the first.
     taken: u32,
 }
 
 impl Receiving {
-    /// Nothing of the machine at `base` has arrived.
+    /// Starts receiving the snapshot at `base`, which has `count` pieces.
     pub(super) fn new(base: Base, count: u32) -> Self {
         Receiving { base, count, pieces: BTreeMap::new(), taken: 0 }
     }
 
-    /// The place of the machine.
+    /// The log index of the snapshot.
     pub(super) fn index(&self) -> Index {
         self.base.index
     }
 
-    /// Whether this is the machine at `base`, cut in the same way.
+    /// Whether this is the snapshot at `base`, split into `count` pieces.
     pub(super) fn is_of(&self, base: &Base, count: u32) -> bool {
         self.base == *base && self.count == count
     }
 
-    /// A piece has arrived. Tells how many have, in order from the first.
+    /// Stores a piece, and returns the number of contiguous pieces received.
     pub(super) fn take(&mut self, number: u32, piece: Bytes) -> u32 {
-        // Further ahead than the window is nothing that was sent for this.
+        // Ignore pieces beyond the window, which cannot belong to this transfer.
         let expected = self.taken..self.count.min(self.taken.saturating_add(u32_of(WINDOW)));
         if expected.contains(&number) {
             self.pieces.insert(number, piece);
@@ -171,7 +171,7 @@ impl Receiving {
         self.taken
     }
 
-    /// The whole machine, once it has arrived.
+    /// Returns the complete snapshot, or `self` if pieces are still missing.
     pub(super) fn into_whole(self) -> Result<(Base, Vec<Bytes>), Box<Receiving>> {
         if self.taken == self.count {
             let pieces = self.pieces.into_values().filter(|piece| !piece.is_empty()).collect();

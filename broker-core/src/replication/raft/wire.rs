@@ -1,6 +1,7 @@
-//! What replicas say to each other: a version byte, then a [`Wire`] in postcard.
+//! The format of Raft messages between replicas: a version byte, then a postcard-encoded [`Wire`].
 //!
-//! The crate's own messages are protobuf; bytes from the network never meet that.
+//! raft-rs uses protobuf for its own messages, but bytes from the network never reach a protobuf
+//! decoder.
 
 use super::ids::{base_to_raft, raft_id};
 use crate::base::format::{self, Versions};
@@ -12,52 +13,52 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{CAMPAIGN_TRANSFER, Ready};
 use serde::{Deserialize, Serialize};
 
-/// The versions of [`Wire`].
+/// The format versions of [`Wire`].
 const VERSIONS: Versions = Versions(&[(2, Level::FIRST)]);
 
-/// The place of [`Wire::Heard`] among the variants, which postcard writes first.
+/// The variant index of [`Wire::Heard`], which postcard writes first.
 const HEARD: u8 = 3;
 
-/// One thing said. The order of variants is part of the format: new ones go to the end.
+/// A Raft message. The variant order is part of the format: add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Wire {
-    /// A leader's entries, which follow `previous`; those up to `commit` are committed.
+    /// `AppendEntries`: entries that follow `previous`, with the leader's commit index.
     Append { term: Term, previous: LogPlace, commit: Index, entries: Vec<LogEntry> },
-    /// The log of the sender is the leader's up to `index`; or it is not at `index`, and a better
-    /// place to try is told.
+    /// The response to an append: the sender's log matches the leader's up to `index`. If `refused`
+    /// is set, it does not match at `index`, and `refused` is a hint for where to retry.
     Appended { term: Term, index: Index, commit: Index, refused: Option<LogPlace> },
-    /// A leader is there.
+    /// A leader's heartbeat.
     Heartbeat { term: Term, commit: Index },
-    /// It was heard.
+    /// The response to a heartbeat.
     Heard { term: Term, commit: Index },
-    /// The sender wants to lead in `term`, or (`pre`) asks whether it would get the votes; its log
-    /// ends with `last`.
+    /// `RequestVote` for `term`, or a pre-vote if `pre` is set. The sender's log ends at `last`.
     Campaign { pre: bool, term: Term, last: LogPlace, committed: LogPlace, transfer: bool },
-    /// The answer.
+    /// The response to a vote or pre-vote request.
     Vote { pre: bool, term: Term, granted: bool, committed: LogPlace },
-    /// The leader wants the receiver to lead.
+    /// `TimeoutNow`: the leader is transferring leadership to the receiver.
     TakeOver { term: Term },
-    /// A piece of the machine at `base`, which the receiver is too far behind to get by entries.
+    /// A piece of the snapshot at `base`, for a follower too far behind to catch up from the log.
     Piece { term: Term, base: Base, number: u32, count: u32, piece: Bytes },
-    /// The first `taken` pieces of the machine at `index` have arrived.
+    /// Acknowledges the first `taken` pieces of the snapshot at `index`.
     Taken { term: Term, index: Index, taken: u32 },
-    /// The answer to [`Wire::TakeOver`] of who does not do it.
+    /// Declines a leadership transfer requested by [`Wire::TakeOver`].
     Declined { term: Term },
 }
 
-/// What replicas say to each other in `bytes`, in a few words; `None` of what is said all the time,
-/// and of what cannot be read.
+/// A short description of an encoded message. `None` for routine messages such as heartbeats, and
+/// for undecodable bytes.
 pub(crate) fn told(bytes: &[u8]) -> Option<String> {
     Wire::decode(bytes).ok()?.told()
 }
 
-/// Whether `bytes` can be sent a little later: the answer to a heartbeat. This is asked of every
-/// message that is sent, so it reads only the variant. Decoding would copy all entries of an append.
+/// Whether an encoded message may be delayed briefly, which holds only for heartbeat responses.
+/// This runs for every outgoing message, so it reads only the variant index. Decoding would copy
+/// all entries of an append.
 pub(crate) fn may_wait(bytes: &[u8]) -> bool {
     matches!(bytes, [_version, HEARD, ..])
 }
 
-/// A place in the log of entries.
+/// A log position: an index and the term of its entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LogPlace {
     pub(super) index: Index,
@@ -69,7 +70,7 @@ impl Wire {
         format::encode(VERSIONS.of(Level::FIRST), self)
     }
 
-    /// What it says, in a few words; `None` of what is said all the time.
+    /// A short description of the message. `None` for routine messages such as heartbeats.
     fn told(&self) -> Option<String> {
         Some(match self {
             Wire::Append { entries, .. } if !entries.is_empty() => match entries.len() {
@@ -83,8 +84,8 @@ impl Wire {
         })
     }
 
-    /// What `bytes` say, if they end where it ends; otherwise the version they have, if it is
-    /// another one.
+    /// Decodes a message. Fails with `Some(version)` if the format version is unsupported, or with
+    /// `None` if the bytes are malformed or have trailing data.
     pub(super) fn decode(bytes: &[u8]) -> Result<Wire, Option<u8>> {
         match bytes.split_first() {
             Some((&version, body)) if VERSIONS.are_read_by(Level::NEWEST, version) => {
@@ -95,10 +96,11 @@ impl Wire {
         }
     }
 
-    /// The crate's message, to be sent. Of a snapshot there is none: it is sent in pieces.
+    /// Converts an outgoing raft-rs message. Snapshots are not handled here, because they are sent
+    /// in pieces.
     ///
     /// # Panics
-    /// If it is of a kind that a replica does not send to another one.
+    /// If the message is a snapshot, or of a type that replicas do not exchange.
     pub(super) fn of_raft(mut message: Message) -> Wire {
         let (term, index, commit) = (Term(message.term), Index(message.index), Index(message.commit));
         let place = LogPlace { index, term: Term(message.log_term) };
@@ -129,8 +131,8 @@ impl Wire {
         }
     }
 
-    /// The message for the crate, as it comes from `from` to `to`. `None` of what is not its
-    /// business.
+    /// Converts to a raft-rs message from `from` to `to`. `None` for the messages that are handled
+    /// outside raft-rs.
     pub(super) fn into_raft(self, from: NodeId, to: NodeId) -> Option<Message> {
         let mut message = Message { from: raft_id(from), to: raft_id(to), ..Default::default() };
         match self {
@@ -185,7 +187,7 @@ impl Wire {
     }
 }
 
-/// The message for the crate that tells of a machine which has come whole.
+/// Builds the `MsgSnapshot` that announces a fully received snapshot to raft-rs.
 pub(super) fn snapshot_to_raft(base: &Base, term: Term, from: NodeId, to: NodeId) -> Message {
     let mut message = Message { from: raft_id(from), to: raft_id(to), term: term.0, ..Default::default() };
     message.set_msg_type(MessageType::MsgSnapshot);
@@ -203,8 +205,8 @@ pub(super) fn entry_of_raft(entry: Entry) -> LogEntry {
     let term = Term(entry.term);
     match entry.get_entry_type() {
         EntryType::EntryNormal => LogEntry { term, kind: EntryKind::Machine, data: entry.data },
-        // What the crate was given to look at when it was proposed is its own format; ours is
-        // beside it.
+        // A configuration change proposed on this node has the raft-rs encoding in `data` and ours
+        // in `context`. Any other has ours in `data`.
         _ if entry.context.is_empty() => LogEntry { term, kind: EntryKind::Members, data: entry.data },
         _ => LogEntry { term, kind: EntryKind::Members, data: entry.context },
     }
@@ -292,7 +294,7 @@ mod tests {
             assert_eq!(Wire::decode(&bytes[..bytes.len() - 1]), Err(None), "{wire:?} without its end");
             bytes.push(0);
             assert_eq!(Wire::decode(&bytes), Err(None), "{wire:?} with more behind it");
-            // Whatever is flipped, decoding returns.
+            // Decoding must not panic on a corrupted byte.
             for _ in 0..200 {
                 let mut damaged = bytes.clone();
                 let at = usize::try_from(rng.below(damaged.len() as u64)).expect("a short message");

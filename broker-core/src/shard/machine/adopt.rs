@@ -1,4 +1,4 @@
-//! Takes in a session from another node.
+//! Imports a session that is migrating from another node.
 
 use super::{Due, Machine};
 use crate::base::ids::{Incarnation, Position};
@@ -10,12 +10,12 @@ use crate::shard::queue::Slot;
 use crate::shard::verdict::{Effect, Verdict};
 use bytestring::ByteString;
 
-/// How long a session lasts that was made for a client which is still connecting.
+/// The grace period before the expiry timer starts, for a session whose client is still connecting.
 const UNDER_WAY: Duration = Duration::from_secs(10);
 
 impl Machine {
-    /// Makes a session for a client that is about to connect. Limits on sessions are checked where
-    /// clients connect.
+    /// Creates a disconnected session for a client that is about to connect. The session limit is
+    /// not checked here, only when clients attach.
     pub(super) fn await_client(
         &mut self,
         client_id: &ByteString,
@@ -31,8 +31,8 @@ impl Machine {
         session
     }
 
-    /// Adds a part of a session that another node had. Its queue continues as it was. If messages
-    /// have come here meanwhile, the other node's follow them, and count as new to the client.
+    /// Imports one part of a migrating session, preserving its queue positions. If messages were
+    /// queued here in the meantime, the imported ones are appended after them and delivered as new.
     pub(super) fn adopt(
         &mut self,
         session: Incarnation,
@@ -66,7 +66,8 @@ impl Machine {
         for (filter, subscription) in &moved.subscriptions {
             let known = self.sessions.get(&session).is_some_and(|one| one.subscriptions.contains_key(filter));
             if !known {
-                // A limit that is exceeded here was exceeded there too.
+                // Ignore the error: a subscription limit exceeded here was also exceeded on the
+                // source node.
                 let _ = self.subscribe_one(session, filter, *subscription, effects);
             }
         }

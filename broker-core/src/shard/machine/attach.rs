@@ -1,4 +1,4 @@
-//! Begins sessions, takes them over, disconnects and ends them.
+//! The session lifecycle: creation, takeover, disconnect and removal.
 
 use super::due::ALIVE_INTERVAL;
 use super::{Machine, PeerOp, SessionRecord};
@@ -15,13 +15,13 @@ use crate::shard::verdict::{Effect, Verdict};
 use bytestring::ByteString;
 
 impl Machine {
-    /// A new process of a node that stands alone: connections of the previous one have ended.
+    /// Closes all connections of the previous process after a standalone node has restarted.
     pub(super) fn boot(&mut self, last_entry_at: WallTime, effects: &mut Vec<Effect>) {
         self.close_all(last_entry_at, |_| true, effects);
     }
 
-    /// Drops a gateway and older ones of its node. Their sessions are disconnected, their hubs and
-    /// streams forgotten. Participants are unbound by the shards of their sessions.
+    /// Drops a gateway and all older gateways of its node: disconnects their sessions and removes
+    /// their hub queues and streams. Participants are unbound by their sessions' home shards.
     pub(super) fn lose_gateway(
         &mut self,
         lost: GatewayId,
@@ -33,7 +33,7 @@ impl Machine {
         self.streams.drop_gateway(lost);
     }
 
-    /// A node has a new gateway: older ones are dropped.
+    /// Drops the older gateways of a node when a newer one appears.
     pub(super) fn lose_older(
         &mut self,
         newer: GatewayId,
@@ -48,8 +48,8 @@ impl Machine {
         }
     }
 
-    /// Disconnects the sessions of these gateways, at the latest moment at which they can have been
-    /// connected.
+    /// Disconnects the sessions of the `lost` gateways, as of the latest time at which they could
+    /// still have been connected.
     fn close_all(
         &mut self,
         last_entry_at: WallTime,
@@ -83,8 +83,8 @@ impl Machine {
                     return Verdict::NotOwner { owner: owner.clone() };
                 }
             }
-            // The gateway does not know yet that sessions have owners. It will ask again, with the
-            // user.
+            // The gateway is still below the feature level for session owners. It will retry with
+            // the user.
             None if held.is_some_and(|session| self.owner(session).is_some()) => {
                 return Verdict::AttachedSince { last };
             }
@@ -126,7 +126,7 @@ impl Machine {
         verdict
     }
 
-    /// A session without an owner now belongs to the user who has it.
+    /// Assigns a session that has no owner to its connected user.
     pub(super) fn own(&mut self, session: Attachment, user: &Owner) -> Verdict {
         if self.current(session).is_none() {
             return Verdict::Fenced;
@@ -152,9 +152,9 @@ impl Machine {
         Verdict::Applied
     }
 
-    /// Ends the connection that has the session, if there is one. Returns whether the session goes
-    /// on. The old connection's will is sent, unless the session goes on and the will has a delay.
-    /// \[MQTT-3.1.4-3, 3.1.3-9\]
+    /// Closes the session's current connection, if any, and returns whether the session is resumed.
+    /// The old connection's will is published, unless the session is resumed and the will has a
+    /// delay. \[MQTT-3.1.4-3, 3.1.3-9\]
     fn take_over(&mut self, session: Incarnation, attach: &Attach, effects: &mut Vec<Effect>) -> bool {
         let record = self.sessions.get_mut(&session).expect("clients index only what is held");
         let goes_on =
@@ -198,8 +198,8 @@ impl Machine {
         incarnation
     }
 
-    /// The connection of a session is gone; `how` says how much it has sent. The session's expiry
-    /// and the will's delay count from `closed_at`.
+    /// Handles the end of a session's connection; `how` is its delivery state. The session expiry
+    /// and the will delay start at `closed_at`.
     fn close(
         &mut self,
         session: Incarnation,
@@ -229,8 +229,8 @@ impl Machine {
         self.due.extend(due.into_iter().flatten());
     }
 
-    /// Tells the shards that the session concerns that the connection of `attachment` is gone, and
-    /// how much it has sent.
+    /// Sends `Unbind` for a closed connection to every shard that holds state for the session, with
+    /// how much of that shard's queue was sent.
     fn unbind_all(&mut self, attachment: Attachment, how: &OldConnection, effects: &mut Vec<Effect>) {
         for shard in self.sessions[&attachment.incarnation].reached().iter() {
             let sent = match how {
@@ -245,8 +245,8 @@ impl Machine {
         }
     }
 
-    /// Forgets a session, here and in all shards that may hold something for it. A will that was
-    /// still to come is sent. \[MQTT-3.1.3.2\]
+    /// Removes a session from this shard and from all shards that may hold state for it. Publishes
+    /// its will if that is still pending. \[MQTT-3.1.3.2\]
     pub(super) fn end_session(&mut self, session: Incarnation, why: SessionEnd, effects: &mut Vec<Effect>) {
         self.forget_due(session);
         self.send_will(session, effects);

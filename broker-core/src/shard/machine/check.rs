@@ -1,4 +1,4 @@
-//! Checks what must always be true of the state.
+//! Invariant checks for the shard state.
 
 use super::store::references;
 use super::{Due, Machine};
@@ -11,11 +11,11 @@ use crate::shard::session::SessionRecord;
 use std::collections::BTreeSet;
 
 impl Machine {
-    /// Checks that all parts of the state agree. It takes time in proportion to the state, so it is
-    /// for tests.
+    /// Checks the invariants of the state. This takes time proportional to the state's size, so it
+    /// is meant for tests.
     ///
     /// # Panics
-    /// If they do not agree, which no entry can cause.
+    /// If an invariant is violated, which no sequence of entries should cause.
     pub fn check(&self) {
         self.check_references();
         self.check_indexes();
@@ -29,8 +29,8 @@ impl Machine {
         assert!(self.told.is_empty(), "what was put into the outbox was told of");
     }
 
-    /// The log holds exactly the messages that queues and retained messages refer to, with the
-    /// right counts.
+    /// The message store holds exactly the messages that queues and retained topics refer to, with
+    /// correct reference counts.
     fn check_references(&self) {
         let retained = self.retained.iter().map(|(_, offset)| *offset);
         let mut wanted = references(&self.participants, &self.hubs, retained);
@@ -68,7 +68,7 @@ impl Machine {
         assert_eq!(self.retained_bytes, retained_bytes, "bytes of retained messages");
     }
 
-    /// Indexes of clients, routes and groups are complete, and lead to nobody else.
+    /// The indexes of clients, routes and groups are complete and have no stale entries.
     fn check_indexes(&self) {
         let mut clients = ByName::default();
         for record in self.sessions.values() {
@@ -101,7 +101,7 @@ impl Machine {
         }
     }
 
-    /// Everything with a deadline is listed under it, and nothing else is.
+    /// The deadline index contains exactly the pending deadlines.
     fn check_due(&self) {
         let mut due: BTreeSet<(WallTime, Due)> = BTreeSet::new();
         for record in self.sessions.values() {
@@ -115,7 +115,8 @@ impl Machine {
         }
         due.extend(self.retired.iter().map(|(session, at)| (*at, Due::Forget(*session))));
         assert_eq!(self.due, due, "what is due");
-        // A retained message that had already expired goes with the next entry.
+        // A retained message that was already expired when stored is only removed by the next
+        // entry.
         let clocks = self.due.iter().find(|(_, due)| !matches!(due, Due::Retained(..)));
         assert!(clocks.is_none_or(|(at, _)| *at > self.time), "what is due was carried out");
         let timed = self.sessions.values().filter(|record| record.is_timed());

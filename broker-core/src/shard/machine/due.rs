@@ -1,4 +1,4 @@
-//! What happens because time passed: sessions expire, wills are sent, retained messages expire.
+//! Deadlines in shard time: session expiry, delayed wills and retained message expiry.
 
 use super::{Machine, PeerOp};
 use crate::base::ids::{Incarnation, Offset};
@@ -9,25 +9,26 @@ use crate::shard::verdict::Effect;
 use crate::topic::TopicName;
 use std::rc::Rc;
 
-/// While an expiry depends on it, the last entry on a node's disk is at most so old. So after a
-/// crash the moment of the crash is known this well.
+/// The maximum age of the last entry on a node's disk while an expiry depends on the disconnect
+/// time. After a crash, the time of the crash is known to within this interval.
 pub(crate) const ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a shard remembers that a session of another shard has ended. Requests from before that
-/// could only come later if their gateway was silent for longer than any lease, and then it is
-/// dropped.
+/// How long a shard keeps the tombstone of an ended session of another shard. An older request
+/// could only arrive later if its gateway had been silent for longer than any lease, in which case
+/// the gateway has been dropped.
 pub(crate) const RETIRED_KEPT: Duration = Duration::from_secs(60);
 
-/// Something with a deadline.
+/// An action scheduled for a deadline.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Due {
-    /// A will is to be sent. Before `Session`: at the same time the will goes first.
+    /// Publish a will. Sorts before `Session`, so that the will goes first when the deadlines are
+    /// equal.
     Will(Incarnation),
-    /// A session ends.
+    /// Expire a session.
     Session(Incarnation),
-    /// A retained message expires.
+    /// Expire a retained message.
     Retained(TopicName, Offset),
-    /// A session of another shard that ended can be forgotten.
+    /// Remove the tombstone of an ended session of another shard.
     Forget(Incarnation),
 }
 
@@ -37,8 +38,8 @@ impl Machine {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// Connected sessions with an expiry or a will's delay that counts from the end of the
-    /// connection. If the node dies, that moment matters.
+    /// Connected sessions whose expiry or will delay starts at disconnect. For these, the time of a
+    /// node crash matters.
     pub fn timed_sessions(&self) -> impl ExactSizeIterator<Item = Incarnation> {
         self.timed.iter().copied()
     }
@@ -83,8 +84,8 @@ impl Machine {
         }
     }
 
-    /// Sends the will to its topic's shard and forgets it, in one step. So it is sent exactly once.
-    /// \[MQTT-3.1.2-8, -10\]
+    /// Removes the will and sends it to its topic's shard in the same entry, so that it is
+    /// published exactly once. \[MQTT-3.1.2-8, -10\]
     pub(super) fn send_will(&mut self, session: Incarnation, effects: &mut Vec<Effect>) {
         let Some(record) = self.sessions.get_mut(&session) else { return };
         record.will_due = None;

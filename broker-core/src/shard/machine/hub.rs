@@ -1,4 +1,4 @@
-//! What clean sessions of gateways hear.
+//! The subscriptions and hub queues that gateways use for their clean sessions.
 
 use super::{Effect, GatewayId, Machine, Verdict};
 use crate::base::ids::{Offset, Position};
@@ -8,9 +8,9 @@ use crate::shard::stream::Passage;
 use crate::topic::{TopicFilter, TopicName};
 
 impl Machine {
-    /// The gateway hears a filter. If `retained` has a tag, retained messages are queued with it in
-    /// the same step, so that there is neither a gap nor an overlap between them and later
-    /// messages.
+    /// Subscribes a gateway to a filter. If `retained` has a tag, the matching retained messages
+    /// are queued with that tag in the same entry, so that there is no gap or overlap between them
+    /// and later messages.
     pub(super) fn hear(
         &mut self,
         gateway: GatewayId,
@@ -52,7 +52,7 @@ impl Machine {
         Verdict::Applied
     }
 
-    /// Forgets the hubs of this gateway and of older ones of its node.
+    /// Removes the hub queues of this gateway and of older gateways of the same node.
     pub(super) fn forget_hubs(&mut self, lost: GatewayId) {
         for (gateway, hub) in self.hubs.extract_if(.., |gateway, _| gateway.is_covered_by(lost)) {
             for filter in hub.filters() {
@@ -65,7 +65,7 @@ impl Machine {
         }
     }
 
-    /// The gateways whose hubs hear a topic, in order.
+    /// The gateways whose clean sessions subscribe to `topic`, in ascending order.
     pub fn hearers(&self, topic: &TopicName) -> Vec<GatewayId> {
         let mut gateways = Vec::new();
         if !self.hub_routes.is_empty() {
@@ -76,8 +76,8 @@ impl Machine {
         gateways
     }
 
-    /// Queues a message for a gateway's hub. If the hub is full, the message is dropped with a
-    /// recorded reason.
+    /// Appends a message to a gateway's hub queue. If the queue is full, the message is dropped
+    /// with a recorded reason.
     fn enqueue_for_hub(
         &mut self,
         gateway: GatewayId,
@@ -103,7 +103,7 @@ impl Machine {
         effects.push(Effect::HubReady(gateway));
     }
 
-    /// Queues a message for these gateways.
+    /// Appends a message to the hub queues of the gateways in `hearers`.
     pub(super) fn enqueue_for_hubs(
         &mut self,
         hearers: &[GatewayId],
@@ -116,13 +116,14 @@ impl Machine {
         }
     }
 
-    /// As what the message at a position of a hub's queue may have been handed out before.
+    /// The unlogged publish ID of the message at a hub queue position, if it may already have been
+    /// delivered without a log entry.
     pub fn passage(&self, gateway: GatewayId, position: Position) -> Option<Passage> {
         let repeated = &self.added.repeated;
         if repeated.is_empty() { None } else { repeated.get(&(gateway, position)).copied() }
     }
 
-    /// What a shard holds of a gateway's clean sessions.
+    /// The hub queue of a gateway's clean sessions, if it has one.
     pub fn hub(&self, gateway: GatewayId) -> Option<&HubQueue> {
         self.hubs.get(&gateway)
     }

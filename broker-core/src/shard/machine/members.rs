@@ -22,7 +22,8 @@ impl Machine {
         record.is_some_and(|record| record.subscriptions.keys().any(|filter| filter.share().is_some()))
     }
 
-    /// Records the rules in the session's shard, and tells the shards of its topics of a change.
+    /// Records a session's read rules on its home shard, and forwards any change to the shards of
+    /// its topics.
     pub(super) fn set_read_rules(
         &mut self,
         session: Attachment,
@@ -65,7 +66,7 @@ impl Machine {
     }
 
     /// Chooses the member that gets a logged message. If no member may read it, any member is
-    /// chosen: its rights may have changed, and otherwise its gateway records the drop.
+    /// chosen: its permissions may have changed, and otherwise its gateway records the drop.
     pub(super) fn pick_member(&mut self, group: &TopicFilter, topic: &TopicName) -> Option<GroupMember> {
         self.pick_reader(group, topic, None).or_else(|| {
             let connected =
@@ -102,8 +103,8 @@ impl Machine {
         reader.or_else(|| self.groups.pick_volatile(group, rotation, connected))
     }
 
-    /// Gives a message of a shared subscription to another member of the group. False if no member
-    /// takes it. `declined_by` is the member that may not read it.
+    /// Reassigns a message of a shared subscription to another member. Returns false if no member
+    /// takes it. `declined_by` is the member that was not authorized to read it.
     pub(super) fn pass_on(
         &mut self,
         group: &TopicFilter,
@@ -113,7 +114,8 @@ impl Machine {
     ) -> bool {
         let message = self.log.get(offset).clone();
         let member = match declined_by {
-            // Members that are known to lack the right would decline it in turn, without end.
+            // Skip members known to lack permission, which would keep declining the message
+            // forever.
             Some(_) => self.pick_reader(group, &message.topic, declined_by),
             None => self.pick_member(group, &message.topic),
         };

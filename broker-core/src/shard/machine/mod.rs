@@ -1,10 +1,11 @@
-//! The state of a shard, and the function that changes it.
+//! The state of a shard, and the function that applies entries to it.
 //!
-//! A machine has two roles. As the shard of a session it holds [`SessionRecord`]s, and decides
-//! about them (`attach`, `subscribe`, `due`). As the shard of a topic it holds messages, and for
-//! each session that they concern a [`Participant`] (`peer`, `publish`), and for each gateway a
-//! [`HubQueue`]. The first role tells the second what to do by [`PeerOp`]s. Those for other shards go
-//! into the outbox. Those for this shard are carried out in the same entry.
+//! A shard has two roles. As the home shard of sessions, it holds [`SessionRecord`]s and manages
+//! their lifecycle and subscriptions (`attach`, `subscribe`, `due`). As the shard of topics, it
+//! holds messages, a [`Participant`] for each session that uses those topics (`peer`, `publish`),
+//! and a [`HubQueue`] for each gateway. The first role drives the second through [`PeerOp`]s.
+//! Operations for other shards go into the outbox, and those for this shard are applied within the
+//! same entry.
 
 mod adopt;
 mod attach;
@@ -50,45 +51,46 @@ use crate::topic::trie::SubscriptionTrie;
 use due::Due;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The deterministic queue machine of one shard.
+/// The deterministic state machine of one shard.
 #[derive(Debug)]
 pub struct Machine {
     shard: ShardId,
     placement: Placement,
     limits: QueueLimits,
-    /// Its level, and the state that came with higher levels.
+    /// The feature level, and the state introduced after level 1.
     added: Added,
     /// The time of the last entry applied.
     time: WallTime,
     streams: Streams,
     outboxes: Outboxes,
-    // As the shard of sessions.
+    // State as the home shard of sessions.
     next_incarnation: Incarnation,
     sessions: BySession<SessionRecord>,
-    // As the shard of topics.
+    // State as the shard of topics.
     log: MessageLog,
     participants: BySession<Participant>,
-    /// Sessions of other shards that have ended, until no request for them can arrive any more.
+    /// Tombstones for ended sessions of other shards, kept until no late request for them can
+    /// arrive.
     retired: SharedMap<Incarnation, WallTime>,
     authors: Authors,
     groups: Groups,
     hubs: BTreeMap<GatewayId, HubQueue>,
     retained: RetainedTopics<Offset>,
-    // The following is derived from the above.
+    // Indexes and caches derived from the fields above.
     clients: ByName,
     routes: SubscriptionTrie<Incarnation, Subscription>,
     group_routes: SubscriptionTrie<TopicFilter, ()>,
     hub_routes: SubscriptionTrie<GatewayId, ()>,
     due: BTreeSet<(WallTime, Due)>,
-    /// Connected sessions with something that counts from the end of their connection.
+    /// Connected sessions whose disconnect will start an expiry or will delay timer.
     timed: BTreeSet<Incarnation>,
     retained_bytes: u64,
-    /// Shards for which the present entry has put something into the outbox.
+    /// Shards whose outbox the current entry has appended to.
     told: ShardSet,
 }
 
 impl Machine {
-    /// An empty machine for one of the shards of `placement`. Default limits hold until the first
+    /// Creates the empty state of one shard of `placement`. Default limits apply until the first
     /// [`Op::Boot`] or [`Op::Lead`].
     pub fn new(shard: ShardId, placement: Placement) -> Self {
         Machine {
@@ -119,19 +121,20 @@ impl Machine {
         }
     }
 
-    /// An empty machine that holds everything.
+    /// Creates the empty state of a standalone node's only shard.
     pub fn sole() -> Self {
         Machine::new(ShardId(0), sole_placement())
     }
 
-    /// Applies one committed entry. First it carries out what is due at the entry's time.
+    /// Applies one committed entry, after processing the deadlines that have expired by the entry's
+    /// time.
     ///
-    /// An entry with a stamp is applied if it is the next one of its stream. If it was applied
-    /// before, the answer is the same as then, and only the time changes.
+    /// A stamped entry is applied only if it is the next in its stream. A duplicate returns the
+    /// cached verdict and only advances time.
     pub fn apply(&mut self, entry: &Entry, effects: &mut Vec<Effect>) -> Verdict {
         let before = self.time;
         self.time = before.max(entry.at);
-        // Its author knew that all who apply it have that level.
+        // The proposer has ensured that all replicas support the entry's feature level.
         self.added.level = self.added.level.max(entry.op.level());
         let verdict = match entry.stamp {
             None => self.apply_unstamped(&entry.op, before, effects),
@@ -145,7 +148,8 @@ impl Machine {
     }
 
     fn apply_unstamped(&mut self, op: &Op, before: WallTime, effects: &mut Vec<Effect>) -> Verdict {
-        // Losses come first: they start clocks that may already be due.
+        // Close lost connections first, because the timers that this starts may already have
+        // expired.
         match op {
             Op::Boot(limits) => {
                 self.limits = *limits;
@@ -180,7 +184,7 @@ impl Machine {
         verdict
     }
 
-    /// Carries out the request of `producer`; `None` is the proposer itself.
+    /// Executes an operation requested by `producer`; `None` is the proposer itself.
     fn carry_out(&mut self, producer: Option<Producer>, op: &Op, effects: &mut Vec<Effect>) -> Verdict {
         if !may_ask(producer, op) {
             return Verdict::UnknownProducer;
@@ -246,14 +250,14 @@ impl Machine {
         }
     }
 
-    /// The record of a session of this shard, if the attachment is the current one.
+    /// The record of a session on this shard, if `session` is its current attachment.
     fn current(&mut self, session: Attachment) -> Option<&mut SessionRecord> {
         self.sessions.get_mut(&session.incarnation).filter(|record| record.epoch == session.epoch)
     }
 
-    /// Whether a request of this connection may change anything. The session's own shard knows
-    /// every attach and every end. Another shard learns of them from the session's shard or from
-    /// the connection itself, whichever is first.
+    /// Checks that a connection is not fenced, and records its epoch. The session's home shard sees
+    /// every attach and session end. Other shards learn of a new epoch from the home shard or from
+    /// the connection's own requests, whichever arrives first.
     fn admit(&mut self, session: Attachment) -> bool {
         let admits = self.admits(session);
         if admits && session.incarnation.shard() != self.shard {
@@ -283,7 +287,8 @@ impl Machine {
                 None => self.log.release(queued.offset),
             }
         }
-        // If no other member takes a message, the gateway has recorded the drop.
+        // If no other member takes a message, it is dropped. The gateway has already recorded that
+        // drop.
         for (group, offset) in declined {
             self.pass_on(&group, offset, Some(session.incarnation), effects);
             self.log.release(offset);
@@ -297,9 +302,9 @@ fn sole_placement() -> Placement {
     Placement::new(1)
 }
 
-/// Whether this producer may ask for this. A gateway speaks for its clients, a shard for its
-/// sessions, and the proposer for the shard itself. A node that stands alone speaks for its clients
-/// too.
+/// Whether `producer` may request `op`. A gateway acts for its clients, a shard for its sessions,
+/// and the proposer (`None`) for the shard itself. On a standalone node, the proposer also acts for
+/// the clients.
 fn may_ask(producer: Option<Producer>, op: &Op) -> bool {
     match op {
         Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::StreamConfirmed { .. } => producer.is_none(),

@@ -1,11 +1,12 @@
-//! Which publishes need no entry, because no queue has to hold them.
+//! Checks whether a publish can bypass the log, because no session queue needs to store it.
 
 use super::{GatewayId, Machine};
 use crate::shard::entry::Attachment;
 use crate::topic::TopicName;
 
 impl Machine {
-    /// Whether a request of this connection may change anything.
+    /// Whether requests from this connection are accepted: it is not fenced by a newer epoch, and
+    /// its session has not ended.
     pub fn admits(&self, session: Attachment) -> bool {
         if session.incarnation.shard() == self.shard {
             let record = self.sessions.get(&session.incarnation);
@@ -17,8 +18,8 @@ impl Machine {
         }
     }
 
-    /// The gateways whose hubs hear a topic, in order. `None` if a session or a shared group
-    /// subscribes to it too.
+    /// The gateways whose clean sessions subscribe to `topic`, in ascending order. `None` if a
+    /// durable session or a shared subscription also matches.
     pub fn only_hearers(&self, topic: &TopicName) -> Option<Vec<GatewayId>> {
         let mut alone = true;
         if !self.routes.is_empty() {

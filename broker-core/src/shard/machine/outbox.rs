@@ -1,4 +1,4 @@
-//! The outbox of this shard, and what a leader reads of streams.
+//! The shard's outbox, and the leader's read access to request streams.
 
 use super::{Effect, GatewayId, Machine, Op, PeerOp, Producer, ShardSet};
 use crate::base::ids::ShardId;
@@ -7,33 +7,34 @@ use crate::shard::verdict::Answered;
 use crate::topic::TopicFilter;
 
 impl Machine {
-    /// What `to` has not confirmed, from this number on, in order.
+    /// The unconfirmed operations for shard `to`, in order, starting at `from_sequence`.
     pub fn outbox(&self, to: ShardId, from_sequence: u64) -> impl Iterator<Item = (u64, &PeerOp)> {
         self.outboxes.from(to, from_sequence)
     }
 
-    /// The shards that have something to confirm.
+    /// The shards with unconfirmed operations in the outbox.
     pub fn outbox_shards(&self) -> impl Iterator<Item = ShardId> {
         self.outboxes.waiting()
     }
 
-    /// The last applied request of a producer, or 0.
+    /// The sequence number of a producer's last applied request, or 0.
     pub fn last_of(&self, producer: Producer) -> u64 {
         self.streams.last_of(producer)
     }
 
-    /// The gateways whose streams are known.
+    /// The gateways that have a request stream to this shard.
     pub fn gateways(&self) -> impl Iterator<Item = GatewayId> {
         self.streams.gateways()
     }
 
-    /// The answer to a gateway's request, if it was applied and the gateway has not confirmed the
-    /// answer.
+    /// The cached response to a gateway's request, if the request was applied and the gateway has
+    /// not confirmed the response.
     pub fn answer(&self, producer: Producer, sequence: u64) -> Option<&Answered> {
         self.streams.answer(producer, sequence)
     }
 
-    /// Tells a shard something: others through the outbox, this one at once.
+    /// Sends an operation to shard `to` through the outbox, or applies it immediately if `to` is
+    /// this shard.
     pub(super) fn tell(&mut self, to: ShardId, op: PeerOp, effects: &mut Vec<Effect>) {
         if to == self.shard {
             self.on_peer(&op, effects);
@@ -51,13 +52,15 @@ impl Machine {
         }
     }
 
-    /// What others must confirm before a request may be answered.
+    /// The outbox sequence numbers that other shards must confirm before the response to `op` may
+    /// be sent.
     ///
-    /// For SUBSCRIBE and UNSUBSCRIBE that is everything about their filters, also from earlier
-    /// requests. Otherwise UNSUBACK could come before the route is gone.
+    /// SUBSCRIBE and UNSUBSCRIBE wait for all pending operations for the shards of their filters,
+    /// including those of earlier requests. Otherwise UNSUBACK could be sent before the route is
+    /// removed.
     ///
-    /// For CONNECT it is the client's wills. A client that retains "I am back" must not be
-    /// overtaken by its own death.
+    /// CONNECT waits for the client's pending wills. Otherwise an earlier "offline" will could
+    /// overwrite a retained "online" message that the client publishes after reconnecting.
     pub(super) fn awaited(&self, op: &Op) -> Vec<(ShardId, u64)> {
         let shards = match op {
             Op::Subscribe { filters, .. } => self.shards_of_all(filters.iter().map(|(filter, _)| filter)),

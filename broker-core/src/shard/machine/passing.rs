@@ -1,15 +1,16 @@
-//! Entries that leave no trace behind.
+//! Identifies entries that may take effect before fsync, because losing them in a crash is
+//! harmless.
 
 use super::Machine;
 use crate::base::time::WallTime;
 use crate::shard::entry::Op;
 
 impl Machine {
-    /// Whether an entry at `at` only begins or ends the connection of a clean session that has
-    /// nothing here: no will, no queue. Nobody but its client sees any effect of it. After a crash
-    /// the connection is gone, and the state is the same whether the entry is found or not.
+    /// Whether an entry at time `at` only attaches or detaches a clean session that has no will and
+    /// no queue. Only that client can observe its effect. A crash closes the connection, so the
+    /// recovered state is the same whether or not the entry survived.
     pub fn is_passing(&self, op: &Op, at: WallTime) -> bool {
-        // Each entry also carries out what is due by then.
+        // Applying any entry also processes expired deadlines, whose effects must be durable.
         if self.next_due().is_some_and(|due| due <= at.max(self.time)) {
             return false;
         }

@@ -1,4 +1,4 @@
-//! Carries out, in the shard of a topic, what the shard of a session has decided.
+//! Applies operations from a session's home shard on the shard of a topic.
 
 use super::due::RETIRED_KEPT;
 use super::{Due, Machine, PeerOp};
@@ -35,7 +35,7 @@ impl Machine {
         }
     }
 
-    /// The session has a new attachment, or begins to concern this shard.
+    /// Handles a new connection of the session, or the session's first use of this shard.
     fn bind(
         &mut self,
         attachment: Attachment,
@@ -59,8 +59,9 @@ impl Machine {
         }
     }
 
-    /// The connection is gone. Only the session's shard says so, even when a gateway is lost. It
-    /// alone knows the order of attaches and losses; here a `Bind` may come late.
+    /// Handles a closed connection. Only the session's home shard reports this, even when a gateway
+    /// is lost, because only that shard knows the order of attaches and losses. On this shard, a
+    /// `Bind` may arrive late.
     fn unbind(&mut self, attachment: Attachment, sent: Sent, effects: &mut Vec<Effect>) {
         let Some(held) = self.participants.get_mut(&attachment.incarnation) else { return };
         if !held.is_bound(attachment) {
@@ -76,8 +77,8 @@ impl Machine {
         }
     }
 
-    /// Makes the route and queues retained messages in one step. The session's shard has decided
-    /// it, so the epoch is not checked. \[MQTT-3.8.4-3, -4\]
+    /// Adds a route and queues the matching retained messages atomically. The session's home shard
+    /// has already accepted the subscription, so the epoch is not checked. \[MQTT-3.8.4-3, -4\]
     fn route(
         &mut self,
         session: Incarnation,
@@ -130,7 +131,7 @@ impl Machine {
         }
     }
 
-    /// Queued messages are still delivered. \[MQTT-3.10.4-2, -3\]
+    /// Removes a route. Messages that are already queued are still delivered. \[MQTT-3.10.4-2, -3\]
     fn unroute(&mut self, session: Incarnation, filter: &TopicFilter) {
         let Some(held) = self.participants.get_mut(&session) else { return };
         if held.routes.remove(filter).is_some() {
@@ -146,8 +147,8 @@ impl Machine {
         }
     }
 
-    /// Forgets a session that has ended. Messages that other members of a shared subscription can
-    /// take go to them. The rest is dropped with a recorded reason.
+    /// Removes an ended session. Its messages from shared subscriptions are reassigned to other
+    /// members where possible, and the rest are dropped with a recorded reason.
     fn retire(&mut self, session: Incarnation, effects: &mut Vec<Effect>) {
         if session.shard() != self.shard {
             let until = self.time + RETIRED_KEPT;
@@ -160,7 +161,7 @@ impl Machine {
             self.remove_route(filter, session);
         }
         for (queued, maybe_sent) in held.queue.drain() {
-            // QoS 2 that may have been sent is not sent to another member. [MQTT-4.8.2-5]
+            // A QoS 2 message that may have been sent must not go to another member. [MQTT-4.8.2-5]
             let group = queued.group.clone().filter(|_| !(maybe_sent && queued.qos == QoS::ExactlyOnce));
             let passed_on = group.is_some_and(|group| self.pass_on(&group, queued.offset, None, effects));
             if !passed_on {

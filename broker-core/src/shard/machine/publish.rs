@@ -1,4 +1,4 @@
-//! Finds the sessions that get a message.
+//! Applies publishes: matches subscriptions and queues the message for each recipient.
 
 use super::due::RETIRED_KEPT;
 use super::{Machine, Publish};
@@ -16,8 +16,8 @@ use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
-/// A session that gets a message, and how. Overlapping subscriptions give the highest QoS and all
-/// identifiers. \[MQTT-3.3.4-2, -3\]
+/// A recipient session with its delivery options. Overlapping subscriptions are merged into the
+/// highest QoS and all subscription identifiers. \[MQTT-3.3.4-2, -3\]
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub(super) session: Incarnation,
@@ -60,7 +60,8 @@ impl Target {
 }
 
 impl Machine {
-    /// A client's message. `passage`: it may have been handed out without an entry.
+    /// Applies a client's publish. `passage` is set if it may already have been delivered through
+    /// the unlogged path.
     pub(super) fn publish(
         &mut self,
         publish: &Publish,
@@ -79,8 +80,8 @@ impl Machine {
         Verdict::Accepted { matched: self.take_effect(&publish.message, passage, effects) }
     }
 
-    /// Publishes a value of a node's report. No takeover can stop it, and its stream keeps it from
-    /// coming twice.
+    /// Publishes a node's `$SYS` message. It has no session, so it is never fenced, and the node's
+    /// request stream deduplicates it.
     pub(super) fn report(&mut self, message: &Rc<Message>, effects: &mut Vec<Effect>) -> Verdict {
         if let Some(verdict) = self.refuse_retained(message, effects) {
             return verdict;
@@ -97,14 +98,14 @@ impl Machine {
         Some(Verdict::RetainedFull)
     }
 
-    /// Refuses publishes of a connection that has lost its session, and repetitions.
-    /// \[MQTT-4.3.3-10\]
+    /// Rejects publishes from a fenced connection, and QoS 2 retransmissions. \[MQTT-4.3.3-10\]
     fn refuse_publish(&mut self, publish: &Publish) -> Option<Verdict> {
         let session = publish.session;
         if !self.admit(session) {
             return Some(Verdict::Fenced);
         }
-        // The session's own shard knows the latest attachment.
+        // The session's home shard knows the latest attachment, so only other shards need publisher
+        // fencing.
         let elsewhere = session.incarnation.shard() != self.shard;
         let publisher = &publish.message.publisher;
         if elsewhere && !self.authors.admit(publisher, session, self.time, RETIRED_KEPT) {
@@ -115,8 +116,9 @@ impl Machine {
         held.inbound.contains(&id).then_some(Verdict::Duplicate)
     }
 
-    /// Remembers the epoch, and the identifier until PUBREL. The session's shard was told before
-    /// that this one may hold them. If this is that shard, it is told now.
+    /// Stores the publisher's epoch, and the packet identifier until PUBREL. An earlier `Touch` has
+    /// registered this shard with the session's home shard. If this is the home shard, it registers
+    /// itself here.
     fn remember_publisher(&mut self, publish: &Publish) {
         let Attachment { incarnation, epoch } = publish.session;
         let new = || Participant::new(publish.message.publisher.clone(), epoch);
@@ -126,7 +128,8 @@ impl Machine {
         }
     }
 
-    /// A will that cannot be retained, because there is no room, is still delivered.
+    /// Publishes a will. If the limit on retained messages is reached, the will is delivered
+    /// without being retained.
     pub(super) fn publish_will(
         &mut self,
         will: &Rc<Message>,
@@ -145,7 +148,8 @@ impl Machine {
         self.take_effect(&message, None, effects);
     }
 
-    /// Retains, queues and sends out a message. Returns whether a session here gets it.
+    /// Retains, queues and delivers a message. Returns whether it matched a session or was queued
+    /// for a gateway.
     fn take_effect(
         &mut self,
         message: &Rc<Message>,
@@ -181,7 +185,8 @@ impl Machine {
         matched
     }
 
-    /// All sessions here that get the message. Chooses the members of shared subscriptions.
+    /// All recipient sessions on this shard, including one chosen member of each matching shared
+    /// subscription.
     fn targets(&mut self, message: &Message) -> Vec<Target> {
         let mut targets = self.ordinary_targets(message);
         for filter in self.matching_groups(&message.topic) {

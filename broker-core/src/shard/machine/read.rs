@@ -1,4 +1,4 @@
-//! What a gateway reads of the applied state.
+//! Read-only access to the applied shard state.
 
 use super::Machine;
 use super::publish::Target;
@@ -16,42 +16,42 @@ use crate::shard::verdict::Effect;
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
-/// What is to be sent for a position.
+/// The packet to send for a queue position.
 #[derive(Clone, Debug)]
 pub enum Pending<'a> {
-    /// The message.
+    /// A PUBLISH.
     Message {
-        /// How.
+        /// The delivery options.
         queued: &'a Queued,
-        /// What.
+        /// The message to deliver.
         message: &'a Rc<Message>,
-        /// Whether it may have been sent before.
+        /// Whether the message may have been sent before.
         maybe_sent: bool,
     },
-    /// PUBREL.
+    /// A PUBREL.
     Release,
-    /// Nothing.
+    /// No packet: delivery is complete.
     Done,
 }
 
 impl Machine {
-    /// Shard time: that of the last entry applied.
+    /// The shard time as of the last applied entry.
     pub fn time(&self) -> WallTime {
         self.time
     }
 
-    /// The level at which it decides.
+    /// The feature level at which entries are applied.
     pub fn level(&self) -> Level {
         self.added.level
     }
 
-    /// Whom a session belongs to; `None` if it was made when sessions belonged to nobody, and
-    /// nobody has resumed it since.
+    /// The owner of a session; `None` if it was created before sessions had owners and has not been
+    /// claimed since.
     pub fn owner(&self, session: Incarnation) -> Option<&Owner> {
         self.added.owners.get(&session).map(|owner| &**owner)
     }
 
-    /// Whom the session of a client identifier belongs to, if `claim` may not have it.
+    /// The owner of the session of `client_id`, if that owner prevents `claim` from attaching.
     pub fn owner_against(&self, client_id: &str, claim: &Claim) -> Option<&Owner> {
         let owner = self.owner(self.incarnation_of(client_id)?);
         owner.filter(|owner| !claim.covers(owner))
@@ -62,46 +62,45 @@ impl Machine {
         self.added.clock
     }
 
-    /// A session.
+    /// Looks up a session by its ID.
     pub fn session(&self, session: Incarnation) -> Option<&SessionRecord> {
         self.sessions.get(&session)
     }
 
-    /// All sessions.
+    /// All sessions whose home is this shard.
     pub fn sessions(&self) -> impl Iterator<Item = &SessionRecord> {
         self.sessions.values()
     }
 
-    /// What the shard holds of a session that concerns its topics.
+    /// The queue and subscriptions that this shard holds for a session.
     pub fn participant(&self, session: Incarnation) -> Option<&Participant> {
         self.participants.get(&session)
     }
 
-    /// All sessions that concern the shard's topics.
+    /// All sessions that hold state for this shard's topics.
     pub fn participants(&self) -> impl Iterator<Item = (Incarnation, &Participant)> {
         self.participants.iter().map(|(session, held)| (*session, held))
     }
 
-    /// The message of something that is queued.
+    /// The stored message at `offset`.
     ///
     /// # Panics
-    /// If it is not queued any more.
+    /// If the message is no longer queued or retained.
     pub fn message(&self, offset: Offset) -> &Rc<Message> {
         self.log.get(offset)
     }
 
-    /// Which shard it is.
+    /// The ID of this shard.
     pub fn shard(&self) -> ShardId {
         self.shard
     }
 
-    /// How many sessions and messages are held.
+    /// The number of sessions and of stored messages.
     pub fn counts(&self) -> (usize, usize) {
         (self.sessions.len(), self.log.len())
     }
 
-    /// How many sessions are not connected, what sessions have subscribed to, and how many messages
-    /// are retained.
+    /// The number of disconnected sessions, of subscriptions, and of retained messages.
     pub fn totals(&self) -> (usize, usize, usize) {
         let away = self.sessions.values().filter(|record| record.gateway.is_none()).count();
         let subscriptions = self.sessions.values().map(|record| record.subscriptions.len()).sum();
@@ -125,12 +124,12 @@ impl Machine {
         self.session_of(client_id).map(SessionRecord::attachment)
     }
 
-    /// What a position of a session's queue asks for; `None` at the tail.
+    /// The packet to send for a position of a session's queue; `None` at or beyond the tail.
     pub fn pending<'m>(&'m self, held: &'m Participant, position: Position) -> Option<Pending<'m>> {
         let queue = &held.queue;
         if position < queue.base() {
-            // A connection that was held back at the end of its span, while others finished what
-            // comes next, is behind.
+            // A connection can fall behind the base if it was paused at the end of its send span
+            // while the following positions were completed by other means.
             return Some(Pending::Done);
         }
         Some(match queue.get(position)? {
@@ -144,13 +143,14 @@ impl Machine {
         })
     }
 
-    /// Whether some message of this topic leaves a trace in the machine: it is wanted by a durable
-    /// session or a shared subscription.
+    /// Whether a message on this topic may need to be queued: a durable session subscribes with QoS
+    /// 1 or 2, or a shared subscription matches.
     pub fn wants(&self, topic: &TopicName) -> bool {
         self.has_taker(topic, |_, _| true)
     }
 
-    /// The same of this message.
+    /// Like `wants` for the message's topic, but ignores subscriptions that exclude this message,
+    /// such as by No Local.
     pub fn wants_message(&self, message: &Message) -> bool {
         self.has_taker(&message.topic, |session, subscription| {
             !self.leaves_out(session, subscription, message)
@@ -171,8 +171,9 @@ impl Machine {
         wanted
     }
 
-    /// Hands a message that leaves no trace (QoS 0, or wanted with QoS 0 only) to the sessions of
-    /// the machine that want it; `rotation` picks the members of shared subscriptions.
+    /// Delivers an unlogged message (published or subscribed with QoS 0) to the matching sessions
+    /// of this shard, and returns whether any matched. `rotation` selects the members of shared
+    /// subscriptions.
     pub fn route_volatile(
         &self,
         message: &Rc<Message>,
@@ -197,7 +198,7 @@ impl Machine {
         matched
     }
 
-    /// The retained messages that match a filter, except those that expired.
+    /// Visits the unexpired retained messages that match a filter.
     pub fn retained(&self, filter: &TopicFilter, now: WallTime, mut visit: impl FnMut(&Rc<Message>)) {
         self.retained.for_each_match(filter, |_, offset| {
             let message = self.log.get(*offset);

@@ -1,4 +1,4 @@
-//! The last message of each topic.
+//! Retained messages.
 
 use super::Machine;
 use super::publish::Target;
@@ -9,7 +9,7 @@ use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
 impl Machine {
-    /// Stores the message as the last one of its topic, or deletes that if the payload is empty.
+    /// Stores the retained message of a topic, or deletes it if the payload is empty.
     /// \[MQTT-3.3.1-5, -6, -7\]
     pub(super) fn retain(&mut self, message: &Rc<Message>) {
         self.forget_retained(&message.topic);
@@ -46,7 +46,7 @@ impl Machine {
         offsets
     }
 
-    /// What a retained message looks like to a subscription that is made now. \[MQTT-3.3.1-8\]
+    /// The delivery options for a retained message sent to a new subscription. \[MQTT-3.3.1-8\]
     pub(super) fn retained_target(
         message: &Message,
         session: Incarnation,

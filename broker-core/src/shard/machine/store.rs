@@ -1,4 +1,4 @@
-//! The state as a snapshot, and back.
+//! Snapshotting and restoring the shard state.
 
 use super::{Due, Machine, sole_placement};
 use crate::base::format;
@@ -17,7 +17,7 @@ use crate::topic::TopicName;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// The messages that queues and retained messages refer to, in order, each as often as that.
+/// The offsets that queues and retained topics refer to, sorted, with one element per reference.
 pub(super) fn references(
     participants: &BySession<Participant>,
     hubs: &BTreeMap<GatewayId, HubQueue>,
@@ -35,12 +35,13 @@ pub(super) fn references(
 }
 
 impl Machine {
-    /// The whole state, for a snapshot.
+    /// Encodes the whole state as a snapshot.
     pub fn snapshot(&self) -> Vec<Bytes> {
         self.freeze().into_chunks()
     }
 
-    /// The state as it is now, to be encoded later. This takes no longer with a large state.
+    /// Captures the current state for incremental encoding. Large collections are shared
+    /// copy-on-write, so this is cheap even for a large state.
     pub fn freeze(&self) -> FrozenMachine {
         let has_repeated = !self.added.repeated.is_empty();
         let is_third = self.added.level >= Level::THIRD;
@@ -81,19 +82,20 @@ impl Machine {
         frozen
     }
 
-    /// Whether a program whose newest level is `program` can go on with a snapshot.
+    /// Checks that a binary whose highest feature level is `program` supports a snapshot's format
+    /// version.
     ///
     /// # Errors
-    /// Says why it cannot.
+    /// If the version is unsupported or the snapshot is empty.
     pub fn check_snapshot(program: Level, chunks: &[Bytes]) -> Result<(), SnapshotError> {
         snapshot::check(program, chunks)
     }
 
-    /// The machine that a snapshot was taken of.
+    /// Restores the state from a snapshot.
     ///
     /// # Errors
-    /// Says what is wrong if the chunks are no snapshot of this format, or of a cluster with
-    /// another number of shards.
+    /// If the snapshot is malformed, has an unsupported version, or is from a cluster with a
+    /// different number of shards.
     pub fn restore(chunks: &[Bytes], placement: Placement) -> Result<Self, SnapshotError> {
         let (state, added) = snapshot::decode(chunks)?;
         if state.shards != placement.shards() || state.shard.0 >= state.shards {
@@ -132,7 +134,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The machine that a snapshot of a node that holds everything was taken of.
+    /// Restores the state of a standalone node from a snapshot.
     ///
     /// # Errors
     /// As [`Machine::restore`].
@@ -164,7 +166,8 @@ impl Machine {
         self.index_due(record);
     }
 
-    /// Keeps the list of sessions from the end of whose connection something will count.
+    /// Updates the session's entry in `timed`, the index of sessions whose disconnect will start a
+    /// timer.
     pub(super) fn index_timed(&mut self, session: Incarnation) {
         if self.sessions.get(&session).is_some_and(SessionRecord::is_timed) {
             self.timed.insert(session);
@@ -182,9 +185,9 @@ impl Machine {
         self.retained.set(topic, offset);
     }
 
-    /// About how many bytes a snapshot has. It takes no time to tell.
+    /// Estimates the size of a snapshot in bytes, in constant time.
     pub fn size(&self) -> u64 {
-        // What each has beside texts and payloads, roughly.
+        // Approximate overhead per item, excluding strings and payloads.
         const MESSAGE_BYTES: u64 = 64;
         const SESSION_BYTES: u64 = 256;
         let sessions = (self.sessions.len() + self.participants.len()) as u64;

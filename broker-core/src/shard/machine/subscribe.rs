@@ -1,5 +1,5 @@
-//! Subscriptions of durable sessions, and all shared ones: decided in the shard of the session,
-//! made in those of the topics.
+//! Subscriptions of durable sessions, and all shared subscriptions. The session's home shard
+//! accepts them, and the shards of the topics install the routes.
 
 use super::{Machine, PeerOp};
 use crate::base::ids::Incarnation;
@@ -40,7 +40,7 @@ impl Machine {
         let shards = self.shards_of(filter);
         let record = self.sessions.get_mut(&session).expect("checked to be current");
         let existed = record.subscriptions.contains_key(filter);
-        // A node has subscribed to what all its clients have.
+        // Nodes are exempt from the limit, because they subscribe on behalf of all their clients.
         let is_full = record.subscriptions.len() >= self.limits.subscriptions_max as usize;
         if !existed && is_full && !is_node(&record.client_id) {
             return Err(ReasonCode::QuotaExceeded);

@@ -1,4 +1,4 @@
-//! What a shard holds, for people who watch it.
+//! Views of the shard state for the admin API and monitoring.
 
 use super::Machine;
 use crate::message::is_node;
@@ -14,7 +14,8 @@ fn system_topics() -> TopicFilter {
 }
 
 impl Machine {
-    /// Totals. How far the replicas are behind, only the leader's replica knows.
+    /// The shard's totals. Replication lag is left unset, because only the leader's Raft group
+    /// knows it.
     pub fn view(&self) -> ShardHeld {
         let (mut sessions, mut away, mut subscriptions) = (0, 0, 0);
         for record in self.of_clients() {
@@ -66,7 +67,8 @@ impl Machine {
         used.max().map(|(percent, client)| FullestQueue { client: client.clone(), percent })
     }
 
-    /// The sessions of this shard, and those that have something waiting here.
+    /// The sessions whose home is this shard, and other sessions with messages queued here,
+    /// filtered by `wanted`.
     pub fn sessions_view<'m>(&'m self, wanted: &'m Wanted) -> impl Iterator<Item = SessionView> + 'm {
         let own = self.of_clients().filter(|record| wanted.includes([&*record.client_id]));
         let own = own.map(|record| {
@@ -85,8 +87,8 @@ impl Machine {
         own.chain(others)
     }
 
-    /// The retained messages whose topic or publisher is looked for. Only a search finds those
-    /// under `$SYS`, so that the unfiltered list agrees with the count of retained messages.
+    /// The retained messages whose topic or publisher matches `wanted`. Those under `$SYS` appear
+    /// only in a search, so that the unfiltered list agrees with the count of retained messages.
     pub fn retained_view<'m>(&'m self, wanted: &'m Wanted) -> impl Iterator<Item = RetainedView> + 'm {
         let hidden = wanted.search.is_empty().then(system_topics);
         let shown = self
@@ -108,7 +110,8 @@ impl Machine {
         self.of_clients().flat_map(|record| record.subscriptions.keys())
     }
 
-    /// The shard's own sessions, without those of other nodes, which stand for clients there.
+    /// The client sessions whose home is this shard. Excludes the sessions that other nodes hold on
+    /// behalf of their clients.
     fn of_clients(&self) -> impl Iterator<Item = &SessionRecord> {
         self.sessions.values().filter(|record| !is_node(&record.client_id))
     }

@@ -1,11 +1,12 @@
-//! Heartbeats that a leader leaves to its node.
+//! Tests of heartbeats that are coalesced at node level.
 
 use super::{One, append, lead, members, place};
 use crate::base::ids::{Index, NodeId};
 use crate::replication::raft::wire::Wire;
 use bytes::Bytes;
 
-/// The next turn for heartbeats, which are answered. True if the leader left them to its node.
+/// Runs one heartbeat interval and responds to any heartbeats. True if the leader's heartbeat was
+/// coalesced.
 fn beat(one: &mut One, linked: &[NodeId]) -> bool {
     let leads_on = one.group.leads_on(linked);
     if !leads_on {
@@ -20,7 +21,7 @@ fn beat(one: &mut One, linked: &[NodeId]) -> bool {
     leads_on
 }
 
-/// Everybody has all, and says so.
+/// Makes both followers acknowledge the whole log.
 fn catch_up(one: &mut One) {
     let (term, index) = (one.group.term(), one.group.last());
     for follower in [2, 3] {
@@ -48,7 +49,7 @@ fn a_leader_speaks_for_itself_while_somebody_lacks_something() {
     lead(&mut one);
     catch_up(&mut one);
     let leads_on = |one: &mut One, linked: &[NodeId]| {
-        // The first may be its own because nothing was told yet, or because it is the fifth.
+        // Try three times: the first heartbeat after a change, and every fifth, is never coalesced.
         [(); 3].map(|()| beat(one, linked)).contains(&true)
     };
     assert!(leads_on(&mut one, &members()));

@@ -1,4 +1,4 @@
-//! What a leader keeps in memory for its followers.
+//! Tests of the entries that a leader keeps in memory for its followers.
 
 use super::{GroupLimits, GroupSetup, One, RaftGroup, Wire, empty_log, lead, members, setup};
 use crate::base::ids::{Index, NodeId, Term};
@@ -8,7 +8,7 @@ use raft::Storage as _;
 const ENTRIES: u64 = 100;
 const ENTRY_BYTES: usize = 20_000;
 
-/// Node 1, with the usual limits, leads. Its log has some megabytes of applied entries.
+/// Makes node 1 the leader, with default limits and about 2 MB of entries in its log.
 fn leader() -> (One, Term) {
     let setup = GroupSetup { limits: GroupLimits::default(), ..setup(1) };
     let mut log = empty_log();
@@ -44,7 +44,7 @@ fn entries_are_kept_for_a_follower_that_is_behind_as_long_as_it_answers() {
     assert_eq!(kept(&mut one) as u64, last - 10, "what node 3 lacks");
     one.group.unreachable(NodeId(3));
     assert_eq!(kept(&mut one) as u64, last - 10, "it may be back at once");
-    // The other one goes on answering.
+    // Node 2 keeps responding while node 3 stays silent.
     for _ in 0..30 {
         one.group.tick();
         take(&mut one, 2, term, last);

@@ -10,7 +10,7 @@ fn nodes<const N: usize>(numbers: [u32; N]) -> [NodeId; N] {
     numbers.map(NodeId)
 }
 
-/// A leader to which these say that they have all that it has, until nothing new comes of it.
+/// Makes the nodes in `from` acknowledge the leader's whole log, until it stops growing.
 fn all_take(one: &mut One, from: &[u32]) {
     let mut taken = Index(0);
     while taken < one.group.last() {
@@ -25,7 +25,7 @@ fn all_take(one: &mut One, from: &[u32]) {
     }
 }
 
-/// Takes a step towards `wanted`; whether there was one to take.
+/// Takes one step towards the membership `wanted`. True if that appended an entry.
 fn steps(one: &mut One, wanted: &[NodeId]) -> bool {
     let before = one.group.last();
     assert!(!one.group.steer(wanted, EPOCH), "it is not there yet");
@@ -149,7 +149,7 @@ fn a_leader_that_is_excluded_leads_until_the_others_are_on_their_own() {
     assert_eq!(one.group.role(), Role::Follower { leader: None, term: Term(2) });
 }
 
-/// The pieces that were sent to node 3 since it was asked last.
+/// The numbers of the snapshot pieces sent to node 3 since the last call.
 fn pieces(one: &mut One) -> Vec<u32> {
     let piece = |(to, wire)| match wire {
         Wire::Piece { number, .. } if to == NodeId(3) => Some(number),
@@ -171,7 +171,8 @@ fn a_machine_is_made_once_for_as_long_as_somebody_is_sent_it() {
         one.turn(true);
     };
     one.said();
-    // What it lacks is gone. The first time there is no machine to be sent yet.
+    // The entries that node 3 lacks are compacted. Its first heartbeat response only triggers
+    // preparing the snapshot.
     [3, 3].into_iter().for_each(|node| heard(&mut one, node));
     assert_eq!((pieces(&mut one), one.machines), (vec![0, 1, 2, 3], 1));
     let index = one.group.applied();
@@ -226,7 +227,7 @@ fn a_configuration_comes_through_the_crate_as_it_was() {
     assert_eq!(members_of(&members_to_raft(&members), 9), members);
 }
 
-/// Ticks until it campaigns.
+/// Ticks the replica until it campaigns, and returns the number of ticks.
 fn ticks_until_it_campaigns(one: &mut One) -> usize {
     let campaigns = |one: &mut One| {
         one.group.tick();

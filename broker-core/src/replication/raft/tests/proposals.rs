@@ -1,11 +1,11 @@
-//! What a leader proposes in one turn.
+//! Tests of proposal batching within one event-loop turn.
 
 use super::{NodeId, One, Wire, append, lead, place, sent_entries};
 use crate::base::ids::{Index, Term};
 use crate::replication::raft::Role;
 use bytes::Bytes;
 
-/// A leader whose followers have all that there is: entries up to 2.
+/// A leader whose followers have its whole log, up to index 2.
 fn leader() -> One {
     let mut one = One::new(1);
     let term = lead(&mut one);
