@@ -1,12 +1,13 @@
-//! A fixed amount of traffic through the core alone, to count what a message costs: `ci/count` runs
+//! Runs a fixed workload through the core alone, to measure the cost per message. `ci/count` runs
 //! it under callgrind.
 //!
-//! `load SHAPE QOS ROUNDS [NODES]`: SHAPE is `point`, `single`, `kept`, `fan-in` or `fan-out`. Fifty clean
-//! sessions on the side that has many; in each round every publisher sends 16 messages of 64 bytes in
-//! one run of bytes. With `single` each message comes when the one before is done with. With `kept` a
-//! durable session that is away wants all messages too. Publishers are at the first node, subscribers at
-//! the last one. Prints how many messages were delivered, frames and bytes sent between nodes, writes, and
-//! bytes written.
+//! Usage: `load SHAPE QOS ROUNDS [NODES]`. SHAPE is `point`, `single`, `kept`, `fan-in` or
+//! `fan-out`. There are 50 publishers and 50 subscribers with clean sessions, except that `fan-in`
+//! has one subscriber and `fan-out` one publisher. In each round, every publisher sends 16 messages
+//! of 64 bytes in one chunk. With `single`, each sends one message, after the previous one has
+//! completed. With `kept`, an offline durable session also subscribes to all messages. Publishers
+//! connect to the first node, and subscribers to the last. Prints the messages delivered, the
+//! frames and bytes sent between nodes, the WAL writes, and the bytes written.
 
 use broker_core::auth::{Decision, Permissions};
 use broker_core::broker::{self, Node};
@@ -30,10 +31,10 @@ const FIRST_SUBSCRIBER: ConnId = ConnId(1_000);
 const LOGGER: ConnId = ConnId(2_000);
 const PAYLOAD: &[u8] = &[b'x'; 64];
 
-/// How long a round takes for the nodes' clocks.
+/// The simulated duration of one round.
 const ROUND: Duration = Duration::from_millis(10);
 
-/// What nodes did, beside computing.
+/// Counts of the nodes' peer traffic and WAL writes.
 #[derive(Default)]
 struct Work {
     frames: u64,
@@ -42,10 +43,10 @@ struct Work {
     written_bytes: u64,
 }
 
-/// Some nodes, and what their clients have received and not acknowledged.
+/// The nodes under test, and the delivery state of their clients.
 struct Load {
     nodes: Vec<Node>,
-    /// What each node is told in its next turn.
+    /// The inputs queued for each node's next event-loop turn.
     inputs: Vec<Vec<Input>>,
     now: Instant,
     out: Vec<Output>,
@@ -91,7 +92,7 @@ impl Load {
             acknowledged: BTreeMap::new(),
             work: Work::default(),
         };
-        // Until each shard has a leader.
+        // Run until every shard has a leader.
         while load.nodes.iter().any(|node| {
             node.view().is_some_and(|view| view.shards().iter().any(|shard| shard.leader.is_none()))
         }) {
@@ -100,7 +101,7 @@ impl Load {
         load
     }
 
-    /// Some time passes.
+    /// Advances the clock by one round and fires due timers.
     fn pass(&mut self) {
         self.now = self.now + ROUND;
         for (node, inputs) in self.nodes.iter().zip(&mut self.inputs) {
@@ -111,7 +112,7 @@ impl Load {
         self.turn();
     }
 
-    /// The node of a client: publishers are at the first, subscribers at the last.
+    /// The node that a client connects to: the first for publishers, the last for subscribers.
     fn node_of(&self, conn: ConnId) -> usize {
         if conn < FIRST_SUBSCRIBER { 0 } else { self.nodes.len() - 1 }
     }
@@ -121,7 +122,7 @@ impl Load {
         self.inputs[node].push(Input::ClientBytes { conn, bytes });
     }
 
-    /// A durable session subscribes to everything and goes away.
+    /// Creates a durable session that subscribes to all test topics, then disconnects it.
     fn open_logger(&mut self) {
         let mut connect = Connect::new(Version::V5, "logger");
         connect.clean_start = false;
@@ -157,8 +158,8 @@ impl Load {
         }
     }
 
-    /// Nodes have turns, with what the others and their disks have told them in the one before, until
-    /// there is nothing more to tell.
+    /// Runs event-loop turns until no input is left. The outputs of each turn, such as peer frames
+    /// and disk writes, produce the inputs of the next.
     fn turn(&mut self) {
         while self.inputs.iter().any(|inputs| !inputs.is_empty()) {
             let inputs = self.inputs.iter_mut().map(std::mem::take).collect::<Vec<_>>();
@@ -203,7 +204,7 @@ impl Load {
         }
     }
 
-    /// Subscribers acknowledge all that has come to them, until nothing comes.
+    /// Makes the subscribers acknowledge every received message, until no more messages arrive.
     fn acknowledge(&mut self) {
         loop {
             let mut any = false;

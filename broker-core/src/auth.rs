@@ -1,9 +1,9 @@
-//! Who may connect, and what they may publish and subscribe.
+//! Authentication of clients, and authorization of publishes and subscriptions.
 //!
-//! The core asks ([`crate::Output::Authenticate`]) and goes on when the answer arrives as an input
-//! ([`crate::Input::Authenticated`]), so a check may be slow or remote. The answer carries the
-//! client's [`Permissions`] as data; the core evaluates them at publish, at subscribe and at
-//! delivery.
+//! The core emits a request ([`crate::Output::Authenticate`]) and continues when the result arrives
+//! as an input ([`crate::Input::Authenticated`]), so a check may be slow or remote. The result
+//! carries the client's [`Permissions`] as data. The core evaluates them on publish, on subscribe
+//! and on delivery.
 
 mod client_ids;
 
@@ -17,13 +17,13 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use std::sync::Arc;
 
-/// Answers who a client is and what it may do. Drivers implement it.
+/// Authenticates clients and determines their permissions. Implemented by drivers.
 pub trait Gatekeeper {
-    /// Decides on `credentials`. The driver hands the answer to the core as an input, now or later.
+    /// Checks `credentials`. The driver passes the decision to the core as an input, now or later.
     fn authenticate(&mut self, credentials: &Credentials) -> Decision;
 }
 
-/// What a client said of itself in CONNECT.
+/// The credentials from a client's CONNECT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
     /// The client identifier; empty if the broker is to assign one.
@@ -32,83 +32,84 @@ pub struct Credentials {
     pub user_name: Option<ByteString>,
     /// The password, if one was given.
     pub password: Option<Password>,
-    /// Where the client connects from, as the driver names it.
+    /// The client's remote address, as formatted by the driver.
     pub peer: String,
 }
 
-/// The answer to [`Credentials`].
+/// The result of checking [`Credentials`].
 #[derive(Clone, Debug)]
 pub enum Decision {
-    /// The client may go on with these permissions.
+    /// The client is accepted with these permissions.
     Allowed(Arc<Permissions>),
     /// 0x86 Bad User Name or Password (v3.1.1: 0x04).
     BadUserNameOrPassword,
     /// 0x87 Not authorized (v3.1.1: 0x05).
     NotAuthorized,
-    /// 0x88 Server unavailable (v3.1.1: 0x03): the check itself could not be made.
+    /// 0x88 Server unavailable (v3.1.1: 0x03): the check could not be performed.
     Unavailable,
 }
 
-/// A step of an enhanced authentication, from a client. \[MQTT-4.12\]
+/// A client's step in an enhanced authentication exchange. \[MQTT-4.12\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthRequest {
     /// The connection.
     pub conn: ConnId,
     /// The method, such as `SCRAM-SHA-256`.
     pub method: ByteString,
-    /// What the client says.
+    /// The authentication data sent by the client.
     pub data: Bytes,
-    /// Whether an exchange begins with it.
+    /// Whether this step starts a new exchange.
     pub is_first: bool,
 }
 
-/// The answer to an [`AuthRequest`].
+/// The result of an [`AuthRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthAnswer {
-    /// The client is told this, and goes on.
+    /// Send this challenge to the client and continue the exchange.
     Continue(Bytes),
-    /// The client has proved who it is.
+    /// The client is authenticated.
     Proven {
-        /// The user.
+        /// The authenticated user name.
         user: ByteString,
-        /// The last words to the client.
+        /// The final authentication data to send to the client.
         data: Bytes,
     },
-    /// The client is refused. Only the log says why.
+    /// The client is refused. The reason is logged but not sent to the client.
     Refused(String),
 }
 
-/// What a client may do.
+/// An operation that requires authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send a message to a topic (its will included).
+    /// Publishing to a topic, including as a will message.
     Publish,
-    /// Receive a message of a topic.
+    /// Subscribing to a topic and receiving its messages.
     Subscribe,
 }
 
-/// One line of an access list; `%c` and `%u` are replaced by the driver before it reaches the core.
+/// One rule of an access control list. The driver expands `%c` and `%u` before passing it to the
+/// core.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// Allow or deny.
     pub allow: bool,
-    /// What the rule is about.
+    /// The operation that the rule applies to.
     pub action: Action,
-    /// The topics the rule is about.
+    /// The topics that the rule applies to.
     pub filter: TopicFilter,
 }
 
-/// An ordered access list: the first rule that matches decides, otherwise `otherwise`.
+/// An ordered access control list. The first matching rule decides; `otherwise` is the default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permissions {
     /// The rules, first match wins.
     pub rules: Vec<Rule>,
-    /// The answer where no rule matches.
+    /// Whether to allow an operation that no rule matches.
     pub otherwise: bool,
 }
 
 impl Permissions {
-    /// Everything is allowed.
+    /// Permissions that allow everything.
     pub fn all() -> Self {
         Permissions { rules: Vec::new(), otherwise: true }
     }
@@ -119,9 +120,9 @@ impl Permissions {
         relevant.find(|rule| rule.filter.matches(topic)).map_or(self.otherwise, |rule| rule.allow)
     }
 
-    /// Whether a subscription to `filter` may be accepted: not, if a rule denies subscribing to
-    /// exactly this filter, or to a filter that covers all its topics. What it lets through is
-    /// still checked at delivery.
+    /// Whether a subscription to `filter` is allowed. The first subscribe rule whose filter covers
+    /// all topics of `filter` decides, or else `otherwise`. Each message of an accepted
+    /// subscription is still checked on delivery.
     pub fn allows_filter(&self, filter: &TopicFilter) -> bool {
         let mut relevant = self.rules.iter().filter(|rule| rule.action == Action::Subscribe);
         relevant.find(|rule| covers(&rule.filter, filter)).map_or(self.otherwise, |rule| rule.allow)
@@ -159,7 +160,7 @@ mod tests {
         };
         let printed = format!("{credentials:?}");
         assert!(printed.contains("alice") && printed.contains("password: Some(<hidden>)"), "{printed}");
-        // Neither as text nor as a list of bytes.
+        // The password appears neither as text nor as a list of bytes.
         assert!(!printed.contains("hunter2") && !printed.contains("104, 117"), "{printed}");
     }
 }

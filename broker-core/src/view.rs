@@ -1,7 +1,7 @@
-//! What a node shows to people who watch it: numbers, shards, clients, sessions and topics.
+//! Read-only introspection of a node: counters, shards, clients, sessions and topics.
 //!
-//! Looking changes nothing. What a question costs grows with what the node holds, so a driver asks
-//! at most once a second, and only while somebody watches.
+//! Queries have no side effects. Their cost grows with the node's state, so a driver queries at
+//! most once per second, and only while the results are being watched.
 
 pub mod health;
 mod latency;
@@ -18,23 +18,23 @@ use std::collections::BTreeMap;
 pub use trace::{Direction, TraceOf, Traced, TracedMessage, TracedPacket};
 pub use wanted::{ClientOrder, Found, Wanted};
 
-/// A node that can be looked at.
+/// Read-only queries of a node's state, for monitoring and administration.
 pub trait View {
-    /// The node as a whole, and all shards as it knows them.
+    /// Node-wide statistics, and all shards as this node knows them.
     fn node(&self) -> NodeView;
-    /// All shards without what they hold. This costs the same however many sessions there are.
+    /// All shards, without content statistics. The cost does not depend on the number of sessions.
     fn shards(&self) -> Vec<ShardView>;
-    /// What can need attention: the counters, and of each shard only its leader, how far its
-    /// replicas are behind, and its fullest queue.
+    /// The subset of statistics needed for alerts: the counters and, for each shard, only its
+    /// leader, replica lag and fullest queue.
     fn concerns(&self) -> NodeView;
-    /// The clients that are connected to it, in this order.
+    /// The clients connected to this node, sorted by `order`.
     fn clients(&self, wanted: &Wanted, order: ClientOrder) -> Found<ClientView>;
-    /// Sessions in the shards that it leads; those with the longest queues first.
+    /// The sessions in the shards that this node leads, longest queue first.
     fn sessions(&self, wanted: &Wanted) -> Found<SessionView>;
     /// Retained messages and subscriptions.
     fn topics(&self, wanted: &Wanted) -> TopicsView;
     /// The health of the cluster as this node observes it. The cost does not depend on the number
-    /// of sessions. `None` if the implementation does not observe it.
+    /// of sessions. `None` if the implementation does not track health.
     fn health(&self) -> Option<Health> {
         None
     }
@@ -45,14 +45,14 @@ pub trait View {
     }
 }
 
-/// What a node has counted since its process began, without what other nodes sent to it.
+/// A node's counters since its process started. Traffic received from other nodes is excluded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counters {
     /// PUBLISH packets from clients.
     pub messages_received: u64,
     /// PUBLISH packets to clients.
     pub messages_sent: u64,
-    /// Messages that somebody did not get, by reason.
+    /// Messages that were not delivered to a recipient, by reason.
     pub messages_dropped: BTreeMap<DropReason, u64>,
     /// Bytes from clients.
     pub bytes_received: u64,
@@ -62,36 +62,36 @@ pub struct Counters {
     pub packets_received: u64,
     /// Packets to clients.
     pub packets_sent: u64,
-    /// Clients that were let in.
+    /// Accepted client connections.
     pub connects: u64,
-    /// Clients that were not, by reason code.
+    /// Refused client connections, by reason code.
     pub refused: BTreeMap<u8, u64>,
 }
 
-/// How long messages took.
+/// A node's latency histograms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Latencies {
     /// From the arrival of a PUBLISH to its PUBACK or PUBREC.
     pub acknowledged: Latency,
-    /// From the arrival of a PUBLISH until it is sent to a subscriber. This is a sample: one
-    /// message at a time is followed, and only to subscribers that are connected to the same node.
+    /// From the arrival of a PUBLISH until it is sent to a subscriber. This is sampled: one message
+    /// at a time is tracked, and only to subscribers connected to the same node.
     pub delivered: Latency,
     /// From a proposal at a shard's leader until it is committed.
     pub replicated: Latency,
 }
 
-/// A node as a whole.
+/// Node-wide statistics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NodeView {
     /// Connected clients.
     pub connections: u64,
-    /// How many can be connected.
+    /// Maximum number of client connections.
     pub connections_max: u64,
-    /// Subscriptions of clean sessions, which only their node knows.
+    /// Subscriptions of this node's clean sessions, which are not stored in any shard.
     pub clean_subscriptions: u64,
-    /// Counters.
+    /// Traffic and connection counters.
     pub counters: Counters,
-    /// Latencies.
+    /// Latency histograms.
     pub latency: Latencies,
     /// All shards of the cluster, as far as this node knows them.
     pub shards: Vec<ShardView>,
@@ -100,144 +100,145 @@ pub struct NodeView {
 /// A shard, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ShardView {
-    /// Its number.
+    /// The shard ID.
     pub shard: ShardId,
-    /// The member that leads it, if that is known.
+    /// The shard's leader, if known.
     pub leader: Option<NodeId>,
-    /// The latest term in which anybody led it.
+    /// The latest term in which the shard had a leader.
     pub term: u64,
-    /// What it holds; only its leader says so.
+    /// Statistics of the shard's content. Only the leader reports them.
     pub held: Option<ShardHeld>,
 }
 
-/// What a shard holds, as its leader knows it.
+/// Statistics of a shard's replicas and content, as reported by its leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ShardHeld {
-    /// How many entries each replica is behind the leader. `None` if it is not connected.
+    /// Each replica's lag behind the leader, in entries. `None` for a disconnected replica.
     pub behind: BTreeMap<NodeId, Option<u64>>,
     /// Sessions, connected or not.
     pub sessions: u64,
     /// Sessions that are not connected.
     pub away: u64,
-    /// What sessions have subscribed to.
+    /// Subscriptions of the shard's sessions.
     pub subscriptions: u64,
     /// Retained messages, without those under `$SYS`.
     pub retained: u64,
     /// Messages that are stored, in queues or retained.
     pub messages: u64,
-    /// Messages that wait in queues. One that waits for several sessions counts for each.
+    /// Queued messages. A message queued for several sessions counts once per session.
     pub queued_messages: u64,
-    /// Their bytes.
+    /// The total size of the queued messages, in bytes.
     pub queued_bytes: u64,
-    /// The queue that is nearest to its limits, if any has messages.
+    /// The queue that is closest to its limits, if any queue has messages.
     pub fullest: Option<FullestQueue>,
 }
 
-/// A queue that may soon be full.
+/// The queue of a shard that is closest to its limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FullestQueue {
-    /// Whose.
+    /// The client identifier of the queue's session.
     pub client: ByteString,
-    /// How much of its limit is used, in percent.
+    /// The percentage of the queue's limit that is in use.
     pub percent: u8,
 }
 
 /// A connected client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ClientView {
-    /// Its client identifier.
+    /// The client identifier.
     pub client: ByteString,
-    /// Its user, if it has one.
+    /// The user name, if any.
     pub user: Option<ByteString>,
-    /// Where it connects from.
+    /// The client's remote address.
     pub address: String,
     /// "3.1.1" (also for 3.1) or "5.0".
     pub protocol: &'static str,
-    /// For how long it has been connected, in seconds.
+    /// The connection duration in seconds.
     pub connected_s: u64,
-    /// Whether its session ends with the connection.
+    /// Whether the session ends with the connection.
     pub clean: bool,
-    /// Subscriptions of a clean session. Those of others are with their sessions.
+    /// The number of subscriptions of a clean session. Those of a durable session are reported in
+    /// `SessionHome`.
     pub subscriptions: u64,
-    /// PUBLISH packets from it.
+    /// PUBLISH packets received from the client.
     pub messages_received: u64,
-    /// PUBLISH packets to it.
+    /// PUBLISH packets sent to the client.
     pub messages_sent: u64,
-    /// Bytes from it.
+    /// Bytes received from the client.
     pub bytes_received: u64,
-    /// Bytes to it.
+    /// Bytes sent to the client.
     pub bytes_sent: u64,
-    /// Bytes that its socket has not taken yet.
+    /// Bytes buffered for the client and not yet written to its socket.
     pub bytes_waiting: u64,
 }
 
-/// A session, as far as the shards know it that one node leads.
+/// A session, as seen in the shards that one node leads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SessionView {
     /// The client identifier.
     pub client: ByteString,
-    /// The session itself; `None` if another node leads its shard.
+    /// The session's state in its home shard; `None` if another node leads that shard.
     pub home: Option<SessionHome>,
-    /// Messages that wait for it.
+    /// Messages queued for the session.
     pub messages: u64,
-    /// Their bytes.
+    /// The total size of the queued messages, in bytes.
     pub bytes: u64,
 }
 
-/// A session in its own shard.
+/// The state of a session in its home shard, which owns the session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SessionHome {
-    /// That shard.
+    /// The home shard.
     pub shard: ShardId,
-    /// The node that its client is connected to, if it is.
+    /// The node that the client is connected to, if any.
     pub connected_to: Option<NodeId>,
-    /// What it has subscribed to.
+    /// The number of subscriptions.
     pub subscriptions: u64,
-    /// In how many seconds it ends, unless its client comes back. `None`: it does not, or is
-    /// connected.
+    /// Seconds until the session expires unless the client reconnects. `None` if it never expires
+    /// or is connected.
     pub expires_in_s: Option<u64>,
 }
 
 /// A retained message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RetainedView {
-    /// Its topic.
+    /// The topic name.
     pub topic: ByteString,
-    /// The length of its payload.
+    /// The payload length in bytes.
     pub bytes: u64,
-    /// How the payload begins, if it is text.
+    /// A preview of the payload, if it is UTF-8 text.
     pub text: Option<String>,
-    /// The client that has published it.
+    /// The client identifier of the publisher.
     pub publisher: ByteString,
 }
 
-/// A filter, and how many sessions have subscribed to it.
+/// A topic filter and its subscriber count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SubscriptionView {
-    /// The filter.
+    /// The topic filter.
     pub filter: ByteString,
-    /// How many sessions.
+    /// The number of sessions subscribed to the filter.
     pub subscribers: u64,
 }
 
-/// What there is to see of topics.
+/// The retained messages and subscriptions known to a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TopicsView {
-    /// Retained messages of the shards that the node leads, by topic. Only a search finds those
-    /// under `$SYS`.
+    /// Retained messages of the shards that the node leads, sorted by topic. Those under `$SYS` are
+    /// listed only if there is a search term.
     pub retained: Found<RetainedView>,
-    /// Subscriptions of sessions in these shards, and of clean sessions of the node's clients; the
-    /// most popular first.
+    /// Subscriptions of sessions in the shards that the node leads, and of the node's clean
+    /// sessions. Filters with the most subscribers come first.
     pub subscriptions: Found<SubscriptionView>,
 }
 
-/// How a payload begins, if it is text: for people who look at it.
+/// A preview of up to 100 bytes of `payload`, or `None` if those bytes are not UTF-8 text.
 pub fn beginning(payload: &[u8]) -> Option<String> {
     const SHOWN_BYTES: usize = 100;
     let shown = &payload[..payload.len().min(SHOWN_BYTES)];
     match std::str::from_utf8(shown) {
         Ok(text) => Some(text.to_owned()),
-        // A character may be cut in two.
+        // Truncation may have split a multi-byte character.
         Err(error) if payload.len() > SHOWN_BYTES && error.error_len().is_none() => {
             std::str::from_utf8(&shown[..error.valid_up_to()]).ok().map(str::to_owned)
         }

@@ -1,4 +1,5 @@
-//! The trie and the retained store give what `TopicFilter::matches` gives, filter by filter.
+//! Tests the subscription trie and the retained index against `TopicFilter::matches` as a
+//! reference.
 
 use broker_core::topic::{RetainedTopics, SubscriptionTrie, TopicFilter, TopicName};
 use bytestring::ByteString;
@@ -15,8 +16,8 @@ fn topic(text: &str) -> TopicName {
     TopicName::parse(ByteString::from(text)).expect("a valid topic name")
 }
 
-/// Few words, so that filters and topics meet; `!` sorts before `/`, and `a!` begins with another
-/// word.
+/// A small vocabulary, so that filters and topics often match. `a!` tests the ordering: it has the
+/// prefix `a`, and `!` sorts before `/`.
 fn word() -> impl Strategy<Value = &'static str> {
     prop_oneof![Just("a"), Just("a"), Just("b"), Just(""), Just("a!"), Just("$s"), Just("é")]
 }

@@ -1,41 +1,42 @@
-//! Client identifiers that belong to users.
+//! Policies that bind client identifiers to user names.
 
 use bytestring::ByteString;
 
-/// What stands for the user name in a prefix.
+/// The placeholder for the user name in a prefix.
 const USER: &str = "%u";
-/// So much of what a client sent is told of it.
+/// Maximum characters of a client-supplied string that appear in an error message.
 const SHOWN_CHARS: usize = 64;
 
-/// Which client identifiers a user may have. It relies on user names that are checked.
+/// Restricts the client identifiers that a user may use. Effective only if user names are
+/// authenticated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ClientIds {
-    /// Any.
+    /// Any identifier is allowed.
     #[default]
     Any,
-    /// The user name, which takes the place of what the client sent. A client without a user name
-    /// is refused.
+    /// The user name replaces the identifier that the client sent. A client without a user name is
+    /// refused.
     UserName,
-    /// Those that begin with one of these, in which `%u` stands for the user name. A client without
-    /// a user name has none of those with `%u`.
+    /// The identifier must start with one of these prefixes, in which `%u` expands to the user
+    /// name. Prefixes with `%u` never match a client without a user name.
     Prefixed(Vec<String>),
 }
 
-/// The identifier by which a client is to be known.
+/// The effective identifier of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
-    /// This one.
+    /// Use this identifier.
     Given(ByteString),
-    /// One that the broker makes up, behind this prefix.
+    /// The broker generates an identifier with this prefix.
     MadeUp(String),
 }
 
 impl ClientIds {
-    /// The identifier of a client that sent `client_id`, which is empty if the broker is to make
-    /// one up.
+    /// Applies the policy to a client that sent `client_id`. An empty `client_id` asks the broker
+    /// to assign one.
     ///
     /// # Errors
-    /// Says why it has none.
+    /// If the policy refuses the client. The string gives the reason.
     pub(crate) fn name(&self, client_id: &ByteString, user: Option<&ByteString>) -> Result<Name, String> {
         let prefixes = match self {
             ClientIds::Any if client_id.is_empty() => return Ok(Name::MadeUp(String::new())),
@@ -63,7 +64,7 @@ impl ClientIds {
     }
 }
 
-/// The beginning of what a client sent, without anything that would forge a line of a log.
+/// Truncates and escapes a client-supplied string, to prevent log injection.
 fn shown(text: &str) -> String {
     let mut shown: String = text.chars().take(SHOWN_CHARS).flat_map(char::escape_debug).collect();
     if text.chars().nth(SHOWN_CHARS).is_some() {

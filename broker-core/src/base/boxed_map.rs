@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::collections::btree_map;
 use std::ops::Index;
 
-/// Like a [`BTreeMap`], but each value has memory of its own. The nodes of a `BTreeMap` are half
-/// empty when keys come in their order, as numbers that are given out do. With large values inside,
-/// that would be half of all the memory.
+/// A [`BTreeMap`] with boxed values. The nodes of a `BTreeMap` are half empty when keys are
+/// inserted in ascending order, as sequential IDs are. With large inline values, that would waste
+/// half of the memory.
 #[derive(Debug)]
 pub struct BoxedMap<K, V>(BTreeMap<K, Box<V>>);
 
@@ -21,37 +21,37 @@ impl<K: Ord, V> BoxedMap<K, V> {
         self.0.get(key).map(|value| &**value)
     }
 
-    /// The value of `key`, to change it.
+    /// A mutable reference to the value of `key`.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         self.0.get_mut(key).map(|value| &mut **value)
     }
 
-    /// Whether `key` has a value.
+    /// Whether the map contains `key`.
     pub fn contains_key(&self, key: &K) -> bool {
         self.0.contains_key(key)
     }
 
-    /// Gives `key` a value, and returns the one it had.
+    /// Inserts a value for `key`, and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.0.insert(key, Box::new(value)).map(|value| *value)
     }
 
-    /// Takes the value of `key` out.
+    /// Removes `key` and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         self.0.remove(key).map(|value| *value)
     }
 
-    /// How many values there are.
+    /// The number of entries.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is no value.
+    /// Whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All keys, in their order.
+    /// Iterates over the keys in ascending order.
     pub fn keys(&self) -> btree_map::Keys<'_, K, Box<V>> {
         self.0.keys()
     }
@@ -66,7 +66,7 @@ impl<K: Ord, V> BoxedMap<K, V> {
         self.0.iter().map(|(key, value)| (key, &**value))
     }
 
-    /// The same, to change the values.
+    /// Iterates over the entries in key order, with mutable references to the values.
     pub fn iter_mut(&mut self) -> impl DoubleEndedIterator<Item = (&K, &mut V)> {
         self.0.iter_mut().map(|(key, value)| (key, &mut **value))
     }

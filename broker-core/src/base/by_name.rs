@@ -1,31 +1,31 @@
-//! Finds what has a name, without a second copy of the name.
+//! An index from names to numeric IDs that does not store the names.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher as _};
 
-/// The numbers of what has names. Of each name it keeps a hash only, so whoever asks has to look
-/// whether a number that it finds is the right one. Nobody can make many names with the same hash.
+/// Maps names to numeric IDs. Only a 64-bit hash of each name is stored, so the caller must verify
+/// each candidate ID. It is infeasible to craft many names with the same hash.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct ByName(BTreeSet<(u64, u64)>);
 
 impl ByName {
-    /// The number of `name`, among those that may have it.
+    /// Returns the first ID that is stored under the hash of `name` and that `has_it` confirms.
     pub(crate) fn find(&self, name: &str, has_it: impl Fn(u64) -> bool) -> Option<u64> {
         let hash = hash(name);
         self.0.range((hash, 0)..=(hash, u64::MAX)).map(|(_, number)| *number).find(|number| has_it(*number))
     }
 
-    /// Notes that `number` has this name. False if that is known.
+    /// Indexes `number` under `name`. Returns false if the entry already exists.
     pub(crate) fn insert(&mut self, name: &str, number: u64) -> bool {
         self.0.insert((hash(name), number))
     }
 
-    /// Forgets that `number` has this name. False if it has not.
+    /// Removes the entry for `name` and `number`. Returns false if there is none.
     pub(crate) fn remove(&mut self, name: &str, number: u64) -> bool {
         self.0.remove(&(hash(name), number))
     }
 
-    /// How many have a name.
+    /// The number of entries.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

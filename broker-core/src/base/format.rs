@@ -1,10 +1,10 @@
-//! Bytes that are stored or sent: a version, then a value in postcard
+//! The encoding of stored and transmitted values: a version byte, then the value in postcard
 //! (<https://postcard.jamesmunns.com/wire-format>).
 //!
-//! Each type that stands alone in bytes has a table of its versions. A value is written in the
-//! first version that can hold it, so what an older program could write is still written with the
-//! same bytes, and what is new is told by its version. How a format is changed:
-//! `docs/compatibility.md`.
+//! Each top-level type has a table of its format versions. A value is written in the oldest version
+//! that can represent it, so values that an older release supports keep the same encoding, and new
+//! kinds of values are recognized by their version. See `docs/compatibility.md` for how to change a
+//! format.
 
 use super::level::Level;
 use bytes::Bytes;
@@ -14,49 +14,49 @@ use serde::{Deserialize, Deserializer, Serialize};
 use std::cell::{Cell, RefCell};
 use std::fmt;
 
-/// What a versioned value of a type begins with that commit 9b8caab wrote without a version. None
-/// of those values begins so: their first number would be written as one byte.
+/// The prefix of versioned values of a type that had no version byte at feature level 1. No
+/// unversioned value starts with it: it is an overlong varint, which postcard never writes.
 const MARK: [u8; 2] = [0x80, 0x00];
 
-/// The version of what commit 9b8caab wrote without one.
+/// The version number assigned to values without a version byte (feature level 1).
 pub(crate) const UNMARKED: u8 = 0;
 
-/// The versions of one type, oldest first, each with the level that began it.
+/// The format versions of one type, oldest first, each with the feature level that introduced it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Versions(pub(crate) &'static [(u8, Level)]);
 
 impl Versions {
-    /// The first version that can hold what belongs to `level`.
+    /// The oldest version that can represent values of feature level `level`.
     ///
     /// # Panics
-    /// If the table has no version of the first level.
+    /// If the table has no version for feature level 1.
     pub(crate) fn of(self, level: Level) -> u8 {
-        // Of several, `max_by_key` takes the last.
+        // `max_by_key` returns the last of equal elements, so reverse to get the oldest version.
         let able = self.0.iter().rev().filter(|(_, since)| *since <= level).max_by_key(|(_, since)| *since);
         able.expect("every type begins at the first level").0
     }
 
-    /// Whether a program whose newest level is `program` reads `version`.
+    /// Whether a build that supports feature levels up to `program` can read `version`.
     pub(crate) fn are_read_by(self, program: Level, version: u8) -> bool {
         self.0.iter().any(|(known, since)| *known == version && *since <= program)
     }
 
-    /// The newest version that a program reads whose newest level is `program`, to be named in a
-    /// message.
+    /// The newest version readable by a build that supports feature levels up to `program`. Used in
+    /// error messages.
     pub(crate) fn newest(self, program: Level) -> u8 {
         let known = self.0.iter().rfind(|(_, since)| *since <= program);
         known.expect("every type begins at the first level").0
     }
 }
 
-/// Bytes that cannot be read.
+/// Why a value could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unreadable {
-    /// They have a version that this program does not read.
+    /// The value has a format version that this build cannot read.
     Version(u8),
-    /// They are of a cluster that uses a level which this program does not know.
+    /// The value comes from a cluster whose feature level this build does not support.
     Level(Level),
-    /// They are not what they should be.
+    /// The bytes are malformed.
     Malformed,
 }
 
@@ -78,12 +78,13 @@ impl fmt::Display for Unreadable {
 
 impl std::error::Error for Unreadable {}
 
-/// Appends `value` to `out`.
+/// Serializes `value` and appends it to `out`.
 pub(crate) fn append<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
     postcard::serialize_with_flavor(value, Appended(out)).expect("encoding into memory does not fail");
 }
 
-/// Where postcard writes. Its own writers call `memcpy` for every number, and most have one byte.
+/// A postcard output buffer optimized for short writes. Postcard's own flavors call `memcpy` for
+/// every integer, although most are one byte long.
 struct Appended<'a>(&'a mut Vec<u8>);
 
 impl Flavor for Appended<'_> {
@@ -110,13 +111,13 @@ impl Flavor for Appended<'_> {
     }
 }
 
-/// `value` behind its version.
+/// Encodes `value`, prefixed with its version byte.
 pub(crate) fn encode<T: Serialize>(version: u8, value: &T) -> Bytes {
     put(&[version], value)
 }
 
-/// `value` of a type that once had no version: behind a mark and its version, or without both in
-/// version [`UNMARKED`].
+/// Encodes a value of an originally unversioned type, prefixed with `MARK` and the version. Version
+/// [`UNMARKED`] has no prefix.
 pub(crate) fn encode_marked<T: Serialize>(version: u8, value: &T) -> Bytes {
     match version {
         UNMARKED => put(&[], value),
@@ -124,7 +125,7 @@ pub(crate) fn encode_marked<T: Serialize>(version: u8, value: &T) -> Bytes {
     }
 }
 
-/// The version of bytes of a type that once had none, and what follows it.
+/// Splits an encoded value of an originally unversioned type into its version and its payload.
 pub(crate) fn split_marked(bytes: &[u8]) -> Result<(u8, &[u8]), Unreadable> {
     match bytes.strip_prefix(&MARK) {
         None => Ok((UNMARKED, bytes)),
@@ -133,7 +134,7 @@ pub(crate) fn split_marked(bytes: &[u8]) -> Result<(u8, &[u8]), Unreadable> {
     }
 }
 
-/// The value in `bytes`, if they end where it ends.
+/// Decodes a value from `bytes`. Returns `None` on an error or if there are trailing bytes.
 pub(crate) fn exactly<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     match postcard::take_from_bytes(bytes) {
         Ok((value, [])) => Some(value),
@@ -141,13 +142,14 @@ pub(crate) fn exactly<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     }
 }
 
-/// Memory for encoding is kept between values up to this size.
+/// Maximum capacity of the scratch buffer that is reused between values.
 const SCRATCH_BYTES_MAX: usize = 64 << 10;
 
 thread_local! {
-    /// Where a value is written first, so that its bytes take a single allocation of their size.
+    /// Scratch buffer for encoding, so that the result needs only one allocation, of the exact
+    /// size.
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-    /// What is being decoded by [`sharing`].
+    /// The buffer that [`sharing`] is currently decoding.
     static SOURCE: RefCell<Bytes> = const { RefCell::new(Bytes::new()) };
 }
 
@@ -156,7 +158,7 @@ fn put<T: Serialize>(begin: &[u8], value: &T) -> Bytes {
     written.extend_from_slice(begin);
     append(value, &mut written);
     if written.len() > SCRATCH_BYTES_MAX {
-        // What is kept is not to have room for more.
+        // Drop the excess capacity, because the caller may keep the bytes for a long time.
         return written.into_boxed_slice().into();
     }
     let bytes = Bytes::copy_from_slice(&written);
@@ -167,12 +169,12 @@ fn put<T: Serialize>(begin: &[u8], value: &T) -> Bytes {
     bytes
 }
 
-/// A part of a source may keep so many bytes in memory beside its own.
+/// Maximum number of unrelated bytes that a zero-copy field may keep alive in its source buffer.
 const BESIDE_BYTES_MAX: usize = 64 << 10;
 
-/// Runs `decode`, which decodes `source`. Fields that are read with [`shared`] keep a part of
-/// `source` instead of a copy, and all of `source` stays in memory as long as any of them. So where
-/// that is much more than a field has, the field is copied.
+/// Runs `decode` with zero-copy decoding from `source`. Fields deserialized with [`shared`] become
+/// slices of `source`, which keep the whole buffer alive. A field that is much smaller than
+/// `source` is therefore copied instead.
 pub(crate) fn sharing<T>(source: &Bytes, decode: impl FnOnce() -> T) -> T {
     let before = SOURCE.replace(source.clone());
     let decoded = decode();
@@ -180,7 +182,7 @@ pub(crate) fn sharing<T>(source: &Bytes, decode: impl FnOnce() -> T) -> T {
     decoded
 }
 
-/// Reads a field of bytes: see [`sharing`].
+/// Deserializes a bytes field, without copying where possible. See [`sharing`].
 pub(crate) fn shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
     struct Read;
 

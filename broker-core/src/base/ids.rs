@@ -1,4 +1,4 @@
-//! A newtype for every number, so that an offset is never taken for an epoch.
+//! Newtypes for identifiers and counters, so that an offset cannot be confused with an epoch.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -15,10 +15,10 @@ macro_rules! number {
         pub struct $name(pub $inner);
 
         impl $name {
-            /// The number after this one.
+            /// The next number.
             ///
             /// # Panics
-            /// If the numbers run out.
+            /// On overflow.
             #[must_use]
             pub fn next(self) -> Self {
                 $name(self.0.checked_add(1).expect(concat!(stringify!($name), " numbers ran out")))
@@ -34,7 +34,7 @@ macro_rules! number {
 }
 
 number! {
-    /// One client connection of one run of a node; never used again within that run.
+    /// Identifies a client connection. Never reused until the node restarts.
     ConnId(u64)
 }
 number! {
@@ -42,7 +42,7 @@ number! {
     NodeId(u32)
 }
 number! {
-    /// A shard: one replicated queue machine.
+    /// Identifies a shard: one replicated state machine.
     ShardId(u16)
 }
 number! {
@@ -51,7 +51,8 @@ number! {
     Lsn(u64)
 }
 number! {
-    /// One request to persist; answered by `Input::Persisted`. Numbers rise by one.
+    /// Identifies a request to persist records, completed by `Input::Persisted`. IDs are
+    /// consecutive.
     WriteId(u64)
 }
 number! {
@@ -59,7 +60,7 @@ number! {
     Index(u64)
 }
 number! {
-    /// A term of a shard's log of entries: each has one leader at most. The first one has number 1.
+    /// A Raft term of a shard's log. Each term has at most one leader. The first term is 1.
     Term(u64)
 }
 number! {
@@ -67,25 +68,26 @@ number! {
     Offset(u64)
 }
 number! {
-    /// A position in one consumer's queue, from 0; the n-th message ever queued for it.
+    /// The sequence number of a message in one consumer's queue, counted from 0 since its creation.
     Position(u64)
 }
 number! {
-    /// One life of a session: minted when the session is created, never used again in the whole
-    /// cluster.
+    /// Identifies one lifetime of a session. Assigned when the session is created, and never reused
+    /// anywhere in the cluster.
     Incarnation(u64)
 }
 number! {
-    /// Raised at every attach of a session; what carries a lower one is refused.
+    /// A fencing token, incremented each time a connection attaches to a session. Requests with a
+    /// lower epoch are rejected.
     Epoch(u64)
 }
 
 impl Incarnation {
-    /// Where the number of the session's shard is: its sessions count in the bits below.
+    /// The bit position of the shard ID. The lower bits count that shard's sessions.
     const SHARD_SHIFT: u32 = 48;
 
-    /// The first session of a shard. So no two shards mint the same incarnation, and each says
-    /// where it is from.
+    /// The first incarnation of `shard`. The shard ID is in the upper bits, so incarnations are
+    /// unique across shards and identify their shard.
     pub fn first_of(shard: ShardId) -> Self {
         Incarnation(u64::from(shard.0) << Self::SHARD_SHIFT).next()
     }
@@ -101,7 +103,7 @@ impl Incarnation {
 pub struct PacketId(NonZeroU16);
 
 impl PacketId {
-    /// The identifier `id`, or `None` for 0, which the norm forbids.
+    /// Wraps `id`. Returns `None` for 0, which the MQTT specification forbids.
     pub const fn new(id: u16) -> Option<Self> {
         match NonZeroU16::new(id) {
             Some(id) => Some(PacketId(id)),

@@ -1,42 +1,42 @@
-//! Levels: what a program can read and write, and what the members of a cluster have agreed to use.
+//! Feature levels: which formats and behavior a build supports, and which a cluster has enabled.
 //!
-//! A cluster is upgraded while it serves, so its members run different versions for a while.
-//! Formats and decisions of the replicated machine that are new belong to a level, and are used
-//! when the cluster has reached it: when every member can.
+//! During a rolling upgrade, the members of a cluster run different versions. Each new format or
+//! new behavior of the replicated state machine belongs to a feature level. It is used only after
+//! the cluster has reached that level, which requires every member to support it.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A level. Each one includes those below.
+/// A feature level. Each level includes all lower levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Level(u16);
 
 impl Level {
-    /// What commit 9b8caab reads, writes and decides. Its programs know no levels and cannot say
-    /// so.
+    /// The baseline formats and behavior. Builds at this level predate feature levels and do not
+    /// advertise one.
     pub const FIRST: Level = Level(1);
-    /// Sessions belong to the user who made them; every stored and sent type has a version of its
-    /// own.
+    /// Sessions are owned by the user who created them, and every stored or transmitted type has
+    /// its own format version.
     pub const OWNED_SESSIONS: Level = Level(2);
     /// The replica count can change, shards know the read rules of shared subscribers, and members
     /// exchange their cluster identity, disk space and status.
     pub(crate) const THIRD: Level = Level(3);
-    /// The highest level of this program.
+    /// The highest feature level that this build supports.
     pub const NEWEST: Level = Level::THIRD;
 
-    /// The level with this number.
+    /// The feature level with the given number.
     pub const fn new(number: u16) -> Self {
         Level(number)
     }
 
-    /// Its number, from 1.
+    /// The level's number, starting at 1.
     pub const fn number(self) -> u16 {
         self.0
     }
 }
 
 impl Default for Level {
-    /// The level of whoever says nothing of levels.
+    /// The level assumed for a peer or stored value that specifies none.
     fn default() -> Self {
         Level::FIRST
     }

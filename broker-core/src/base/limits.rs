@@ -1,63 +1,65 @@
-//! Every bound of the core, by name. A limit that is reached is answered, counted and never a
+//! The resource limits of the core. Reaching a limit is reported and counted, and never causes a
 //! panic.
 
 use serde::{Deserialize, Serialize};
 
-/// What one node accepts and holds. The defaults suit a small lab machine.
+/// The resource limits of one node. The defaults suit a small server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// Largest MQTT packet taken from a client, in bytes; larger ones close the client with 0x95.
-    /// \[MQTT-3.2.2-15\]
+    /// Maximum size of a packet from a client, in bytes. A larger packet disconnects the client
+    /// with 0x95. \[MQTT-3.2.2-15\]
     pub packet_bytes_max: u32,
-    /// Unacknowledged QoS 1 and 2 publishes a client may have towards the broker (Receive Maximum
-    /// in CONNACK); more close it with 0x93. \[MQTT-3.3.4-9\]
+    /// Maximum unacknowledged QoS 1 and 2 publishes from one client (Receive Maximum in CONNACK).
+    /// Exceeding it disconnects the client with 0x93. \[MQTT-3.3.4-9\]
     pub receive_max: u16,
-    /// Unacknowledged QoS 1 and 2 messages towards one client; the client's own Receive Maximum may
-    /// lower it.
+    /// Maximum unacknowledged QoS 1 and 2 messages sent to one client. The client's own Receive
+    /// Maximum may lower it.
     pub inflight_max: u16,
-    /// Messages queued for one session; one more is dropped with a recorded reason.
+    /// Maximum messages queued for one session. Further messages are dropped with a recorded
+    /// reason.
     pub queue_messages_max: u32,
-    /// Bytes of topic, payload and properties queued for one session; a message that would pass it
-    /// is dropped with a recorded reason.
+    /// Maximum bytes (topic, payload and properties) queued for one session. A message that would
+    /// exceed the limit is dropped with a recorded reason.
     pub queue_bytes_max: u64,
-    /// Bytes that wait for one client's socket; beyond it QoS 0 waits in the queue, beyond half of
-    /// it QoS 1 and 2 do, and with twice as many (of answers that it does not take) the client is
-    /// not read from.
+    /// Backpressure threshold for the bytes buffered for one client's socket. QoS 0 delivery pauses
+    /// above this limit, and QoS 1 and 2 delivery above half of it. At twice the limit (of
+    /// responses that the client does not read), the broker stops reading from the client.
     pub outbox_bytes_max: u32,
-    /// Subscriptions of one session; one more is refused with 0x97.
+    /// Maximum subscriptions per session. Further subscriptions are refused with 0x97.
     pub subscriptions_max: u32,
-    /// Levels of a topic name or filter; more are refused with 0x90 or 0x8F.
+    /// Maximum levels in a topic name or filter. Deeper ones are refused with 0x90 or 0x8F.
     pub topic_levels_max: u16,
-    /// Bytes of a topic name or filter; more are refused with 0x90 or 0x8F.
+    /// Maximum bytes in a topic name or filter. Longer ones are refused with 0x90 or 0x8F.
     pub topic_bytes_max: u16,
-    /// Open client connections; one more is refused with 0x97 (v3.1.1: 0x03).
+    /// Maximum open client connections. Further connections are refused with 0x97 (v3.1.1: 0x03).
     pub connections_max: u32,
-    /// Sessions, connected or not; one more is refused with 0x97 (v3.1.1: 0x03).
+    /// Maximum sessions, connected or not. Further sessions are refused with 0x97 (v3.1.1: 0x03).
     pub sessions_max: u32,
-    /// Retained messages; one more topic is refused with 0x97 (QoS 0: dropped with a recorded
-    /// reason).
+    /// Maximum retained messages. A retained message on a further topic is refused with 0x97 (QoS
+    /// 0: dropped with a recorded reason).
     pub retained_messages_max: u32,
-    /// Bytes of retained topics and payloads.
+    /// Maximum total bytes of retained topics and payloads.
     pub retained_bytes_max: u64,
-    /// Topic aliases a client may set (Topic Alias Maximum in CONNACK).
+    /// Maximum topic aliases that a client may set (Topic Alias Maximum in CONNACK).
     pub topic_alias_max: u16,
-    /// Topic aliases the broker sets towards a client that allows them; 0 sets none.
+    /// Maximum topic aliases that the broker assigns for a client that accepts them; 0 disables
+    /// them.
     pub topic_alias_out_max: u16,
-    /// Longest session expiry granted, in seconds; 0xFFFFFFFF is for ever.
+    /// Maximum session expiry granted, in seconds; 0xFFFFFFFF means that sessions may never expire.
     pub session_expiry_max_s: u32,
-    /// Longest keep alive accepted of MQTT 5.0 clients, in seconds; a longer or absent one is
-    /// replaced and told in CONNACK. 0 leaves the client's. A 3.1.1 client cannot be told, and
-    /// keeps its own.
+    /// Maximum keep alive of MQTT 5.0 clients, in seconds. A longer or disabled keep alive is
+    /// overridden in CONNACK. 0 means no limit. MQTT 3.1.1 has no such override, so those clients
+    /// keep their own value.
     pub keep_alive_max_s: u16,
-    /// Time for a new connection to send its CONNECT, in milliseconds.
+    /// Time within which a new connection must send CONNECT, in milliseconds.
     pub connect_timeout_ms: u32,
-    /// Bytes of client identifier.
+    /// Maximum length of a client identifier, in bytes.
     pub client_id_bytes_max: u16,
 }
 
 impl Limits {
-    /// Whether a topic name or filter is neither too long nor too deep.
+    /// Whether a topic name or filter is within the limits on length and number of levels.
     pub fn allow_topic(&self, topic: &str) -> bool {
         topic.len() <= usize::from(self.topic_bytes_max)
             && topic.bytes().filter(|byte| *byte == b'/').count() < usize::from(self.topic_levels_max)
@@ -90,21 +92,21 @@ impl Default for Limits {
     }
 }
 
-/// What a replica holds and sends at a time. Each replica has its own: nothing that is decided
-/// depends on them.
+/// Memory and message size limits of a Raft replica. They may differ between replicas, because the
+/// replicated state does not depend on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupLimits {
-    /// The most applied entries that are kept for replicas that are behind. One that is further
-    /// behind is sent the machine. Fewer are kept where the machine is small.
+    /// Maximum applied entries retained for lagging followers. A follower that lags further is sent
+    /// a snapshot. Fewer entries are retained if the state machine is small.
     pub kept_entries_max: usize,
-    /// The most bytes of applied entries that are kept.
+    /// Maximum total bytes of applied entries retained for lagging followers.
     pub kept_bytes_max: usize,
-    /// Bytes of a piece of a machine that is sent, at least 1.
+    /// Maximum bytes in one chunk of a snapshot transfer; at least 1.
     pub piece_bytes_max: usize,
-    /// Bytes of entries in one append, unless a single one is larger.
+    /// Maximum bytes of entries in one Raft append message, unless a single entry is larger.
     pub append_bytes_max: u64,
-    /// Bytes of proposals that are not committed, at least those of an append; more are refused for
-    /// the moment.
+    /// Maximum bytes of uncommitted proposals; at least `append_bytes_max`. Further proposals are
+    /// temporarily rejected.
     pub uncommitted_bytes_max: u64,
 }
 

@@ -1,5 +1,5 @@
-//! The ground floor: numbers with names, time and randomness as arguments, limits. Knows nothing of
-//! MQTT packets.
+//! Foundation types: identifiers, time, deterministic randomness, limits, format versions and
+//! collections. Independent of MQTT packets.
 
 pub mod boxed_map;
 pub(crate) mod by_name;

@@ -1,21 +1,20 @@
-//! What a client proves itself with, kept out of whatever is printed.
+//! A password type that is redacted in all formatted output.
 
 use bytes::Bytes;
 use std::fmt;
 
-/// A client's password: any bytes. It never shows in a log, a trace or the message of a failed
-/// assertion, since its `Debug` says `<hidden>` and it has no `Display`; what is to be checked asks
-/// for the bytes by name.
+/// A client's password, as arbitrary bytes. It never appears in logs, traces or assertion messages,
+/// because `Debug` prints `<hidden>` and there is no `Display`. Call `reveal` to get the bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(Bytes);
 
 impl Password {
-    /// The password `bytes`.
+    /// Wraps `bytes` as a password.
     pub fn new(bytes: impl Into<Bytes>) -> Self {
         Password(bytes.into())
     }
 
-    /// The password in the clear.
+    /// The plaintext password.
     pub fn reveal(&self) -> &[u8] {
         &self.0
     }

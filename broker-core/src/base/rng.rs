@@ -1,7 +1,7 @@
-//! Named streams of randomness.
+//! Deterministic random number generation with named streams.
 //!
-//! One seed gives many independent ChaCha8 streams, each found by its name, so that a new draw in
-//! one place does not shift the draws of every other place.
+//! One seed yields many independent ChaCha8 streams, each derived from a name. Adding a draw to one
+//! stream therefore does not change the values of any other stream.
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng};
@@ -19,8 +19,8 @@ impl Rng {
         Rng { seed, stream: ChaCha8Rng::seed_from_u64(seed) }
     }
 
-    /// An independent stream that depends on this stream's seed and `name` only, not on what was
-    /// drawn before.
+    /// Derives an independent stream. It depends only on this stream's seed and `name`, not on
+    /// earlier draws.
     pub fn fork(&self, name: &str) -> Rng {
         // FNV-1a over the name, folded with the seed by the finalizer of SplitMix64.
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
@@ -62,7 +62,7 @@ impl Rng {
         self.below(denominator) < numerator
     }
 
-    /// One of `items`.
+    /// A random element of `items`.
     ///
     /// # Panics
     /// If `items` is empty.

@@ -1,36 +1,36 @@
-//! Values that most of their owners never need.
+//! A lazily allocated box, for fields that are usually empty.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
-/// A type with a value that means "nothing", and that all who have nothing can share.
+/// A type with a static empty value, which all unallocated boxes can share.
 pub trait Nothing: Default + 'static {
-    /// That value.
+    /// The shared empty value.
     const NOTHING: &'static Self;
 }
 
-/// A `T` that takes no memory until it is changed. It is used like a `T`.
+/// A lazily boxed `T`. It dereferences to `T` and allocates on the first mutable access.
 ///
-/// Whoever only looks at it has to take care not to borrow it mutably: that makes the value.
+/// Avoid mutable borrows for read-only access, because they allocate.
 #[derive(Clone)]
 pub struct Seldom<T>(Option<Box<T>>);
 
 impl<T> Seldom<T> {
-    /// Without a value.
+    /// An empty box, without an allocation.
     pub const fn nothing() -> Self {
         Seldom(None)
     }
 }
 
 impl<T: Nothing> Seldom<T> {
-    /// With this value.
+    /// Boxes `value`, always allocating.
     pub fn new(value: T) -> Self {
         Seldom(Some(Box::new(value)))
     }
 
-    /// With this value, which takes no memory if it means nothing.
+    /// Boxes `value`, without allocating if it equals the empty value.
     pub fn of(value: T) -> Self
     where
         T: PartialEq,
@@ -38,13 +38,13 @@ impl<T: Nothing> Seldom<T> {
         if value == *T::NOTHING { Seldom(None) } else { Seldom::new(value) }
     }
 
-    /// Takes the value out, and its memory with it.
+    /// Takes the value and frees the allocation, leaving the box empty.
     pub fn take(&mut self) -> T {
         self.0.take().map_or_else(T::default, |value| *value)
     }
 }
 
-/// Like the value.
+/// Formats the inner value.
 impl<T: Nothing + fmt::Debug> fmt::Debug for Seldom<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         (**self).fmt(f)
@@ -59,7 +59,7 @@ impl<T: Nothing + PartialEq> PartialEq for Seldom<T> {
 
 impl<T: Nothing + Eq> Eq for Seldom<T> {}
 
-/// In the form of the value.
+/// Serializes as the inner value.
 impl<T: Nothing + Serialize> Serialize for Seldom<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (**self).serialize(serializer)

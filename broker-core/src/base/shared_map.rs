@@ -1,10 +1,11 @@
-//! An ordered map that is copied in no time, however much it holds.
+//! A copy-on-write ordered map that clones in constant time.
 //!
-//! It is a B-tree whose nodes are counted. A copy shares all of them, and whoever changes something
-//! first makes a node of its own of each on the way to it: three or four with a million entries.
-//! Nodes that nobody shares are changed in place, so a map without copies costs what any other does.
+//! It is a B-tree with reference-counted nodes. A clone shares all nodes, and a mutation first
+//! copies the shared nodes on the path from the root: about four for a million entries. Unshared
+//! nodes are mutated in place, so a map without clones costs about as much as an ordinary B-tree.
 //!
-//! Snapshots need that: a copy is what the state was, while the state goes on.
+//! Snapshots rely on this: a clone preserves the state at one point while the original keeps
+//! changing.
 
 use serde::de::{MapAccess, Visitor};
 use serde::ser::SerializeMap as _;
@@ -16,24 +17,24 @@ use std::mem;
 use std::rc::Rc;
 use std::slice;
 
-/// Entries of a leaf, and children of an inner node.
+/// Maximum entries in a leaf, and maximum children of an inner node.
 const WIDTH_MAX: usize = 32;
-/// A node with fewer is joined with a neighbour, if both have room in one.
+/// A node narrower than this is merged with a sibling, if the result is small enough.
 const WIDTH_MIN: usize = WIDTH_MAX / 4;
 
-/// An ordered map. Copies share what none of them has changed.
+/// A copy-on-write ordered map. Clones share all unmodified nodes.
 #[derive(Clone)]
 pub(crate) struct SharedMap<K, V> {
     root: Rc<MapNode<K, V>>,
     len: usize,
 }
 
-/// All leaves are equally far from the root.
+/// A B-tree node. All leaves are at the same depth.
 #[derive(Clone)]
 enum MapNode<K, V> {
     Leaf(Vec<(K, V)>),
-    /// Each child has a key in front: it is above all keys of the child before, and not above any of
-    /// its own. That of the first child is not looked at.
+    /// Children, each with a separator key that is greater than all keys of the previous child and
+    /// at most the child's own smallest key. The first child's separator is ignored.
     Inner(Vec<Child<K, V>>),
 }
 
@@ -45,12 +46,12 @@ impl<K, V> SharedMap<K, V> {
         SharedMap { root: Rc::new(MapNode::Leaf(Vec::new())), len: 0 }
     }
 
-    /// How many entries there are.
+    /// The number of entries.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Whether the map is empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -78,7 +79,7 @@ impl<K, V> SharedMap<K, V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// The entries from the first on to which `order` does not say [`Ordering::Less`].
+    /// Iterates from the first key for which `order` does not return [`Ordering::Less`].
     pub(crate) fn iter_from(&self, order: impl Fn(&K) -> Ordering) -> Iter<'_, K, V> {
         let mut iter = Iter { above: Vec::new(), leaf: [].iter() };
         let mut node = &*self.root;
@@ -98,8 +99,8 @@ impl<K, V> SharedMap<K, V> {
         }
     }
 
-    /// Moves `iter` on to the first entry to which `order` does not say [`Ordering::Less`]. It is
-    /// often near.
+    /// Advances `iter` to the first key for which `order` does not return [`Ordering::Less`]. Has a
+    /// fast path for a key in the current leaf.
     pub(crate) fn seek<'m>(&'m self, iter: &mut Iter<'m, K, V>, order: impl Fn(&K) -> Ordering) {
         let rest = iter.leaf.as_slice();
         if rest.last().is_some_and(|(key, _)| order(key).is_ge()) {
@@ -109,7 +110,7 @@ impl<K, V> SharedMap<K, V> {
         }
     }
 
-    /// The value of the key to which `order` says [`Ordering::Equal`].
+    /// The value of the key for which `order` returns [`Ordering::Equal`].
     pub(crate) fn find(&self, order: impl Fn(&K) -> Ordering) -> Option<&V> {
         let mut node = &*self.root;
         loop {
@@ -125,8 +126,8 @@ impl<K, V> SharedMap<K, V> {
         }
     }
 
-    /// A walk through the entries that needs no borrow of the map, and does not see what is changed
-    /// meanwhile.
+    /// Returns a cursor over the current entries. It does not borrow the map and does not see later
+    /// changes.
     pub(crate) fn walk(&self) -> Walk<K, V> {
         Walk { way: vec![(self.root.clone(), 0)] }
     }
@@ -138,14 +139,14 @@ impl<K: Ord, V> SharedMap<K, V> {
         self.find(|other| other.cmp(key))
     }
 
-    /// Whether there is such a key.
+    /// Whether the map contains `key`.
     pub(crate) fn contains_key(&self, key: &K) -> bool {
         self.get(key).is_some()
     }
 }
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
-    /// The value of a key, to change it.
+    /// A mutable reference to the value of `key`.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let mut node = Rc::make_mut(&mut self.root);
         loop {
@@ -162,7 +163,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         }
     }
 
-    /// The value of a key, which is made if there is none.
+    /// A mutable reference to the value of `key`, inserting the result of `make` if the key is
+    /// absent.
     pub(crate) fn get_or_insert_with(&mut self, key: &K, make: impl FnOnce() -> V) -> &mut V {
         if !self.contains_key(key) {
             self.insert(key.clone(), make());
@@ -170,7 +172,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.get_mut(key).expect("it is there, or was just made")
     }
 
-    /// Gives a key a value. Returns the one that it had.
+    /// Inserts a value for `key`, and returns the previous value.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (before, split) = insert(&mut self.root, key, value);
         if let Some((key, right)) = split {
@@ -198,12 +200,12 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 }
 
-/// The place of the child in which a key is, or would be.
+/// The index of the child whose key range contains the key that `order` searches for.
 fn place_of<K, V>(children: &[Child<K, V>], order: &impl Fn(&K) -> Ordering) -> usize {
     children[1..].partition_point(|(key, _)| order(key).is_le())
 }
 
-/// Inserts into a node. Returns the value before, and what the node has no room for, if anything.
+/// Inserts into a subtree. Returns the previous value, and the new right sibling if the node split.
 fn insert<K: Ord + Clone, V: Clone>(
     node: &mut Rc<MapNode<K, V>>,
     key: K,
@@ -226,8 +228,8 @@ fn insert<K: Ord + Clone, V: Clone>(
     }
 }
 
-/// Inserts an item into those of a node. If they are too many, returns the right part of them. That
-/// is the new item alone if it is the last one, so that what comes in order fills all nodes.
+/// Inserts an item into a node. If the node is full, splits it and returns the right part. An item
+/// appended at the end forms the right part alone, so that ascending inserts leave full nodes.
 fn insert_at<T>(items: &mut Vec<T>, place: usize, item: T) -> Option<Vec<T>> {
     if items.len() < WIDTH_MAX {
         items.insert(place, item);
@@ -244,7 +246,7 @@ fn insert_at<T>(items: &mut Vec<T>, place: usize, item: T) -> Option<Vec<T>> {
     Some(right)
 }
 
-/// Removes from a node. It may be empty then.
+/// Removes `key` from a subtree. This may leave the node empty.
 fn remove<K: Ord + Clone, V: Clone>(node: &mut Rc<MapNode<K, V>>, key: &K) -> Option<V> {
     match Rc::make_mut(node) {
         MapNode::Leaf(entries) => {
@@ -264,7 +266,8 @@ fn remove<K: Ord + Clone, V: Clone>(node: &mut Rc<MapNode<K, V>>, key: &K) -> Op
     }
 }
 
-/// Makes one child of the one at `place` and the next, if there is a next and both have room in one.
+/// Merges the child at `place` with its right sibling, if there is one and the merged node would be
+/// at most three quarters full.
 fn join<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, place: usize) {
     let [(_, left), (_, right), ..] = &children[place..] else { return };
     if left.width() + right.width() > WIDTH_MAX * 3 / 4 {
@@ -274,7 +277,8 @@ fn join<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, place: usize) {
     match (Rc::make_mut(&mut children[place].1), Rc::unwrap_or_clone(right)) {
         (MapNode::Leaf(entries), MapNode::Leaf(more)) => entries.extend(more),
         (MapNode::Inner(children), MapNode::Inner(mut more)) => {
-            // Nobody has looked at this key as long as it was the first.
+            // The first child's separator was unused and may be stale, so replace it with the
+            // parent's.
             more[0].0 = key;
             children.extend(more);
         }
@@ -291,15 +295,15 @@ impl<K, V> MapNode<K, V> {
     }
 }
 
-/// Entries in order.
+/// An iterator over the entries in key order.
 pub(crate) struct Iter<'m, K, V> {
-    /// For each node above the leaf: the children to the right of the way.
+    /// For each ancestor of the current leaf, the children that are still to be visited.
     above: Vec<slice::Iter<'m, Child<K, V>>>,
     leaf: slice::Iter<'m, (K, V)>,
 }
 
 impl<'m, K, V> Iter<'m, K, V> {
-    /// Goes on with the first leaf of `node`.
+    /// Descends to the leftmost leaf of `node`.
     fn descend(&mut self, mut node: &'m MapNode<K, V>) {
         loop {
             match node {
@@ -331,14 +335,14 @@ impl<'m, K, V> Iterator for Iter<'m, K, V> {
     }
 }
 
-/// A walk through a map as it was: see [`SharedMap::walk`].
+/// A cursor over a point-in-time view of a map. See [`SharedMap::walk`].
 pub(crate) struct Walk<K, V> {
-    /// From the root on: each node, and the place in it that is next.
+    /// The path from the root: each node, with the index of its next entry or child.
     way: Vec<(Rc<MapNode<K, V>>, usize)>,
 }
 
 impl<K, V> Walk<K, V> {
-    /// Shows the next entry to `visit`. `None` if there is none.
+    /// Calls `visit` with the next entry. Returns `None` at the end.
     pub(crate) fn next<T>(&mut self, visit: impl FnOnce(&K, &V) -> T) -> Option<T> {
         loop {
             let (node, place) = self.way.last_mut()?;
@@ -387,7 +391,7 @@ impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
     }
 }
 
-/// In the form of every map.
+/// Serializes like a standard map.
 impl<K: Serialize, V: Serialize> Serialize for SharedMap<K, V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(Some(self.len))?;

@@ -1,7 +1,8 @@
-//! A queue that is copied in next to no time: the counterpart of [`SharedMap`](super::shared_map).
+//! A copy-on-write queue that is cheap to clone: the counterpart of
+//! [`SharedMap`](super::shared_map).
 //!
-//! Its items are in blocks, which are counted. A copy shares them, and whoever changes something
-//! first makes a block of its own of the one that it concerns.
+//! Items are stored in reference-counted blocks. A clone shares the blocks, and a mutation first
+//! copies the affected block if it is shared.
 
 use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq as _;
@@ -11,50 +12,50 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::rc::Rc;
 
-/// Items of a block.
+/// Maximum items per block.
 const BLOCK: usize = 128;
 
-/// A queue. Copies share what none of them has changed.
+/// A copy-on-write FIFO queue. Clones share all unmodified blocks.
 #[derive(Clone)]
 pub(crate) struct SharedQueue<T> {
-    /// All but the first and the last one are full, and none is empty.
+    /// All blocks except the first and the last are full, and no block is empty.
     blocks: VecDeque<Rc<VecDeque<T>>>,
     len: usize,
 }
 
 impl<T> SharedQueue<T> {
-    /// How many items there are.
+    /// The number of items.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Whether the queue is empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The item that would go next.
+    /// The item at the front.
     pub(crate) fn front(&self) -> Option<&T> {
         self.blocks.front()?.front()
     }
 
-    /// The item at a place; the front is 0.
+    /// The item at `index`, where 0 is the front.
     pub(crate) fn get(&self, index: usize) -> Option<&T> {
         let (block, place) = self.place(index);
         self.blocks.get(block)?.get(place)
     }
 
-    /// All items, from the front.
+    /// Iterates over the items from front to back.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.blocks.iter().flat_map(|block| block.iter())
     }
 
-    /// The items as they are now, in pieces.
+    /// Iterates over the current blocks without borrowing the queue. Later changes are not visible.
     pub(crate) fn blocks(&self) -> impl Iterator<Item = Rc<VecDeque<T>>> + use<T> {
         self.blocks.clone().into_iter()
     }
 
-    /// The block that has the item at `index`, and the place in it.
+    /// Maps an item index to its block and its index within that block.
     fn place(&self, index: usize) -> (usize, usize) {
         let first = self.blocks.front().map_or(0, |block| block.len());
         match index.checked_sub(first) {
@@ -74,7 +75,7 @@ impl<T: Clone> SharedQueue<T> {
         self.len += 1;
     }
 
-    /// Takes the item at the front.
+    /// Removes and returns the item at the front.
     pub(crate) fn pop_front(&mut self) -> Option<T> {
         let block = Rc::make_mut(self.blocks.front_mut()?);
         let item = block.pop_front();
@@ -85,12 +86,12 @@ impl<T: Clone> SharedQueue<T> {
         item
     }
 
-    /// Takes the item at the front, if it is such a one.
+    /// Removes and returns the item at the front, if it satisfies the predicate.
     pub(crate) fn pop_front_if(&mut self, is_such: impl FnOnce(&T) -> bool) -> Option<T> {
         self.front().is_some_and(is_such).then(|| self.pop_front()).flatten()
     }
 
-    /// The item at a place, to change it.
+    /// A mutable reference to the item at `index`.
     pub(crate) fn get_mut(&mut self, index: usize) -> Option<&mut T> {
         let (block, place) = self.place(index);
         Rc::make_mut(self.blocks.get_mut(block)?).get_mut(place)
@@ -115,7 +116,7 @@ impl<T: PartialEq> PartialEq for SharedQueue<T> {
     }
 }
 
-/// In the form of every list.
+/// Serializes like a standard sequence.
 impl<T: Serialize> Serialize for SharedQueue<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut list = serializer.serialize_seq(Some(self.len))?;
@@ -155,7 +156,7 @@ mod tests {
     use std::collections::VecDeque;
 
     proptest! {
-        /// Each number is a change: 0 and 1 take from the front, others add, or write somewhere.
+        /// Each number encodes an operation: 0 and 1 pop, 2 overwrites an item, and the rest push.
         #[test]
         fn it_is_a_queue_and_its_copies_stay_as_they_are(
             before in prop::collection::vec(0_usize..9, 0..4 * BLOCK),

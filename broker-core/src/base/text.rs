@@ -1,18 +1,18 @@
-//! Copies of what is to be kept. Strings and payloads of packets are slices of read buffers;
-//! something small that is kept must not keep the whole buffer alive.
+//! Detaches long-lived data from read buffers. Strings and payloads of packets are slices of a read
+//! buffer, so storing even a small one would keep the whole buffer alive.
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
-/// Payloads of at most so many bytes are copied when they are kept.
+/// Maximum size of a payload that is copied out of its read buffer before it is stored.
 const COPY_BYTES_MAX: usize = 16 * 1024;
 
-/// The same text in memory of its own.
+/// Copies `text` into its own allocation.
 pub fn own(text: &ByteString) -> ByteString {
     ByteString::from(&**text)
 }
 
-/// The same bytes, in memory of their own if they are few.
+/// Copies `bytes` into their own allocation if they are small. Large payloads stay shared.
 pub fn own_bytes(bytes: &Bytes) -> Bytes {
     if bytes.len() <= COPY_BYTES_MAX { Bytes::copy_from_slice(bytes) } else { bytes.clone() }
 }

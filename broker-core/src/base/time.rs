@@ -1,15 +1,14 @@
-//! Time as an argument.
+//! Time types that the driver passes to the core, which never reads a clock.
 //!
-//! std's `Instant` cannot be constructed and so cannot be replayed; these can. [`Instant`] is
-//! monotonic and means something only within one run of a node; [`WallTime`] is for what must
-//! outlive a restart (session and message expiry).
+//! Unlike std's `Instant`, these can be constructed from numbers, so runs can be simulated and
+//! replayed. [`Instant`] is monotonic and valid only until the node restarts. [`WallTime`] is for
+//! deadlines that must survive a restart (session and message expiry).
 
 use serde::{Deserialize, Serialize};
 use std::ops::Add;
 pub use std::time::Duration;
 
-/// A point of monotonic time: nanoseconds since an origin that the driver chose when it opened the
-/// node.
+/// A point in monotonic time: nanoseconds since an origin that the driver chose at node startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Instant(u64);
 
@@ -46,7 +45,7 @@ impl Instant {
 impl Add<Duration> for Instant {
     type Output = Instant;
 
-    /// Saturates at the end of time (584 years).
+    /// Saturates at the maximum, about 584 years after the origin.
     fn add(self, rhs: Duration) -> Instant {
         Instant(self.0.saturating_add(u64::try_from(rhs.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -54,9 +53,9 @@ impl Add<Duration> for Instant {
 
 /// A reading of a wall clock, or a time derived from one: milliseconds since 1970-01-01T00:00:00Z.
 ///
-/// Kept in entries and snapshots. A wall clock may be set; so times of the core are those of a wall
-/// clock when it opens, with monotonic time added, and [`ClockOffset`] says how far they are from
-/// what the clock shows.
+/// Stored in log entries and snapshots. Because the system clock can be stepped, the core derives
+/// its time from the wall clock at startup plus the elapsed monotonic time. [`ClockOffset`] tracks
+/// the difference from the current wall clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WallTime(u64);
 
@@ -85,40 +84,38 @@ impl Add<Duration> for WallTime {
     }
 }
 
-/// By how many milliseconds a node's wall clock is ahead of a shard's time; negative if it is
-/// behind.
+/// A node's wall clock minus a shard's time, in milliseconds. Negative if the clock is behind.
 ///
-/// It stays the same until somebody sets the clock. So it is what tells, after a restart, how long
-/// the node was away: the clock that the time of the last entry was derived from may have shown
-/// another month.
+/// The offset is constant until the wall clock is stepped. After a restart it is used to compute
+/// the node's downtime. The last entry's timestamp is not sufficient for that, because it may
+/// derive from a clock that was wrong by months.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClockOffset(i64);
 
 impl ClockOffset {
-    /// A smaller change is not worth a record: clocks are set by more, and corrected by less
-    /// without a step.
+    /// Minimum change of the offset that counts as a clock step and is logged. Smaller corrections
+    /// are usually slewed instead of stepped.
     const STEP_MS: u64 = 100;
 
-    /// That of a clock that shows `wall` when shard time is `time`.
+    /// The offset of a clock that reads `wall` at shard time `time`.
     pub fn between(wall: WallTime, time: WallTime) -> Self {
         let signed = |at: WallTime| i64::try_from(at.0).unwrap_or(i64::MAX);
         ClockOffset(signed(wall).saturating_sub(signed(time)))
     }
 
-    /// Shard time when the clock shows `wall`, if nobody has set it.
+    /// The shard time at which the clock reads `wall`, assuming that it has not been stepped.
     pub fn time(self, wall: WallTime) -> WallTime {
         let wall = i64::try_from(wall.0).unwrap_or(i64::MAX);
         WallTime(u64::try_from(wall.saturating_sub(self.0)).unwrap_or(0))
     }
 
-    /// Shard time of a node that starts when the clock shows `wall`, and whose last entry was made
-    /// at `last`: how long it was away is added. A clock that shows less than it did then does not
-    /// tell; then no time has passed.
+    /// The shard time at node startup, including the downtime, given the last entry's time `last`
+    /// and the clock reading `wall`. If the clock went backwards, the downtime counts as zero.
     pub fn time_at_start(self, last: WallTime, wall: WallTime) -> WallTime {
         last.max(self.time(wall))
     }
 
-    /// Whether somebody has set the clock, if this is its offset now and that was `before`.
+    /// Whether the change from the offset `before` is large enough to count as a clock step.
     pub fn is_step_from(self, before: ClockOffset) -> bool {
         self.0.abs_diff(before.0) >= Self::STEP_MS
     }
@@ -135,9 +132,9 @@ mod tests {
         WallTime::from_millis(TRUE_TIME.as_millis().checked_add_signed(by_ms).expect("after 1970"))
     }
 
-    /// A node opens for the first time with a clock that is wrong by the first number; it is set
-    /// again and again while the node runs, and once while it is away for two seconds. Gives how
-    /// long it takes itself to have been away.
+    /// Returns the downtime that a node computes after being down for two seconds. `wrong_by_ms`
+    /// holds the clock error at first startup and after each step while the node runs.
+    /// `at_start_ms` is the clock error at the restart.
     fn absence_ms(wrong_by_ms: &[i64], at_start_ms: i64) -> u64 {
         let began = ClockOffset::default().time_at_start(WallTime::default(), wrong(wrong_by_ms[0]));
         let mut recorded = ClockOffset::default();

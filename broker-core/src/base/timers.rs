@@ -1,9 +1,9 @@
-//! Deadlines with reasons.
+//! A set of deadlines, keyed by timer kind.
 
 use super::shared_map::SharedMap;
 use super::time::Instant;
 
-/// A set of deadlines, at most one for each `K`, in the order of time and then of `K`.
+/// A set of deadlines with at most one per key `K`, ordered by time and then by key.
 #[derive(Debug)]
 pub struct Timers<K> {
     by_time: SharedMap<(Instant, K), ()>,
@@ -11,15 +11,16 @@ pub struct Timers<K> {
 }
 
 impl<K: Ord + Copy> Timers<K> {
-    /// No deadline.
+    /// An empty set.
     pub fn new() -> Self {
         Timers { by_time: SharedMap::new(), by_kind: SharedMap::new() }
     }
 
-    /// Sets the deadline of `kind`, in place of the one it had.
+    /// Sets the deadline of `kind`, replacing any previous one.
     pub fn set(&mut self, kind: K, at: Instant) {
         match self.by_kind.get_mut(&kind) {
-            // Some are set in every turn, mostly to the time that they had.
+            // Fast path: some timers are set on every event-loop turn, usually to the same
+            // deadline.
             Some(old) if *old == at => return,
             Some(old) => {
                 let old = std::mem::replace(old, at);
@@ -30,7 +31,7 @@ impl<K: Ord + Copy> Timers<K> {
         self.by_time.insert((at, kind), ());
     }
 
-    /// Forgets the deadline of `kind`, if it has one.
+    /// Cancels the deadline of `kind`, if there is one.
     pub fn clear(&mut self, kind: K) {
         if let Some(old) = self.by_kind.remove(&kind) {
             self.by_time.remove(&(old, kind));
@@ -42,12 +43,12 @@ impl<K: Ord + Copy> Timers<K> {
         self.by_kind.get(&kind).copied()
     }
 
-    /// The next deadline and its reason.
+    /// The earliest deadline and its key.
     pub fn next(&self) -> Option<(Instant, K)> {
         self.by_time.first().map(|(next, ())| *next)
     }
 
-    /// Takes the next deadline that is due at `now`.
+    /// Removes the earliest deadline and returns its key, if it is due at `now`.
     pub fn pop_due(&mut self, now: Instant) -> Option<K> {
         let (at, kind) = self.next()?;
         if at > now {

@@ -1,13 +1,14 @@
-//! What only the other side may say.
+//! Rejects packets, properties and reason codes that only a server may send.
 
 use super::error::DecodeError;
 use super::packet::Packet;
 use super::reason::ReasonCode;
 
-/// Whether a client may send `packet` at all. The order of packets is the session's business.
+/// Checks that a client is allowed to send `packet`. Packet ordering is checked by the session
+/// layer.
 ///
 /// # Errors
-/// 0x82, for a packet, a property or a reason that only servers send.
+/// 0x82 for a packet type, property or reason code that only servers may send.
 pub fn check_from_client(packet: &Packet) -> Result<(), DecodeError> {
     match packet {
         Packet::ConnAck(_) | Packet::SubAck(_) | Packet::UnsubAck(_) | Packet::PingResp => {
@@ -30,7 +31,7 @@ pub fn check_from_client(packet: &Packet) -> Result<(), DecodeError> {
     }
 }
 
-/// The reasons of a client's DISCONNECT. \[MQTT-3.14.2.1\]
+/// Whether a client may use `reason` in DISCONNECT. \[MQTT-3.14.2.1\]
 fn client_disconnects_with(reason: ReasonCode) -> bool {
     matches!(
         reason.code(),

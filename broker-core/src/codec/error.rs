@@ -1,28 +1,28 @@
-//! Why bytes are no packet.
+//! Decoding errors.
 
 use super::reason::ReasonCode;
 use std::fmt;
 
-/// Why bytes are no packet that the norm allows, as in "0x81 malformed packet: will topic is not
-/// UTF-8".
+/// A packet that violates the MQTT specification or a limit. Displayed like "0x81 malformed packet:
+/// will topic is not UTF-8".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecodeError {
-    /// What to close the connection with (in 3.1.1 without saying so): 0x81, 0x82, 0x84, 0x90, 0x95
+    /// The reason code for closing the connection (not sent in 3.1.1): 0x81, 0x82, 0x84, 0x90, 0x95
     /// or 0x97.
     pub reason: ReasonCode,
-    /// The culprit: a field or a packet, by the norm's name.
+    /// The offending field or packet, as named in the specification.
     pub what: &'static str,
-    /// The rule it breaks, in words that follow the culprit's name.
+    /// The violation, phrased to follow `what` in a sentence, e.g. "is not UTF-8".
     pub why: &'static str,
 }
 
 impl DecodeError {
-    /// 0x81: the bytes cannot be parsed as the norm says.
+    /// Malformed Packet (0x81): the bytes cannot be parsed according to the specification.
     pub const fn malformed(what: &'static str, why: &'static str) -> Self {
         DecodeError { reason: ReasonCode::MalformedPacket, what, why }
     }
 
-    /// 0x82: the bytes can be parsed, but the norm forbids what they say.
+    /// Protocol Error (0x82): the packet can be parsed, but the specification forbids its content.
     pub const fn protocol(what: &'static str, why: &'static str) -> Self {
         DecodeError { reason: ReasonCode::ProtocolError, what, why }
     }

@@ -1,7 +1,8 @@
-//! From a stream of bytes to frames: the only place that knows "incomplete".
+//! Splits a byte stream into frames. This is the only part of the codec that handles partial
+//! packets.
 //!
-//! The fixed header is judged as soon as its bytes are there, so a packet that is too large, or a
-//! peer that does not speak MQTT at all, is refused before anything is kept for it. \[MQTT-2.1\]
+//! The fixed header is validated as soon as it arrives, so an oversized packet or a peer that does
+//! not speak MQTT is rejected before its body is buffered. \[MQTT-2.1\]
 
 use super::encode::packet_bytes;
 use super::error::DecodeError;
@@ -11,12 +12,11 @@ use super::reason::ReasonCode;
 use crate::base::seldom::Seldom;
 use bytes::{Buf, Bytes, BytesMut};
 
-/// The largest packet the protocol can express, in bytes: five of fixed header, and the longest
-/// body.
+/// The largest packet that MQTT allows, in bytes: a five-byte fixed header plus the longest body.
 pub const PACKET_BYTES_MAX: u32 = 5 + VARINT_MAX;
 
-/// One control packet's type, flags and body. The flags are those that the type demands (any, for
-/// PUBLISH).
+/// The type, flags and undecoded body of one control packet. Reserved flags have been validated,
+/// unless `Framer::ignore_flags` was called.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     pub(super) packet_type: PacketType,
@@ -25,10 +25,11 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// Takes `bytes` as exactly one frame.
+    /// Parses `bytes` as exactly one frame.
     ///
     /// # Errors
-    /// If the fixed header is malformed, or says more or less than there is.
+    /// If the fixed header is malformed, or its remaining length does not match the length of
+    /// `bytes`.
     pub fn whole(bytes: &Bytes) -> Result<Self, DecodeError> {
         let head = Head::parse(bytes, PACKET_BYTES_MAX, false)?
             .ok_or(DecodeError::malformed("fixed header", "ends beyond the bytes"))?;
@@ -43,24 +44,26 @@ impl Frame {
         self.packet_type
     }
 
-    /// The size of the packet, fixed header included (in its shortest form, as it must be).
+    /// The size of the packet, including the fixed header (whose length encoding is always
+    /// minimal).
     pub fn packet_bytes(&self) -> usize {
         packet_bytes(self.body.len())
     }
 }
 
-/// Cuts a stream into frames.
+/// Splits a byte stream into frames.
 ///
-/// A frame that lies within one chunk is a slice of it. Of a frame that does not, only the bytes
-/// that have come are kept: no header makes the framer allocate for what may never follow.
+/// A frame contained in one chunk is returned as a slice of that chunk. For a frame that spans
+/// chunks, the buffer grows only as bytes arrive, so a large declared length alone causes no
+/// allocation.
 #[derive(Clone, Debug)]
 pub struct Framer {
     packet_bytes_max: u32,
-    /// The flags of packets other than PUBLISH are not looked at.
+    /// Skip validating the flags of packets other than PUBLISH.
     ignores_flags: bool,
-    /// The beginning of a frame whose end was not in an earlier chunk.
+    /// The buffered start of a frame that spans chunks.
     begun: Seldom<Vec<u8>>,
-    /// What has not been looked at.
+    /// Received bytes that have not been parsed yet.
     chunk: Bytes,
 }
 
@@ -71,31 +74,31 @@ impl Framer {
         Framer { packet_bytes_max, ignores_flags: false, begun: Seldom::default(), chunk: Bytes::new() }
     }
 
-    /// From now on the flags of packets other than PUBLISH mean nothing: in MQTT 3.1 a client may
-    /// set DUP when it says SUBSCRIBE again.
+    /// Stops validating the flags of packets other than PUBLISH. Needed for MQTT 3.1, where a
+    /// client may set DUP on a retransmitted SUBSCRIBE.
     pub fn ignore_flags(&mut self) {
         self.ignores_flags = true;
     }
 
-    /// Appends `chunk` to the stream. Cheapest when [`Framer::next_frame`] has said `None` since
-    /// the last one.
+    /// Appends `chunk` to the stream. This avoids a copy if [`Framer::next_frame`] has returned
+    /// `None` since the previous push.
     pub fn push(&mut self, chunk: Bytes) {
         if self.chunk.is_empty() {
             self.chunk = chunk;
             return;
         }
-        // Memory that is ours alone grows in place, so that bytes which come one by one are not
-        // copied again with each.
+        // A uniquely owned buffer grows in place, so pushing single bytes does not copy the whole
+        // buffer each time.
         let mut joined = BytesMut::from(std::mem::take(&mut self.chunk));
         joined.extend_from_slice(&chunk);
         self.chunk = joined.freeze();
     }
 
-    /// The next frame, or `None` until more bytes come.
+    /// Returns the next frame, or `None` if more bytes are needed.
     ///
     /// # Errors
-    /// If the fixed header is malformed (0x81), or the packet is too large (0x95). The stream
-    /// cannot be taken up again after that: every further call gives the same error.
+    /// If the fixed header is malformed (0x81) or the packet is too large (0x95). The stream cannot
+    /// recover: every further call returns the same error.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, DecodeError> {
         if !self.begun.is_empty() {
             return self.finish_begun();
@@ -105,7 +108,7 @@ impl Framer {
                 Ok(Some(head.frame(self.chunk.split_to(head.frame_bytes()))))
             }
             None if self.chunk.is_empty() => {
-                // Even an empty piece would keep the memory that was read into.
+                // Even an empty slice would keep the read buffer alive.
                 self.chunk = Bytes::new();
                 Ok(None)
             }
@@ -116,13 +119,12 @@ impl Framer {
         }
     }
 
-    /// How many bytes are held that have not become a frame.
+    /// The number of buffered bytes that have not been returned as a frame.
     pub fn held_bytes(&self) -> usize {
         self.begun.len() + self.chunk.len()
     }
 
-    /// How many bytes of memory the framer has taken for a frame that has begun: at most twice what
-    /// has come of it.
+    /// The capacity allocated for a partial frame: at most twice the bytes received of that frame.
     pub fn reserved_bytes(&self) -> usize {
         self.begun.capacity()
     }
@@ -134,7 +136,7 @@ impl Framer {
     fn finish_begun(&mut self) -> Result<Option<Frame>, DecodeError> {
         loop {
             let head = self.head(&self.begun)?;
-            // Without a whole header, one byte is needed at least.
+            // While the fixed header is incomplete, take one byte at a time.
             let wanted = head.as_ref().map_or(1, |head| head.frame_bytes() - self.begun.len());
             match head {
                 Some(head) if wanted == 0 => {
@@ -146,13 +148,13 @@ impl Framer {
         }
     }
 
-    /// Moves up to `wanted` bytes from the chunk to what has begun.
+    /// Moves up to `wanted` bytes from the current chunk to the partial frame.
     fn take(&mut self, wanted: usize) {
         let taken = wanted.min(self.chunk.len());
         let begun = &mut *self.begun;
         if begun.capacity() - begun.len() < taken {
-            // Doubling keeps many small chunks cheap; never more than the frame needs keeps the
-            // frame's buffer exact.
+            // Double the capacity to amortize many small chunks, but cap it at the frame's size so
+            // that the finished buffer has no excess.
             begun.reserve_exact(taken.max(begun.len().min(wanted)));
         }
         begun.extend_from_slice(&self.chunk[..taken]);
@@ -160,7 +162,7 @@ impl Framer {
     }
 }
 
-/// What a fixed header says.
+/// A parsed fixed header.
 struct Head {
     packet_type: PacketType,
     flags: u8,
@@ -169,7 +171,7 @@ struct Head {
 }
 
 impl Head {
-    /// `None` if `bytes` end within the fixed header.
+    /// Parses a fixed header. Returns `None` if it is incomplete.
     fn parse(bytes: &[u8], packet_bytes_max: u32, ignores_flags: bool) -> Result<Option<Self>, DecodeError> {
         let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
         let (packet_type, flags) = first_byte(first, ignores_flags)?;
@@ -193,7 +195,7 @@ impl Head {
         self.head_bytes + self.body_bytes
     }
 
-    /// The frame of this header in `bytes`, which are the frame exactly.
+    /// Builds the frame from `bytes`, which must be exactly this header and its body.
     fn frame(&self, mut bytes: Bytes) -> Frame {
         debug_assert_eq!(bytes.len(), self.frame_bytes());
         bytes.advance(self.head_bytes);
@@ -201,7 +203,8 @@ impl Head {
     }
 }
 
-/// Type and flags. Reserved flags must have the values the norm gives. \[MQTT-2.1.3-1\]
+/// Parses the packet type and flags. Reserved flags must have their specified values.
+/// \[MQTT-2.1.3-1\]
 fn first_byte(byte: u8, ignores_flags: bool) -> Result<(PacketType, u8), DecodeError> {
     let flags = byte & 0x0F;
     let packet_type =

@@ -1,12 +1,12 @@
-//! MQTT 3.1, 3.1.1 and 5.0 on the wire: bytes to packets and back, strict in what it takes, for
-//! both directions.
+//! The wire codec for MQTT 3.1, 3.1.1 and 5.0. It validates strictly, and handles both client and
+//! server packets.
 //!
-//! [`Framer`] cuts a stream into frames and is the only place that knows "incomplete"; [`decode`]
-//! reads a frame that must end exactly where its packet ends; [`encode`] writes what [`decode`]
-//! reads. The codec knows the grammar and the rules a packet can break by itself. It knows no
-//! session: a packet out of order, an alias above the agreed maximum or a filter that is not valid
-//! are not its business, and [`check_from_client`] is asked apart because only its caller knows who
-//! sent the packet.
+//! [`Framer`] splits a stream into frames and is the only part that handles partial input.
+//! [`decode`] parses exactly one frame, and [`encode`] is its inverse. The codec checks the syntax
+//! and the rules that apply to a single packet. It has no session state, so it does not detect
+//! packets out of order or an alias above the negotiated maximum, and it does not validate topic
+//! filters. [`check_from_client`] is a separate step because only the caller knows who sent the
+//! packet.
 
 mod decode;
 mod direction;

@@ -1,4 +1,4 @@
-//! The list of properties that 5.0 puts into most packets. \[MQTT-2.2.2\]
+//! Identifiers and decoding of MQTT 5.0 properties. \[MQTT-2.2.2\]
 
 use super::error::DecodeError;
 use super::packet::{PayloadFormat, UserProperties};
@@ -8,13 +8,13 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use std::num::{NonZeroU16, NonZeroU32};
 
-/// How many user properties one packet may have; one more is refused with 0x97. Each costs some
-/// hundred bytes of memory and as few as five on the wire.
+/// Maximum user properties in one packet. A packet with more is rejected with 0x97. Each property
+/// takes on the order of a hundred bytes of memory, but as few as five bytes on the wire.
 pub const USER_PROPERTIES_MAX: usize = 1_024;
 
 macro_rules! property_ids {
     ($($name:ident = $id:literal, $words:literal;)*) => {
-        /// What a property says; the number is its identifier. \[MQTT-2.2.2.2\]
+        /// The type of a property. The discriminant is its wire identifier. \[MQTT-2.2.2.2\]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(u8)]
         pub(super) enum PropertyId {
@@ -29,7 +29,7 @@ macro_rules! property_ids {
                 }
             }
 
-            /// Its name in the norm.
+            /// The property's name in the specification.
             pub(super) fn name(self) -> &'static str {
                 match self {
                     $(PropertyId::$name => $words,)*
@@ -70,12 +70,12 @@ property_ids! {
 }
 
 impl PropertyId {
-    /// This property in a bitset of properties.
+    /// This property's bit in a bitset of properties.
     const fn bit(self) -> u64 {
         1 << self as u8
     }
 
-    /// The error for a property that this packet cannot have. \[MQTT-2.2.2.2\]
+    /// The error for a property that is not allowed in this packet type. \[MQTT-2.2.2.2\]
     pub(super) fn foreign(self) -> DecodeError {
         DecodeError::malformed(self.name(), "does not belong into this packet")
     }
@@ -85,8 +85,8 @@ impl PropertyId {
     }
 }
 
-/// A list of properties being read: first [`Properties::next_id`], then the value by the method of
-/// its type.
+/// A reader for a property list. Call [`Properties::next_id`], then the method for the value's
+/// type.
 pub(super) struct Properties {
     reader: PacketReader,
     current: PropertyId,
@@ -95,7 +95,7 @@ pub(super) struct Properties {
 }
 
 impl Properties {
-    /// Takes the list off `packet`. No property but the user property may be there twice.
+    /// Splits the property list off `packet`. Only the user property may occur more than once.
     pub(super) fn read(packet: &mut PacketReader) -> Result<Self, DecodeError> {
         let what = "property length";
         let len = packet.varint(what)?;
@@ -107,7 +107,7 @@ impl Properties {
         })
     }
 
-    /// Lets the subscription identifier be there more than once, as in PUBLISH. \[MQTT-3.3.4-4\]
+    /// Allows repeated subscription identifiers, as in PUBLISH. \[MQTT-3.3.4-4\]
     pub(super) fn with_many_subscription_ids(mut self) -> Self {
         self.repeatable |= PropertyId::SubscriptionId.bit();
         self
@@ -118,7 +118,7 @@ impl Properties {
         if self.reader.is_empty() {
             return Ok(None);
         }
-        // The identifier is a Variable Byte Integer; all that exist have one byte.
+        // The identifier is a Variable Byte Integer, but all defined identifiers fit in one byte.
         let what = "property identifier";
         let id = PropertyId::new(self.reader.u8(what)?).ok_or(DecodeError::malformed(what, "is unknown"))?;
         if self.seen & id.bit() & !self.repeatable != 0 {
@@ -176,7 +176,7 @@ impl Properties {
         self.reader.bytes(self.current.name())
     }
 
-    /// Appends a user property to `user`.
+    /// Reads a user property and appends it to `user`.
     pub(super) fn user(&mut self, user: &mut UserProperties) -> Result<(), DecodeError> {
         if user.len() == USER_PROPERTIES_MAX {
             return Err(DecodeError {

@@ -1,4 +1,4 @@
-//! Reading the norm's data types from a slice that must end where its content ends. \[MQTT-1.5\]
+//! Reads MQTT's primitive data types from a complete packet body. \[MQTT-1.5\]
 
 use super::error::DecodeError;
 use super::reason::ReasonCode;
@@ -13,8 +13,8 @@ pub(super) const VARINT_MAX: u32 = 268_435_455;
 
 const CUT_OFF: &str = "is cut off";
 
-/// Reads a Variable Byte Integer at the start of `bytes`: its value and its own length, or `None`
-/// if it does not end within them. \[MQTT-1.5.5\]
+/// Reads a Variable Byte Integer at the start of `bytes`. Returns its value and encoded length, or
+/// `None` if it is incomplete. \[MQTT-1.5.5\]
 pub(super) fn varint(bytes: &[u8]) -> Result<Option<(u32, usize)>, &'static str> {
     let mut value = 0;
     for (at, &byte) in bytes.iter().take(4).enumerate() {
@@ -29,8 +29,8 @@ pub(super) fn varint(bytes: &[u8]) -> Result<Option<(u32, usize)>, &'static str>
     if bytes.len() >= 4 { Err("has more than four bytes") } else { Ok(None) }
 }
 
-/// What is left to read of a packet, or of its properties. Each method takes the name of what it
-/// reads, for the error.
+/// A cursor over a packet body or a property list. The `what` argument of its methods is the field
+/// name for error messages.
 pub(super) struct PacketReader {
     rest: Bytes,
 }
@@ -44,7 +44,7 @@ impl PacketReader {
         self.rest.is_empty()
     }
 
-    /// Demands that nothing is left.
+    /// Fails if there are trailing bytes.
     pub(super) fn end(&self) -> Result<(), DecodeError> {
         if self.is_empty() {
             Ok(())
@@ -53,7 +53,7 @@ impl PacketReader {
         }
     }
 
-    /// All that is left.
+    /// Takes all remaining bytes.
     pub(super) fn rest(&mut self) -> Bytes {
         std::mem::take(&mut self.rest)
     }
@@ -81,7 +81,7 @@ impl PacketReader {
         }
     }
 
-    /// The next `len` bytes.
+    /// Takes the next `len` bytes.
     pub(super) fn split(&mut self, len: usize, what: &'static str) -> Result<Bytes, DecodeError> {
         if len > self.rest.len() {
             return Err(DecodeError::malformed(what, CUT_OFF));
@@ -105,7 +105,7 @@ impl PacketReader {
         Ok(text)
     }
 
-    /// Skips a string that has no character; otherwise skips nothing and says no.
+    /// Skips the next string if it is empty. Returns whether it did.
     pub(super) fn skip_empty_string(&mut self) -> bool {
         let empty = self.rest.starts_with(&[0, 0]);
         if empty {
@@ -114,7 +114,7 @@ impl PacketReader {
         empty
     }
 
-    /// A string that must be a valid topic name.
+    /// Reads a string that must be a valid topic name.
     pub(super) fn topic(&mut self, what: &'static str) -> Result<TopicName, DecodeError> {
         let text = self.string(what)?;
         TopicName::parse(text).map_err(|error| match error {
@@ -127,7 +127,7 @@ impl PacketReader {
         })
     }
 
-    /// A packet identifier: not 0. \[MQTT-2.2.1-3\]
+    /// Reads a packet identifier, which must not be 0. \[MQTT-2.2.1-3\]
     pub(super) fn packet_id(&mut self) -> Result<PacketId, DecodeError> {
         let what = "packet identifier";
         PacketId::new(self.u16(what)?).ok_or(DecodeError::protocol(what, "is 0"))

@@ -1,4 +1,4 @@
-//! Reason codes of MQTT 5.0, and how 3.1.1 says the same. \[MQTT-2.4\]
+//! MQTT 5.0 reason codes, and their mapping to 3.1.1 return codes. \[MQTT-2.4\]
 
 use super::packet::PacketType;
 use serde::{Deserialize, Serialize};
@@ -8,8 +8,8 @@ macro_rules! reasons {
     ($($name:ident = $code:literal, $words:literal;)*) => {
         /// A reason code of MQTT 5.0 (section 2.4). 0x80 and above are failures.
         ///
-        /// Stored by its place in this list, not by its code: the norm's list is complete, and
-        /// nothing is put into it.
+        /// Serialized by variant index, not by code. The list contains every code of the
+        /// specification, and variants must not be inserted or reordered.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[repr(u8)]
         pub enum ReasonCode {
@@ -20,7 +20,7 @@ macro_rules! reasons {
             /// Every code, in ascending order.
             pub const ALL: &'static [ReasonCode] = &[$(ReasonCode::$name),*];
 
-            /// The reason with this code, if the norm defines one.
+            /// The reason with this code, if the specification defines one.
             pub const fn new(code: u8) -> Option<Self> {
                 match code {
                     $($code => Some(ReasonCode::$name),)*
@@ -28,7 +28,7 @@ macro_rules! reasons {
                 }
             }
 
-            /// The reason in words.
+            /// The reason's name, such as "protocol error".
             pub fn words(self) -> &'static str {
                 match self {
                     $(ReasonCode::$name => $words,)*
@@ -95,12 +95,12 @@ impl ReasonCode {
         self as u8
     }
 
-    /// Whether it says that something failed: 0x80 or more.
+    /// Whether the code indicates a failure (0x80 or above).
     pub const fn is_error(self) -> bool {
         self.code() >= 0x80
     }
 
-    /// Whether a packet of this type may carry it in 5.0. \[MQTT-2.4\]
+    /// Whether the code is valid in a 5.0 packet of this type. \[MQTT-2.4\]
     pub const fn belongs_to(self, packet: PacketType) -> bool {
         match packet {
             PacketType::ConnAck => self.belongs_to_conn_ack(),
@@ -121,7 +121,7 @@ impl ReasonCode {
         }
     }
 
-    /// \[MQTT-3.2.2.2\]
+    /// The codes valid in CONNACK. \[MQTT-3.2.2.2\]
     const fn belongs_to_conn_ack(self) -> bool {
         matches!(
             self.code(),
@@ -129,7 +129,7 @@ impl ReasonCode {
         )
     }
 
-    /// \[MQTT-3.14.2.1\], and 0x8C, which only the table in section 2.4 lists.
+    /// The codes valid in DISCONNECT: \[MQTT-3.14.2.1\], plus 0x8C, which only section 2.4 lists.
     const fn belongs_to_disconnect(self) -> bool {
         matches!(
             self.code(),
@@ -137,8 +137,8 @@ impl ReasonCode {
         )
     }
 
-    /// The return code of a 3.1.1 CONNACK that comes nearest, or `None` where 3.1.1 has the server
-    /// close the connection without an answer. \[MQTT-3.2.2.3 of 3.1.1\]
+    /// The closest 3.1.1 CONNACK return code, or `None` if a 3.1.1 server must close the connection
+    /// without a CONNACK. \[MQTT-3.2.2.3 of 3.1.1\]
     pub const fn connack_v3(self) -> Option<u8> {
         Some(match self {
             ReasonCode::Success => 0,
@@ -157,7 +157,7 @@ impl ReasonCode {
         })
     }
 
-    /// What the return code of a 3.1.1 CONNACK means, if it is one.
+    /// The reason code for a 3.1.1 CONNACK return code, or `None` if the return code is invalid.
     pub const fn from_connack_v3(return_code: u8) -> Option<Self> {
         Some(match return_code {
             0 => ReasonCode::Success,
@@ -178,7 +178,7 @@ impl ReasonCode {
 }
 
 impl fmt::Display for ReasonCode {
-    /// As in `0x82 protocol error`.
+    /// Formats like `0x82 protocol error`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:#04x} {}", self.code(), self.words())
     }

@@ -1,5 +1,5 @@
-//! The codec's promises on single packets. Hostile bytes, arbitrary packets and other codecs'
-//! opinions are tested in the `tests` crate.
+//! Unit tests of the codec on single packets. Malicious input, generated packets and comparisons
+//! with other codecs are covered by the `tests` crate.
 
 use super::packet::{
     Ack, AckProperties, Auth, AuthProperties, ConnAck, Connect, Disconnect, Publish, PublishExtras,
@@ -111,7 +111,7 @@ fn bridges_and_clients_of_3_1_are_told_apart() {
         (b"\x10\x0d\x00\x04MQTT\x04\x02\x00\x00\x00\x01a".as_slice(), Version::V3, (4, false)),
         (b"\x10\x0d\x00\x04MQTT\x84\x02\x00\x00\x00\x01a", Version::V3, (4, true)),
         (b"\x10\x0e\x00\x04MQTT\x85\x02\x00\x00\x00\x00\x01a", Version::V5, (5, true)),
-        // Bits that mean nothing in 3.1 are set.
+        // Connect flags that MQTT 3.1 ignores are set.
         (b"\x10\x0f\x00\x06MQIsdp\x03\x2b\x00\x00\x00\x01a", Version::V3, (3, false)),
         (b"\x10\x0f\x00\x06MQIsdp\x83\x02\x00\x00\x00\x01a", Version::V3, (3, true)),
     ];
@@ -190,7 +190,8 @@ fn a_head_shared_by_many_receivers_is_the_packet_of_each() {
 #[test]
 fn a_publish_fits_up_to_the_largest_packet_there_is() {
     let stored = PublishProperties::default();
-    // Two bytes of the topic's length, one of the topic, one of properties.
+    // The variable header takes 4 bytes: 2 for the topic length, 1 for the topic, 1 for the
+    // property length.
     let message = Publish::new("a", "");
     let head = PublishHead { properties: &stored, ..PublishHead::of(&message) };
     let largest = PublishHead { payload_bytes: PACKET_BYTES_MAX as usize - 5 - 4, ..head };

@@ -1,12 +1,12 @@
-//! Writing the norm's data types, to a buffer or to a counter: one description of each packet gives
-//! its bytes and its length, which so cannot disagree. \[MQTT-1.5\]
+//! Writes MQTT's primitive data types to a buffer or to a byte counter. The same code computes a
+//! packet's bytes and its length, so the two cannot disagree. \[MQTT-1.5\]
 
 use super::packet::UserProperties;
 use super::property::PropertyId;
 use super::read::VARINT_MAX;
 use bytes::BytesMut;
 
-/// Takes bytes.
+/// A destination for encoded bytes.
 pub(super) trait Sink: Sized {
     fn slice(&mut self, bytes: &[u8]);
 
@@ -22,9 +22,10 @@ pub(super) trait Sink: Sized {
         self.slice(&value.to_be_bytes());
     }
 
+    /// Writes a Variable Byte Integer.
+    ///
     /// # Panics
-    /// If `value` is more than 268,435,455: the packet is larger than its writer should have let it
-    /// become.
+    /// If `value` exceeds 268,435,455. The caller must limit the packet size.
     fn varint(&mut self, value: usize) {
         assert!(value <= VARINT_MAX as usize, "{value} is no variable byte integer");
         let mut left = value;
@@ -35,7 +36,7 @@ pub(super) trait Sink: Sized {
         self.u8(left as u8);
     }
 
-    /// Text or binary data behind its length.
+    /// Writes a length-prefixed string or binary data.
     ///
     /// # Panics
     /// If there are more than 65,535 bytes.
@@ -44,7 +45,7 @@ pub(super) trait Sink: Sized {
         self.slice(bytes);
     }
 
-    /// A list of properties behind its length.
+    /// Writes a length-prefixed property list.
     fn properties(&mut self, list: &impl PropertyList) {
         let mut count = Count(0);
         list.write(&mut count);
@@ -100,7 +101,7 @@ impl Sink for BytesMut {
     }
 }
 
-/// Counts the bytes it is given.
+/// A sink that only counts bytes.
 pub(super) struct Count(pub(super) usize);
 
 impl Sink for Count {

@@ -1,4 +1,5 @@
-//! What a driver was handed and has not appended: it waits, in order, for its turn and for room.
+//! A FIFO queue of writes that the driver has accepted but not yet appended to the WAL, because the
+//! WAL is busy or the disk is full.
 
 use super::data::Record;
 use super::disk::Disk;
@@ -7,27 +8,27 @@ use super::wal::Wal;
 use crate::base::ids::{Lsn, WriteId};
 use std::collections::VecDeque;
 
-/// What a record takes in memory, or on disk, beside its body.
+/// Estimated overhead of one record, in memory or on disk, in addition to its body.
 const RECORD_OVERHEAD_BYTES: u64 = 64;
 
-/// Writes that are not appended.
+/// Writes that have not been appended to the WAL yet.
 #[derive(Debug, Default)]
 pub struct Backlog {
     records: Vec<Record>,
-    /// Each write, and its last record.
+    /// The ID of each queued write and the LSN of its last record.
     writes: VecDeque<(WriteId, Lsn)>,
     bytes: u64,
 }
 
 impl Backlog {
-    /// Adds a write.
+    /// Queues a write.
     pub fn push(&mut self, write: WriteId, records: Vec<Record>) {
         let last = records.last().map_or(Lsn(0), |record| record.lsn);
         let (bytes, writes) = (bytes_of(&records), VecDeque::from([(write, last)]));
         self.extend(Backlog { records, writes, bytes });
     }
 
-    /// Adds what waits in `later`.
+    /// Moves all writes of `later` to the end of this queue.
     pub fn extend(&mut self, mut later: Backlog) {
         if self.writes.is_empty() {
             *self = later;
@@ -38,11 +39,11 @@ impl Backlog {
         self.bytes += later.bytes;
     }
 
-    /// Appends what `wal` has room for, and tells the last write of which all is appended. It is to
-    /// be synced then.
+    /// Appends as many records as `wal` has space for. Returns the last write that is now fully
+    /// appended; the caller must still sync the WAL.
     ///
     /// # Errors
-    /// If a call to the disk fails; that it has no room is no error.
+    /// If a disk operation fails. A full disk is not an error.
     pub fn append_to<D: Disk>(&mut self, wal: &mut Wal<D>) -> Result<Option<WriteId>, WalError> {
         let appended = wal.append_fitting(&self.records)?;
         self.bytes -= bytes_of(&self.records[..appended]);
@@ -54,12 +55,12 @@ impl Backlog {
         Ok(last)
     }
 
-    /// Whether nothing waits.
+    /// Whether no write is queued.
     pub fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
 
-    /// What it takes, about.
+    /// The approximate size of the queued records, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

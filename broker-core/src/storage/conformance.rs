@@ -1,18 +1,18 @@
-//! What every [`Disk`] must do, as a check: the real disk and the simulated one are held to the
-//! same.
+//! A conformance test for [`Disk`] implementations, run against both the real and the simulated
+//! disk.
 //!
-//! It cannot see durability, only a power loss can; the simulated disk has tests of its own for
-//! that.
+//! It does not test durability, which only shows after a power loss. The simulated disk has its own
+//! tests for that.
 
 use super::disk::{Disk, DiskError, DiskErrorKind};
 
-/// Puts an empty `disk` through every call, and leaves it empty.
+/// Exercises the file operations of an empty `disk`, and leaves it empty.
 ///
 /// # Errors
-/// If a call fails that must not.
+/// If an operation fails that should succeed.
 ///
 /// # Panics
-/// If the disk does something else than the trait promises.
+/// If the disk violates the contract of the trait.
 pub fn check<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     assert_eq!(disk.list()?, Vec::<String>::new(), "the check begins with an empty folder");
     contents(disk)?;

@@ -1,4 +1,4 @@
-//! What goes into the log and what comes back.
+//! Records, snapshots and recovery results: the data that the WAL stores and returns.
 
 use crate::base::ids::Lsn;
 use bytes::Bytes;
@@ -7,31 +7,32 @@ use std::fmt;
 /// One record of the write-ahead log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its number; records have consecutive numbers.
+    /// The log sequence number. Records are numbered consecutively.
     pub lsn: Lsn,
-    /// Its content, in the core's own format.
+    /// The payload, encoded by the core and opaque to the WAL.
     pub body: Bytes,
 }
 
-/// The state up to one record.
+/// The node's state after applying all records up to a given LSN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The last record whose effect it holds.
+    /// The last record that the snapshot covers.
     pub upto: Lsn,
-    /// The state, in the core's own format.
+    /// The serialized state, encoded by the core and opaque to the WAL.
     pub chunks: Vec<Bytes>,
 }
 
-/// What the driver read from disk before it opened the core.
+/// The snapshot and records that the driver recovered from disk, used to open the core.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
-    /// The newest good snapshot.
+    /// The newest readable snapshot.
     pub snapshot: Option<Snapshot>,
-    /// The records after it, without a gap, in order.
+    /// The records after the snapshot, in order and without gaps.
     pub records: Vec<Record>,
 }
 
-/// Which data folder a file belongs to: minted once, when the folder is first used.
+/// Identifies the data directory that a file belongs to. Generated when the directory is first
+/// used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DataId(pub u64);
 
@@ -41,40 +42,40 @@ impl fmt::Display for DataId {
     }
 }
 
-/// What recovery met on its way, for the log of the node; none of it lost anything that was
-/// durable.
+/// A summary of recovery, for the node's diagnostic log. None of the reported conditions loses
+/// durable data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Segments in the folder.
+    /// Number of segments in the data directory.
     pub segments: usize,
-    /// Records handed out.
+    /// Number of records recovered for replay.
     pub records: usize,
-    /// Un-synced writes that a crash left behind at the end of the log, now discarded.
+    /// Unsynced writes that a crash left at the end of the log, and that recovery discarded.
     pub torn: Option<TornTail>,
-    /// Snapshots that could not be read, newest first; an older one and the records after it took
-    /// their place.
+    /// Unreadable snapshots, newest first. Recovery fell back to an older state and the records
+    /// after that state.
     pub unreadable: Vec<UnreadableSnapshot>,
 }
 
-/// Un-synced writes at the end of the log of which the first is missing or torn.
+/// Unsynced writes at the end of the log, starting with a missing or partially written record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
-    /// The segment.
+    /// The segment's file name.
     pub file: String,
-    /// Where the log ends now, in bytes from the start of the segment.
+    /// The new end of the log, in bytes from the start of the segment.
     pub offset: u64,
-    /// Bytes from there to the end of the last frame whose header survived.
+    /// Bytes from `offset` to the end of the last frame with an intact header.
     pub bytes: u64,
-    /// The number of the first record that was discarded.
+    /// The LSN of the first discarded record.
     pub lsn: Lsn,
 }
 
 /// A snapshot that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadableSnapshot {
-    /// The file.
+    /// The snapshot's file name.
     pub file: String,
-    /// What is wrong with it.
+    /// Why the snapshot could not be read.
     pub reason: String,
 }
 

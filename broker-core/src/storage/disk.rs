@@ -1,40 +1,40 @@
-//! The disk as the core's storage code sees it: a folder of flat files.
+//! The file system abstraction of the storage layer: one directory without subdirectories.
 //!
-//! The real disk and the simulated one implement [`Disk`]; everything above it (segments,
-//! recycling, recovery) is the same code on both. Nothing written is durable before [`Disk::sync`]
-//! of that file, and no name (creation, rename, removal) before [`Disk::sync_dir`].
+//! The real disk and the simulated disk both implement [`Disk`], so segments, recycling and
+//! recovery run the same code on both. A write is durable only after [`Disk::sync`] of its file. A
+//! file creation, rename or removal is durable only after [`Disk::sync_dir`].
 
 use std::fmt;
 
-/// A flat folder of named files.
+/// A directory of named files, without subdirectories.
 pub trait Disk {
     /// The names of all files, sorted.
     fn list(&mut self) -> Result<Vec<String>, DiskError>;
-    /// Creates `name` with `len` zero bytes, written out (not sparse), so that later syncs need not
-    /// move the file's size. An existing file is an error.
+    /// Creates `name` with `len` zero bytes. The bytes are allocated (not sparse), so that later
+    /// syncs need not update the file size. Fails if the file exists.
     fn create(&mut self, name: &str, len: u64) -> Result<(), DiskError>;
     /// The length of `name` in bytes.
     fn len(&mut self, name: &str) -> Result<u64, DiskError>;
     /// Reads up to `len` bytes at `offset`; fewer only at the end of the file.
     fn read_at(&mut self, name: &str, offset: u64, len: usize) -> Result<Vec<u8>, DiskError>;
-    /// Writes all of `data` at `offset`, growing the file if needed. Readable at once, durable
-    /// after [`Disk::sync`].
+    /// Writes all of `data` at `offset`, growing the file if needed. The data is readable
+    /// immediately, and durable after [`Disk::sync`].
     fn write_at(&mut self, name: &str, offset: u64, data: &[u8]) -> Result<(), DiskError>;
     /// Makes the contents of `name` durable (fdatasync).
     fn sync(&mut self, name: &str) -> Result<(), DiskError>;
-    /// Renames `from` to `to`, replacing it.
+    /// Renames `from` to `to`, replacing `to` if it exists.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError>;
     /// Removes `name`.
     fn remove(&mut self, name: &str) -> Result<(), DiskError>;
-    /// Makes creations, renames and removals durable (fsync of the folder).
+    /// Makes creations, renames and removals durable (fsync of the directory).
     fn sync_dir(&mut self) -> Result<(), DiskError>;
-    /// How many bytes new files can have together; `None` if it cannot say.
+    /// The free space available for new files, in bytes, or `None` if unknown.
     fn free_bytes(&mut self) -> Option<u64> {
         None
     }
 }
 
-/// A borrowed disk is one, too.
+/// Forwards all operations to the borrowed disk.
 impl<D: Disk + ?Sized> Disk for &mut D {
     fn list(&mut self) -> Result<Vec<String>, DiskError> {
         (**self).list()
@@ -68,43 +68,43 @@ impl<D: Disk + ?Sized> Disk for &mut D {
     }
 }
 
-/// A call to the disk that failed. Fatal to the node, unless it is a
-/// [refusal](DiskError::is_refusal): after a failed write or fsync nothing is known of what is on
-/// disk.
+/// A failed disk operation. It is fatal to the node unless it is a
+/// [refusal](DiskError::is_refusal), because the on-disk state is unknown after a failed write or
+/// fsync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskError {
-    /// The call that failed, e.g. `write_at`.
+    /// The operation that failed, e.g. `write_at`.
     pub call: &'static str,
-    /// The file it was for.
+    /// The file that the operation was applied to.
     pub file: String,
-    /// What kind of failure.
+    /// The category of the failure.
     pub kind: DiskErrorKind,
-    /// The operating system's words.
+    /// The operating system's error message.
     pub reason: String,
 }
 
-/// The failures that lead to different advice.
+/// Categories of disk errors that need different handling or advice to the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskErrorKind {
     /// No space is left.
     Full,
     /// No such file.
     NotFound,
-    /// The process or machine went down during the call (simulated disks only).
+    /// The process or host crashed during the operation (simulated disks only).
     Crashed,
-    /// The file is there already.
+    /// The file already exists.
     Exists,
-    /// Anything else.
+    /// Any other error.
     Other,
 }
 
 impl DiskError {
-    /// Whether the disk only took nothing new: what was there is as it was, and the same call may
-    /// succeed later. Never so of a sync.
+    /// Whether the error is recoverable: the disk is full or a file could not be created. Existing
+    /// data is intact, and a retry may succeed. A failed sync is never recoverable.
     pub fn is_refusal(&self) -> bool {
         match self.kind {
             DiskErrorKind::Full => !matches!(self.call, "sync" | "sync_dir"),
-            // The process has too many files open, for example.
+            // For example, the process has too many open files.
             DiskErrorKind::Other => self.call == "create",
             DiskErrorKind::NotFound | DiskErrorKind::Crashed | DiskErrorKind::Exists => false,
         }

@@ -1,86 +1,87 @@
-//! Why a log cannot be opened or written: one sentence each, with the file and with what to do.
+//! WAL errors. Their messages name the affected file and tell the operator what to do.
 
 use super::data::DataId;
 use super::disk::DiskError;
 use crate::base::ids::{Lsn, NodeId};
 use std::fmt;
 
-/// Why the log cannot be opened or written. Opening changes nothing on disk before it is sure that
-/// it can go on.
+/// An error while opening or writing the WAL. Opening validates the data directory before it
+/// modifies any file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WalError {
-    /// A call to the disk failed. The log refuses everything after it: open it again.
+    /// A disk operation failed. All later calls fail too, until the WAL is reopened. The exception
+    /// is a snapshot that fails with a recoverable error, such as a full disk.
     Disk(DiskError),
-    /// A record that was durable is unreadable.
+    /// A record that is known to have been durable is corrupt.
     Damaged {
-        /// The segment.
+        /// The segment's file name.
         file: String,
-        /// Where the record was expected, in bytes.
+        /// The byte offset at which the record was expected.
         offset: u64,
-        /// Its number.
+        /// The LSN of the corrupt record.
         lsn: Lsn,
-        /// All records up to this one are proven to have been durable.
+        /// The highest LSN that is proven to have been durable.
         proven: Lsn,
     },
-    /// A file does not say what it is, or whose.
+    /// A file's header, or the content of a snapshot, is corrupt.
     Unreadable {
-        /// The file.
+        /// The file name.
         file: String,
-        /// What is wrong with it.
+        /// Why the file could not be read.
         reason: &'static str,
     },
-    /// A file has one of our names, but is not ours.
+    /// A file is named like a segment or snapshot but has the wrong magic number.
     NotOurs {
-        /// The file.
+        /// The file name.
         file: String,
     },
-    /// A file was written by a newer program.
+    /// A file was written in a newer format than this version supports.
     NewerFormat {
-        /// The file.
+        /// The file name.
         file: String,
-        /// Its format.
+        /// The file's format version.
         found: u32,
-        /// The newest format this program knows.
+        /// The newest supported format version.
         known: u32,
     },
-    /// The data is another node's.
+    /// The data belongs to another node.
     OtherNode {
-        /// The file.
+        /// The file name.
         file: String,
-        /// Whose it is.
+        /// The node ID in the file's header.
         found: NodeId,
-        /// Who asks.
+        /// The ID of the node that is opening the WAL.
         expected: NodeId,
     },
-    /// Files of two data folders are mixed.
+    /// The directory contains files from two different data directories.
     OtherData {
-        /// The file that differs.
+        /// The file whose data ID differs.
         file: String,
-        /// Its data id.
+        /// The data ID in that file's header.
         found: DataId,
-        /// That of the other files.
+        /// The data ID of the other files.
         expected: DataId,
     },
-    /// Records are not there, because a segment is not.
+    /// A segment that holds required records is missing.
     Missing {
         /// The first record that is missing.
         from: Lsn,
-        /// The last one.
+        /// The last record that is missing.
         upto: Lsn,
         /// The segment after the gap.
         before: String,
-        /// The newest snapshot that could not be read, with which they would not be needed.
+        /// The newest unreadable snapshot, if any. It might have covered the missing records.
         unreadable: Option<String>,
     },
-    /// There are snapshots, but no segment at all.
+    /// The directory contains snapshots but no segment.
     NoSegments {
-        /// The last record whose effect the newest snapshot holds.
+        /// The last record that the newest snapshot covers.
         newest: Lsn,
     },
 }
 
 impl WalError {
-    /// Whether the disk only took nothing new, as [`DiskError::is_refusal`] says.
+    /// Whether this is a recoverable disk error, as defined by [`DiskError::is_refusal`].
     pub fn is_refusal(&self) -> bool {
         matches!(self, WalError::Disk(error) if error.is_refusal())
     }

@@ -14,14 +14,15 @@ pub(super) struct SnapshotEstimate {
     logged_bytes: u64,
     /// The value of `logged_bytes` that the last snapshot covers.
     covered_bytes: u64,
-    /// Samples of `logged_bytes` after a record. A snapshot arrives some time after its last record.
+    /// Samples of `logged_bytes` by LSN, needed because a snapshot is stored some time after its
+    /// last record.
     samples: VecDeque<(Lsn, u64)>,
     sample_step_bytes: u64,
     last: Lsn,
 }
 
 impl SnapshotEstimate {
-    /// An empty log. The estimate may exceed its exact value by `sample_step_bytes`.
+    /// Creates the estimate for an empty log. Sampling may add up to `sample_step_bytes` to it.
     pub(super) fn new(sample_step_bytes: u64) -> Self {
         SnapshotEstimate {
             snapshot_bytes: 0,
@@ -38,7 +39,7 @@ impl SnapshotEstimate {
         self.snapshot_bytes + self.logged_bytes - self.covered_bytes
     }
 
-    /// Records up to `last` were appended, which added `bytes` to the log.
+    /// Accounts for appended records up to `last`, which added `bytes` to the log.
     pub(super) fn on_append(&mut self, last: Lsn, bytes: u64) {
         self.last = last;
         self.logged_bytes += bytes;
@@ -48,7 +49,8 @@ impl SnapshotEstimate {
         }
     }
 
-    /// The state up to record `upto` takes `bytes`, whether or not that snapshot can be stored.
+    /// Corrects the estimate: a snapshot up to record `upto` has size `bytes`. Also called if that
+    /// snapshot cannot be stored.
     pub(super) fn on_snapshot(&mut self, upto: Lsn, bytes: u64) {
         self.snapshot_bytes = bytes;
         while let Some((_, logged)) = self.samples.pop_front_if(|(lsn, _)| *lsn <= upto) {

@@ -1,16 +1,16 @@
-//! One record in a segment, and how a segment is read.
+//! The on-disk framing of records, and the scanning of a segment's frames.
 //!
 //! ```text
-//!  0  CRC32C of bytes 4..24   u32, started from the segment's salt
-//!  4  CRC32C of the body      u32, started from the segment's salt
+//!  0  CRC32C of bytes 4..24   u32, seeded with the segment's salt
+//!  4  CRC32C of the body      u32, seeded with the segment's salt
 //!  8  length of the body      u32
-//! 12  distance                u32: everything up to (lsn - distance) was on disk when this frame was written
+//! 12  distance                u32: records up to (lsn - distance) were durable before this write
 //! 16  lsn                     u64
 //! 24  body, then zeros up to a multiple of 8
 //! ```
-//! A frame of distance 0 holds no record: it attests that everything up to its lsn is on disk. The
-//! header has a checksum of its own, so that a frame with a torn body still tells its length and
-//! what was durable before it.
+//! A frame with distance 0 is an *attestation*: it holds no record and only states that all records
+//! up to its LSN are durable. The header has its own checksum, so a frame with a torn body still
+//! yields its length and the LSN that was durable when it was written.
 
 use super::data::Record;
 use super::header::{u32_at, u64_at};
@@ -21,45 +21,46 @@ use std::ops::Range;
 const HEADER_BYTES: usize = 24;
 const ALIGN: usize = 8;
 
-/// The bytes a record with a body of `body` bytes takes.
+/// The on-disk size of a record with a body of `body` bytes.
 pub(super) const fn frame_bytes(body: usize) -> usize {
     (HEADER_BYTES + body).next_multiple_of(ALIGN)
 }
 
-/// The bytes an attestation takes.
+/// The on-disk size of an attestation frame.
 pub(super) const ATTEST_BYTES: usize = frame_bytes(0);
 
-/// Adds a record to `out`, stating that everything up to `durable` is on disk.
+/// Appends a record frame to `out`. The frame also states that all records up to `durable` are on
+/// disk.
 ///
 /// # Panics
 /// If `durable` is not below `lsn`, or the body is longer than 2^32 - 1 bytes.
 pub(super) fn put_record(out: &mut Vec<u8>, salt: u32, lsn: Lsn, durable: Lsn, body: &[u8]) {
     assert!(durable < lsn, "record {lsn} is not written yet, but counted as durable");
-    // A distance that does not fit is cut: it then states less than is known, and nothing false.
+    // Saturating the distance is safe: the frame then understates the durable LSN.
     let distance = u32::try_from(lsn.0 - durable.0).unwrap_or(u32::MAX);
     put(out, salt, lsn, distance, body);
 }
 
-/// Adds the statement that everything up to `durable` is on disk.
+/// Appends an attestation frame, which states that all records up to `durable` are on disk.
 pub(super) fn put_attest(out: &mut Vec<u8>, salt: u32, durable: Lsn) {
     put(out, salt, durable, 0, &[]);
 }
 
-/// The records of a segment up to the first bad frame.
+/// The records of a segment up to the first invalid frame.
 #[derive(Debug)]
 pub(super) struct Scan {
-    /// The records, and where each begins.
+    /// Each record with its byte offset.
     pub(super) records: Vec<(usize, Record)>,
-    /// Where the first bad frame begins.
+    /// The offset at which the scan stopped: the end of the last valid frame.
     pub(super) end: usize,
-    /// The record that was expected there.
+    /// The LSN that was expected at `end`.
     pub(super) next: Lsn,
-    /// The highest record that a frame states to have been durable.
+    /// The highest durable LSN stated by any scanned frame.
     pub(super) durable: Lsn,
 }
 
-/// Reads the segment `bytes` from `start`, where record `first` is expected, up to record `stop` or
-/// a bad frame.
+/// Scans the segment `bytes` from offset `start`, where record `first` is expected. Stops before
+/// record `stop` or at the first invalid frame.
 pub(super) fn scan(bytes: &Bytes, start: usize, salt: u32, first: Lsn, stop: Option<Lsn>) -> Scan {
     let mut scan = Scan { records: Vec::new(), end: start, next: first, durable: Lsn(0) };
     while stop != Some(scan.next) {
@@ -81,20 +82,21 @@ pub(super) fn scan(bytes: &Bytes, start: usize, salt: u32, first: Lsn, stop: Opt
     scan
 }
 
-/// What survived behind a bad frame.
+/// The result of searching for intact frame headers after an invalid frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Beyond {
-    /// The highest record that a surviving header states to have been durable.
+    /// The highest durable LSN stated by any intact header.
     pub(super) durable: Lsn,
-    /// The end of the last frame whose header survived.
+    /// The end offset of the last frame with an intact header.
     pub(super) end: usize,
 }
 
-/// Looks for frames behind (and at) the bad frame at `from`, where record `next` was expected.
+/// Searches for intact frame headers at and after offset `from`, where record `next` was expected
+/// but the frame is invalid.
 pub(super) fn beyond(bytes: &[u8], from: usize, salt: u32, next: Lsn) -> Beyond {
     let mut found = Beyond { durable: Lsn(0), end: from };
-    // No more records than this fit behind `from`. Comparing the number first spares nearly all of
-    // the checksums.
+    // The segment's size bounds the LSNs that can follow `from`. Checking the LSN first avoids
+    // almost all checksum computations.
     let highest = next.0.saturating_add((bytes.len() / HEADER_BYTES) as u64);
     let numbers = next.0.saturating_sub(1).max(1)..=highest;
     let mut at = from;
@@ -135,7 +137,7 @@ struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// The header at `at`, if it is intact and its frame ends within `bytes`.
+    /// Parses the header at offset `at`, if it is intact and its frame ends within `bytes`.
     fn read(bytes: &[u8], at: usize, salt: u32) -> Option<FrameHeader> {
         let header = bytes.get(at..at + HEADER_BYTES)?;
         if u32_at(header, 0) != crc32c::crc32c_append(salt, &header[4..]) {
@@ -171,8 +173,8 @@ mod tests {
 
     const SALT: u32 = 0x5a17;
 
-    /// Records 1 to 3, of which 1 is known to be durable when 3 is written, and an attestation of
-    /// all.
+    /// Frames of records 1 to 3, followed by an attestation of all three. Record 3 states that
+    /// record 1 is durable.
     fn frames() -> Vec<u8> {
         let mut bytes = Vec::new();
         put_record(&mut bytes, SALT, Lsn(1), Lsn(0), b"one");

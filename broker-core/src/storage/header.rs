@@ -1,7 +1,7 @@
-//! The first 64 bytes of every file: what it is, its format, whose it is.
+//! The 64-byte header of every segment and snapshot: file type, format version and owner.
 //!
-//! Magic, version and checksum stay where they are in every later format, so that a program can
-//! tell a newer file from a damaged one.
+//! Magic, version and checksum keep their offsets in all future formats, so that a file in a newer
+//! format can be distinguished from a corrupt one.
 //!
 //! ```text
 //!  0  magic            8 bytes
@@ -20,26 +20,26 @@ use crate::base::ids::NodeId;
 
 /// The length of a header in bytes.
 pub(super) const HEADER_BYTES: usize = 64;
-/// The format this program writes, and the newest it reads.
+/// The format version that this build writes, and the newest that it can read.
 pub(super) const VERSION: u32 = 1;
 
-/// What kind of file it is.
+/// The file type, which determines the meaning of the header's three numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A segment: its sequence number, the number of its first record, its salt.
+    /// A segment. The numbers are its sequence number, its first LSN and its salt.
     Segment,
-    /// A snapshot: the last record whose effect it holds, its chunks, the bytes in them.
+    /// A snapshot. The numbers are the last LSN covered, the chunk count and the total chunk bytes.
     Snapshot,
 }
 
-/// Whose data it is.
+/// The data directory and node that a file belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) data: DataId,
     pub(super) node: NodeId,
 }
 
-/// What a header says.
+/// A decoded file header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) kind: Kind,
@@ -62,7 +62,7 @@ impl Header {
         bytes
     }
 
-    /// Reads the header of `file`, which is to be of `kind` and of node `node`.
+    /// Decodes the header of `file`, and checks that it has type `kind` and belongs to `node`.
     pub(super) fn decode(kind: Kind, node: NodeId, file: &str, bytes: &[u8]) -> Result<Header, WalError> {
         let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err(WalError::Unreadable { file: file.into(), reason: "it is shorter than its header" });
@@ -92,18 +92,18 @@ impl Header {
     }
 }
 
-/// The little-endian number at `at`.
+/// Reads a little-endian `u32` at offset `at`.
 ///
 /// # Panics
-/// If `bytes` ends before it does.
+/// If `bytes` is too short.
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }
 
-/// The little-endian number at `at`.
+/// Reads a little-endian `u64` at offset `at`.
 ///
 /// # Panics
-/// If `bytes` ends before it does.
+/// If `bytes` is too short.
 pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }

@@ -1,16 +1,14 @@
-//! What is kept on disk: one write-ahead log a node, and snapshots of the state up to one of its
-//! records.
+//! Persistent storage: one write-ahead log (WAL) per node, and snapshots of the node's state.
 //!
-//! The engine ([`Wal`]) does no I/O of its own: it calls a [`disk::Disk`], which is a folder in
-//! production and a simulated disk that forgets, tears and rots in tests. Record bodies and
-//! snapshot chunks are opaque here.
+//! The engine ([`Wal`]) does all I/O through a [`disk::Disk`]. In production that is a directory;
+//! in tests it is a simulated disk that injects lost writes, torn writes and bit rot. Record bodies
+//! and snapshot chunks are opaque to this module.
 //!
-//! From the ground up: `disk` (the calls), `data` (what goes in and comes back), `error`, `header`
-//! (the first bytes of every file), `frame` (one record), `segment` (one file of records),
-//! `snapshot`, `estimate` (the size of the next one), `space` (which files there are), `room` (how
-//! much they can take), `recovery` (decides what a folder holds, changes nothing), `wal` (the log),
-//! `backlog` (what waits for it).
-//! The bytes are in `docs/wal-format.md`.
+//! Modules, lowest layer first: `disk` (file operations), `data` (records and recovery results),
+//! `error`, `header` (file headers), `frame` (record framing), `segment` (WAL files), `snapshot`,
+//! `estimate` (size of the next snapshot), `space` (file allocation), `room` (remaining capacity),
+//! `recovery` (read-only validation of the directory), `wal` (the log), `backlog` (queued writes).
+//! The on-disk format is specified in `docs/wal-format.md`.
 
 mod backlog;
 pub mod conformance;

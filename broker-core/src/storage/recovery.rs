@@ -1,17 +1,17 @@
-//! Decides what a folder holds. Reads only: whatever is wrong, nothing is lost by looking.
+//! Crash recovery: reads and validates the data directory without modifying it.
 //!
-//! The log ends at the first bad frame of the last segment. Whether the record expected there was
-//! never written, was written but not synced when the power went (its *later* siblings may have
-//! survived: sectors reach the disk in any order), or was durable and is damaged, is decided by
-//! what is *proven* to have been durable:
-//! - all records of a segment are synced before the next segment exists;
-//! - each frame states up to where everything was on disk when it was written;
-//! - a snapshot is named only when all records it covers are on disk.
+//! The log ends at the first invalid frame of the last segment. The record expected there was
+//! either never written, or unsynced at a power loss (*later* records may have survived, because
+//! sectors reach the disk in any order), or durable and then corrupted. Recovery decides from the
+//! highest LSN that is *proven* to have been durable, using three invariants:
+//! - all records of a segment are synced before the next segment is created;
+//! - each frame states the LSN that was durable when the frame was written;
+//! - a snapshot gets its final name only after all records that it covers are durable.
 //!
-//! A bad frame at or below the highest proven record is damage; above it, a torn tail. No statement
-//! is ever false, so a torn tail is never called damage; damage to the very last sync, which
-//! nothing was written after, looks like a torn tail. `Wal::attest` exists to close that gap when
-//! the log is idle.
+//! An invalid frame at or below the proven LSN is corruption; above it, a torn tail. The proven LSN
+//! is never too high, so a torn tail is never reported as corruption. However, corruption of the
+//! last synced batch looks like a torn tail if nothing was written after it. `Wal::attest` closes
+//! that gap when the log is idle.
 
 use super::data::{DataId, Record, Recovered, RecoveryReport, Snapshot, TornTail, UnreadableSnapshot};
 use super::disk::Disk;
@@ -23,50 +23,50 @@ use super::{snapshot, space};
 use crate::base::ids::{Lsn, NodeId};
 use bytes::Bytes;
 
-/// What a folder holds.
+/// The validated contents of a data directory.
 #[derive(Debug)]
 pub(super) struct Survey {
-    /// Whose data it is.
+    /// The data ID shared by the directory's files.
     pub(super) data: DataId,
     /// All segments, in order; at least one.
     pub(super) segments: Vec<Segment>,
-    /// Snapshots that are kept: the one that was read, and the one before it (if any).
+    /// The snapshots to keep: the one that was loaded, and its predecessor if there is one.
     pub(super) kept: Vec<Lsn>,
-    /// Other files of ours.
+    /// The directory listing, used to find spares and an unfinished snapshot.
     pub(super) files: Files,
-    /// What the core gets.
+    /// The snapshot and records to pass to the core.
     pub(super) recovered: Recovered,
-    /// The size on disk of the records that the core gets.
+    /// The on-disk size of the records in `recovered`.
     pub(super) log_bytes: u64,
     /// The last record of the log.
     pub(super) last: Lsn,
-    /// The highest record that is proven to be on disk.
+    /// The highest LSN that is proven to be durable.
     pub(super) proven: Lsn,
-    /// The end of the log.
+    /// The frames at the end of the log that may be unsynced.
     pub(super) tail: Tail,
-    /// For the node's log.
+    /// A summary for the node's diagnostic log.
     pub(super) report: RecoveryReport,
 }
 
-/// The end of the last segment.
+/// The valid frames at the end of the last segment that are not proven to be durable.
 #[derive(Debug)]
 pub(super) struct Tail {
-    /// Where the frames begin that are not proven to be on disk.
+    /// The offset of the first unproven frame.
     pub(super) unproven_at: usize,
-    /// These frames.
+    /// The bytes of the unproven frames.
     pub(super) unproven: Bytes,
 }
 
-/// The names in a folder, sorted by kind.
+/// The file names in the data directory, grouped by file type.
 #[derive(Debug, Default)]
 pub(super) struct Files {
-    /// In order.
+    /// Segment files, oldest first.
     pub(super) segments: Vec<String>,
-    /// In order.
+    /// Snapshot files, oldest first.
     pub(super) snapshots: Vec<String>,
-    /// In order.
+    /// Spare files (preallocated or recycled segments), sorted by number.
     pub(super) spares: Vec<String>,
-    /// Whether a snapshot was being written.
+    /// Whether the temporary file of an unfinished snapshot exists.
     pub(super) temporary: bool,
 }
 
@@ -87,13 +87,14 @@ impl Files {
         Ok(files)
     }
 
-    /// Whether the folder was never used, or only until its first segment was to get its name.
+    /// Whether the directory has no log: it is unused, or the first start was interrupted before
+    /// the first segment was renamed into place.
     pub(super) fn is_new(&self) -> bool {
         self.segments.is_empty() && self.snapshots.is_empty()
     }
 }
 
-/// Reads the folder of `node`, which is not new.
+/// Reads and validates the data directory of `node`, which must not be new.
 pub(super) fn survey<D: Disk>(disk: &mut D, node: NodeId, files: Files) -> Result<Survey, WalError> {
     let mut owner = DataOwner { node, data: None };
     let segments = read_headers(disk, &mut owner, &files.segments)?;
@@ -143,7 +144,7 @@ impl Tail {
     }
 }
 
-/// Whose data the folder holds: all files must agree.
+/// Checks that all files have the same data ID.
 struct DataOwner {
     node: NodeId,
     data: Option<DataId>,
@@ -177,7 +178,7 @@ fn read_headers<D: Disk>(
 
 type UnreadableSnapshots = Vec<UnreadableSnapshot>;
 
-/// The newest snapshot that can be read, and those that cannot.
+/// Returns the newest readable snapshot, and any newer snapshots that are unreadable.
 fn read_snapshot<D: Disk>(
     disk: &mut D,
     owner: &mut DataOwner,
@@ -205,8 +206,9 @@ fn read_snapshot<D: Disk>(
     Ok((None, unreadable))
 }
 
-/// The position of the segment that holds the first record after `base`; from there on none may be
-/// missing. Gaps before it are harmless: a power loss in the middle of recycling leaves them.
+/// Returns the index of the segment that holds the first record after `base`, and checks that no
+/// later segment is missing. Earlier gaps are harmless: a power loss during recycling can leave
+/// them.
 fn first_needed(
     segments: &[Segment],
     base: Lsn,
@@ -225,7 +227,8 @@ fn first_needed(
     for pair in segments[needed..].windows(2) {
         let [one, next] = pair else { continue };
         if one.seq + 1 != next.seq {
-            // How many records the segments before the gap hold is not known without reading them.
+            // The exact range is unknown without reading the segment before the gap, so include its
+            // records.
             let (from, upto) = (one.first.max(from), Lsn(next.first.0 - 1));
             return Err(WalError::Missing { from, upto, before: next.name.clone(), unreadable });
         }
@@ -233,7 +236,8 @@ fn first_needed(
     Ok(needed)
 }
 
-/// The records of a segment that has a successor: all were synced before the successor existed.
+/// Reads a sealed segment. All its records were synced before `next` was created, so any invalid
+/// frame is corruption.
 fn read_sealed<D: Disk>(disk: &mut D, one: &Segment, next: &Segment) -> Result<Vec<Record>, WalError> {
     let bytes = Bytes::from(disk.read_at(&one.name, 0, to_usize(one.bytes))?);
     let scan = frame::scan(&bytes, DATA_START, one.salt, one.first, Some(next.first));

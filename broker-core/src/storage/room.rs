@@ -1,26 +1,27 @@
-//! How much the log can still take.
+//! The remaining capacity of the WAL.
 
-/// Bounds on the margin of [`Room::has_margin`].
+/// Bounds on the margin used by [`Room::has_margin`].
 const MARGIN_BYTES_MIN: u64 = 64 << 10;
 const MARGIN_BYTES_MAX: u64 = 1 << 20;
 
-/// What is left for records: in the current segment, in spares, and where the disk says so, beside
-/// them.
+/// The disk space left for records: the rest of the active segment, the spare files, and the disk's
+/// free space if it is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
-    /// Bytes of records that still find a place.
+    /// Bytes of records that can still be appended.
     pub bytes: u64,
-    /// The part of `bytes` that new messages and subscriptions must leave alone. It is kept for the
-    /// next snapshot, and for connects, acknowledgements and votes. It exceeds `bytes` if a snapshot
-    /// may not fit.
+    /// The part of `bytes` that new messages and subscriptions must not use. It is reserved for the
+    /// next snapshot, and for connects, acknowledgements and votes. It exceeds `bytes` if a
+    /// snapshot may not fit.
     pub reserve: u64,
 }
 
 impl Room {
-    /// As much as comes: nobody has said that there is an end to it.
+    /// Unlimited capacity, used while no limit is known.
     pub const AMPLE: Room = Room { bytes: u64::MAX, reserve: 0 };
 
-    /// What is left of it when so many bytes more are on their way.
+    /// The capacity that remains after `bytes` of pending writes. Unlimited capacity stays
+    /// unlimited.
     #[must_use]
     pub fn less(self, bytes: u64) -> Room {
         if self == Room::AMPLE { self } else { Room { bytes: self.bytes.saturating_sub(bytes), ..self } }
@@ -31,7 +32,8 @@ impl Room {
         self.bytes.saturating_sub(self.reserve)
     }
 
-    /// Whether enough is unreserved for a full node to accept messages again.
+    /// Whether there is enough unreserved space for a node with a full disk to accept messages
+    /// again.
     pub(crate) fn has_margin(self) -> bool {
         let margin = (self.reserve / 4).clamp(MARGIN_BYTES_MIN, MARGIN_BYTES_MAX);
         self.unreserved() >= margin.min(self.reserve.saturating_mul(3))

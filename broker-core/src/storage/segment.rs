@@ -1,4 +1,4 @@
-//! One file of records: its name, its first sector.
+//! WAL segment files: naming and header.
 
 use super::data::DataId;
 use super::error::WalError;
@@ -6,29 +6,29 @@ use super::header::{Header, Identity, Kind};
 use crate::base::ids::{Lsn, NodeId};
 use crate::base::rng::mix;
 
-/// Where the first frame begins: the header has a sector of its own, which no append ever touches.
+/// The offset of the first frame. The header has its own sector, which appends never rewrite.
 pub(super) const DATA_START: usize = 512;
-/// What a segment's length is a multiple of.
+/// The sector size. Segment lengths are multiples of it.
 pub(super) const SECTOR: u64 = 512;
 
-/// A segment in the folder.
+/// The metadata of a segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
-    /// Its name.
+    /// The file name.
     pub(super) name: String,
-    /// Segments are numbered from 1 without a gap; a number is never used again.
+    /// The sequence number. Segments are numbered consecutively from 1, and numbers are never
+    /// reused.
     pub(super) seq: u64,
-    /// The number of its first record.
+    /// The LSN of the first record.
     pub(super) first: Lsn,
-    /// Mixed into the checksum of each frame, so that what a recycled file held before is not taken
-    /// for a record.
+    /// Seeds the checksums of each frame, so that stale frames in a recycled file fail validation.
     pub(super) salt: u32,
-    /// Its length in bytes.
+    /// The file length in bytes.
     pub(super) bytes: u64,
 }
 
 impl Segment {
-    /// The segment number `seq` of the data folder `data`.
+    /// Describes segment number `seq` of the data directory `data`.
     pub(super) fn new(data: DataId, seq: u64, first: Lsn, bytes: u64) -> Segment {
         let salt = u32::try_from(mix(data.0 ^ mix(seq)) >> 32).expect("the upper half of 64 bits");
         Segment { name: name(seq), seq, first, salt, bytes }
@@ -38,7 +38,7 @@ impl Segment {
         Header { kind: Kind::Segment, identity, numbers: [self.seq, self.first.0, u64::from(self.salt)] }
     }
 
-    /// Reads the segment `file` of `bytes` bytes from its first sector.
+    /// Decodes the metadata of the segment `file`, of length `bytes`, from its first sector.
     pub(super) fn decode(
         node: NodeId,
         file: &str,
@@ -62,17 +62,17 @@ impl Segment {
     }
 }
 
-/// The name of segment number `seq`.
+/// The file name of segment number `seq`.
 pub(super) fn name(seq: u64) -> String {
     format!("wal-{seq:016x}")
 }
 
-/// The number of the segment called `name`, if it is the name of one.
+/// Parses the sequence number from a segment's file name. `None` for other names.
 pub(super) fn number(name: &str) -> Option<u64> {
     parse_hex(name.strip_prefix("wal-")?)
 }
 
-/// Sixteen lower-case hexadecimal digits.
+/// Parses exactly sixteen lower-case hexadecimal digits.
 pub(super) fn parse_hex(digits: &str) -> Option<u64> {
     let plain = digits.len() == 16 && digits.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
     plain.then(|| u64::from_str_radix(digits, 16).ok()).flatten()

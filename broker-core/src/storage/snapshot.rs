@@ -1,7 +1,7 @@
-//! Snapshots: one file each, written under a temporary name and renamed when it is on disk.
+//! Snapshot files. Each is written under a temporary name, synced and then renamed.
 //!
-//! After the header (see `header.rs`) follow the chunks: length u32, CRC32C u32 (started from the
-//! chunk's position), bytes.
+//! The header (see `header.rs`) is followed by the chunks: length u32, CRC32C u32 (seeded with the
+//! chunk's index), data.
 
 use super::data::Snapshot;
 use super::disk::{Disk, DiskError};
@@ -11,22 +11,21 @@ use super::segment::parse_hex;
 use crate::base::ids::{Lsn, NodeId};
 use bytes::Bytes;
 
-/// The name of a snapshot that is being written.
+/// The file name of a snapshot while it is being written.
 pub(super) const TEMPORARY: &str = "snapshot.tmp";
-/// Bytes written and synced in one step, so that neither a step nor the last sync holds appends up
-/// for long.
+/// Bytes written and synced per step. Bounds the time for which a step blocks appends.
 const STEP_BYTES: usize = 1 << 20;
 const CHUNK_HEADER_BYTES: usize = 8;
 
-/// A snapshot that is being stored step by step, between appends.
+/// A snapshot that is being written incrementally, interleaved with appends.
 #[derive(Debug)]
 pub struct SnapshotJob {
     snapshot: Snapshot,
-    /// Which job of this log it is.
+    /// The job's sequence number within its WAL, used to detect an abandoned job.
     number: u64,
-    /// The chunk to write next.
+    /// The index of the next chunk to write.
     chunk: usize,
-    /// Bytes written.
+    /// Bytes written so far.
     offset: u64,
 }
 
@@ -46,12 +45,13 @@ impl SnapshotJob {
         Ok(SnapshotJob { snapshot, number, chunk: 0, offset: HEADER_BYTES as u64 })
     }
 
-    /// Writes and syncs about a megabyte. True when everything is written.
+    /// Writes and syncs about one megabyte. Returns true when all chunks are written.
     pub(super) fn step<D: Disk>(&mut self, disk: &mut D) -> Result<bool, DiskError> {
         let mut step = Vec::new();
         while step.len() < STEP_BYTES {
             let Some(chunk) = self.snapshot.chunks.get_mut(self.chunk) else { break };
-            // To give all of them back at the end would take long.
+            // Free each chunk as it is written. Freeing them all at the end would cause a long
+            // pause.
             let chunk = std::mem::take(chunk);
             let len = u32::try_from(chunk.len()).expect("a chunk of less than 4 GiB");
             step.extend_from_slice(&len.to_le_bytes());
@@ -71,12 +71,12 @@ impl SnapshotJob {
         self.number
     }
 
-    /// How long the file is so far.
+    /// The current length of the file.
     pub(super) fn bytes(&self) -> u64 {
         self.offset
     }
 
-    /// The last record whose effect the snapshot holds.
+    /// The last record that the snapshot covers.
     pub fn upto(&self) -> Lsn {
         self.snapshot.upto
     }
@@ -88,7 +88,7 @@ pub(super) fn file_bytes(snapshot: &Snapshot) -> u64 {
     (HEADER_BYTES + chunks.sum::<usize>()) as u64
 }
 
-/// Removes what there is of a snapshot that is not done.
+/// Removes the temporary file of an unfinished snapshot, if there is one.
 pub(super) fn discard<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     if disk.list()?.iter().any(|name| name == TEMPORARY) {
         disk.remove(TEMPORARY)?;
@@ -96,17 +96,17 @@ pub(super) fn discard<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// The name of the snapshot up to record `upto`.
+/// The file name of the snapshot that covers records up to `upto`.
 pub(super) fn name(upto: Lsn) -> String {
     format!("snapshot-{:016x}", upto.0)
 }
 
-/// What the snapshot called `name` holds, if it is the name of one.
+/// Parses the last covered LSN from a snapshot's file name. `None` for other names.
 pub(super) fn upto(name: &str) -> Option<Lsn> {
     parse_hex(name.strip_prefix("snapshot-")?).map(Lsn)
 }
 
-/// Reads the snapshot `file`.
+/// Decodes and validates the snapshot `file`.
 pub(super) fn decode(node: NodeId, file: &str, bytes: &Bytes) -> Result<(Snapshot, Identity), WalError> {
     let header = Header::decode(Kind::Snapshot, node, file, bytes)?;
     let [upto, count, total] = header.numbers;
@@ -140,7 +140,7 @@ pub(super) fn decode(node: NodeId, file: &str, bytes: &Bytes) -> Result<(Snapsho
 
 fn chunk_crc(position: usize, chunk: &[u8]) -> u32 {
     let position = u32::try_from(position).expect("fewer than 2^32 chunks");
-    // The length is covered too: a chunk of zeros must not pass for a shorter one.
+    // The checksum also covers the length, so that a chunk of zeros cannot pass for a shorter one.
     let seed = crc32c::crc32c_append(position, &(chunk.len() as u64).to_le_bytes());
     crc32c::crc32c_append(seed, chunk)
 }

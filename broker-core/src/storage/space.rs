@@ -1,11 +1,12 @@
-//! Which files the log has: segments in use, and spares to use again.
+//! Allocation of WAL files: segments in use, and *spares* (preallocated or recycled files).
 //!
-//! A file is called `wal-…` only while its header is on disk: it gets its header as `spare-…`, is
-//! synced, and renamed. A recycled segment goes the other way, and the folder is synced before its
-//! old header is overwritten: a power loss that undoes the renaming finds the old segment whole.
+//! A file named `wal-…` always has a durable header: the header is written and synced under the
+//! name `spare-…`, and then the file is renamed. Recycling renames it back and syncs the directory
+//! before the old header is overwritten, so a power loss that undoes the rename leaves the old
+//! segment intact.
 //!
-//! Where the disk has no room for a segment of the usual length, a shorter one will do. Beside it
-//! there has to be room for a snapshot: without one, no segment can ever go. See [`budget`].
+//! If the disk has no space for a full-size segment, a shorter one is created. Space must also
+//! remain for a snapshot, because only a snapshot releases segments. See [`budget`].
 
 mod budget;
 
@@ -16,34 +17,35 @@ use super::segment::{DATA_START, SECTOR, Segment, parse_hex};
 use crate::base::ids::Lsn;
 use std::collections::VecDeque;
 
-/// Spares kept for use; more are removed.
+/// Maximum number of spares kept by recycling. Further old segments are deleted.
 const SPARES_MAX: usize = 2;
-/// The shortest segment is so many times shorter than a usual one.
+/// The ratio of the configured segment length to the minimum segment length.
 const SHORTER_MAX: u64 = 8;
-/// The estimate of the next snapshot is exact to this fraction of a segment.
+/// The snapshot size estimate is accurate to the segment length divided by this number.
 const SAMPLES_PER_SEGMENT: u64 = 64;
 
-/// The segments and spares of a data folder.
+/// The segments and spares of a data directory.
 #[derive(Debug)]
 pub(super) struct Space {
     pub(super) identity: Identity,
-    /// The length of a new segment, unless one record needs more or the disk has less.
+    /// The length of a new segment, unless a single record needs more or disk space is low.
     pub(super) segment_bytes: u64,
-    /// In order; the last one is appended to.
+    /// Oldest first. The last one is the active segment.
     pub(super) segments: VecDeque<Segment>,
-    /// Files with any content.
+    /// Files available for new segments. Their content is arbitrary.
     pub(super) spares: Vec<Spare>,
-    /// The spare that is used last, when the disk has no space for a segment.
+    /// The reserve file: a spare of last resort, used when the disk has no space for a new segment.
     reserve: Option<Spare>,
-    /// The number of the next spare.
+    /// The number for the next spare's file name.
     pub(super) spare_next: u64,
-    /// The size of the next snapshot.
+    /// The estimated size of the next snapshot.
     pub(super) estimate: SnapshotEstimate,
-    /// Bytes written so far of a snapshot that is being stored.
+    /// Bytes written so far of the snapshot in progress.
     pub(super) temporary_bytes: u64,
-    /// The free space of the disk, when it was last asked; `None` if it cannot say.
+    /// The disk's free space at the last query, or `None` if unknown.
     pub(super) free_bytes: Option<u64>,
-    /// Why the next segment could not be made. It is not tried again before [`Space::prepare`].
+    /// The last recoverable error from creating or writing a segment. While it is set, no new
+    /// segment file is created; [`Space::prepare`] clears it and retries.
     pub(super) obstacle: Option<DiskError>,
 }
 
@@ -55,7 +57,7 @@ pub(super) struct Spare {
 }
 
 impl Space {
-    /// No file yet.
+    /// Creates an allocator without any files.
     pub(super) fn new(identity: Identity, segment_bytes: u64) -> Self {
         Space {
             identity,
@@ -71,13 +73,14 @@ impl Space {
         }
     }
 
-    /// Takes over a spare that was found on disk. Returns a file that is of no use, to be removed.
+    /// Registers a spare found on disk. Returns a spare that is not needed, for the caller to
+    /// delete.
     pub(super) fn adopt(&mut self, spare: Spare) -> Option<Spare> {
         if spare.bytes == self.segment_bytes {
             self.spares.push(spare);
             return None;
         }
-        // The disk may be full, so the reserve file could not be allocated again.
+        // Reuse the file as the reserve file: if the disk is full, a new one cannot be allocated.
         let is_usable = spare.bytes > 0 && spare.bytes.is_multiple_of(budget::BLOCK_BYTES);
         if is_usable && self.reserve.as_ref().is_none_or(|held| held.bytes < spare.bytes) {
             self.reserve.replace(spare)
@@ -86,18 +89,18 @@ impl Space {
         }
     }
 
-    /// The segment that is appended to.
+    /// The active segment, which receives appends.
     ///
     /// # Panics
-    /// Before the first one is added.
+    /// If no segment has been added yet.
     pub(super) fn active(&self) -> &Segment {
         self.segments.back().expect("a log has a segment")
     }
 
-    /// Adds a segment whose first record is `first` and which has room for a frame of `frame`
-    /// bytes. False if the disk has none: [`Space::obstacle`] tells.
+    /// Adds a segment that starts at record `first` and can hold a frame of `frame` bytes. Returns
+    /// false after a recoverable error such as a full disk, which is stored in [`Space::obstacle`].
     ///
-    /// Everything in the segment before it must be on disk: recovery relies on it.
+    /// All records of the previous segment must be durable, because recovery relies on that.
     pub(super) fn add_segment<D: Disk>(
         &mut self,
         disk: &mut D,
@@ -128,14 +131,16 @@ impl Space {
         Ok(true)
     }
 
-    /// A file of at least `needed` bytes for the next segment. When space is low, a short new file
-    /// is better than a long spare: a spare can still be removed in favour of a snapshot.
+    /// Returns a file of at least `needed` bytes for the next segment. When space is low, a short
+    /// new file is preferred to a long spare, because a spare can still be deleted to fit a
+    /// snapshot.
     fn take_spare<D: Disk>(&mut self, disk: &mut D, needed: u64) -> Result<Option<Spare>, DiskError> {
         let mut fitting = self.spares.iter().rposition(|spare| spare.bytes >= needed);
         if let Some(place) = fitting.filter(|place| self.can_afford(self.spares[*place].bytes)) {
             return Ok(Some(self.spares.remove(place)));
         }
-        // The budget counts the long spare as free space, so its space goes to the short file.
+        // The budget counts the long spare as free space, so delete it to make space for a short
+        // file.
         let least = needed.max(self.shortest());
         let must_split = self.obstacle.is_none() && !self.has_free(least) && self.can_afford(0);
         if let Some(place) =
@@ -153,8 +158,7 @@ impl Space {
         Ok(spare.or_else(|| self.reserve.take_if(|reserve| reserve.bytes >= needed)))
     }
 
-    /// Makes sure, if the disk has room, that the next segment need not be created when an append
-    /// wants it.
+    /// Preallocates the next segment if the disk has space, so that an append need not wait for it.
     pub(super) fn prepare<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
         self.look(disk);
         self.obstacle = None;
@@ -162,7 +166,7 @@ impl Space {
         let longest = self.spares.iter().map(|spare| spare.bytes).max();
         let least = match longest {
             None if self.can_afford(self.shortest()) => self.shortest(),
-            // A short one is there: only a usual one is better.
+            // A short spare exists, so only a full-size one is worth creating.
             Some(bytes) if bytes < self.segment_bytes && self.may_create(self.segment_bytes) => {
                 self.segment_bytes
             }
@@ -177,7 +181,8 @@ impl Space {
         Ok(())
     }
 
-    /// Turns segments that hold no record above `upto` into spares. The caller syncs the folder.
+    /// Recycles or deletes the sealed segments that hold no record above `upto`. The caller must
+    /// sync the directory.
     pub(super) fn recycle<D: Disk>(&mut self, disk: &mut D, upto: Lsn) -> Result<(), DiskError> {
         while self.segments.get(1).is_some_and(|second| second.first <= upto.next()) {
             let Some(old) = self.segments.pop_front() else { break };
@@ -199,34 +204,36 @@ impl Space {
         pairs.take_while(|(_, next)| next.first <= upto.next()).map(|(segment, _)| segment.bytes).sum()
     }
 
-    /// Asks the disk how much it has left.
+    /// Refreshes the cached free space of the disk.
     pub(super) fn look<D: Disk>(&mut self, disk: &mut D) {
         self.free_bytes = disk.free_bytes();
     }
 
-    /// Whether the disk refused what was written to a file that is there.
+    /// Whether a write to an existing file failed because the disk is full.
     pub(super) fn takes_nothing(&self) -> bool {
         self.obstacle.as_ref().is_some_and(|refused| refused.call == "write_at")
     }
 
-    /// Whether the disk has no room for another segment of the usual length.
+    /// Whether a full-size segment cannot be allocated, because of a disk error or the space
+    /// budget.
     pub(super) fn is_cramped(&self) -> bool {
         self.obstacle.is_some() || !self.can_afford(self.segment_bytes)
     }
 
-    /// The length of the shortest segment that is made, unless one record needs more.
+    /// The minimum length of a newly created segment.
     pub(super) fn shortest(&self) -> u64 {
         (self.segment_bytes / SHORTER_MAX).next_multiple_of(SECTOR)
     }
 
-    /// Creates a file for a segment of the usual length, or for want of room of a shorter one of at
-    /// least `least` bytes.
+    /// Creates a file for a full-size segment or, if space is low, for a shorter one of at least
+    /// `least` bytes.
     fn create_spare<D: Disk>(&mut self, disk: &mut D, least: u64) -> Result<Option<Spare>, DiskError> {
         let least = least.max(self.shortest());
         let mut bytes = self.segment_bytes.max(least);
         loop {
             let name = self.spare_name();
-            // The shortest file may use the snapshot's space: consumers must be able to go on.
+            // A minimum-size file may use the snapshot's space, so that consumers can still drain
+            // their queues.
             let refused = if self.may_create(bytes) || (bytes == least && self.has_free(bytes)) {
                 match disk.create(&name, bytes) {
                     Ok(()) => return Ok(Some(Spare { name, bytes })),
@@ -236,7 +243,8 @@ impl Space {
             } else {
                 no_room(&name)
             };
-            // It would hold up for ever what comes behind it, and that may find a place.
+            // Fail instead of retrying: an oversized record could block smaller later records
+            // forever.
             if bytes > self.segment_bytes && refused.kind != DiskErrorKind::Full {
                 return Err(refused);
             }
@@ -248,12 +256,13 @@ impl Space {
         }
     }
 
-    /// Whether a segment of this length fits on the disk and into the budget.
+    /// Whether a segment of `bytes` fits both the disk's free space and the budget.
     fn may_create(&self, bytes: u64) -> bool {
         self.has_free(bytes) && self.can_afford(bytes)
     }
 
-    /// Whether the disk has space for such a segment and a small snapshot, as far as it says.
+    /// Whether the disk has space for a segment of `bytes` and a small snapshot. True if its free
+    /// space is unknown.
     fn has_free(&self, bytes: u64) -> bool {
         self.free_bytes.is_none_or(|free| free >= bytes + self.shortest())
     }
@@ -265,13 +274,13 @@ impl Space {
     }
 }
 
-/// The error of a disk that has no space for the file `name`.
+/// Builds a disk-full error for the creation of the file `name`.
 pub(super) fn no_room(name: &str) -> DiskError {
     let (file, reason) = (name.to_owned(), "no space left on device".to_owned());
     DiskError { call: "create", file, kind: DiskErrorKind::Full, reason }
 }
 
-/// The number of the spare called `name`, if it is the name of one.
+/// Parses the number from a spare's file name. `None` for other names.
 pub(super) fn spare_number(name: &str) -> Option<u64> {
     parse_hex(name.strip_prefix("spare-")?)
 }

@@ -1,4 +1,4 @@
-//! The write-ahead log: appends records, syncs them, stores snapshots, finds everything again.
+//! The write-ahead log: appends and syncs records, stores snapshots, and recovers both on startup.
 
 mod compaction;
 mod opening;
@@ -15,28 +15,28 @@ use super::snapshot::{self, SnapshotJob};
 use super::space::Space;
 use crate::base::ids::{Lsn, NodeId};
 
-/// The room for gathered frames that is kept between appends.
+/// Maximum capacity that the frame buffer keeps between appends.
 const FRAMES_BYTES_KEPT: usize = 1 << 20;
 
-/// Bytes written to see whether the disk takes any again.
+/// Size of the test write that checks whether a full disk accepts writes again.
 const PROBE_BYTES: usize = 64 << 10;
 
-/// How a log is opened.
+/// Options for opening a WAL.
 #[derive(Clone, Copy, Debug)]
 pub struct WalOptions {
-    /// Whose log it is; another node's data is refused.
+    /// The node that owns the log. Another node's data is rejected.
     pub node: NodeId,
-    /// The id of the data folder if it is new: random, so that files of two folders are never mixed
-    /// up.
+    /// The ID to use if the data directory is new. It should be random, so that files from
+    /// different directories can be told apart.
     pub data_id: DataId,
-    /// The length of a segment in bytes, taken as at least 4,096 and a multiple of 512. A record
-    /// that needs more gets a segment of its own length.
+    /// The segment length in bytes, rounded up to at least 4,096 and to a multiple of 512. A larger
+    /// record gets a segment sized to fit it.
     pub segment_bytes: u64,
 }
 
 impl WalOptions {
-    /// A length of segments that suits a real disk: long enough that a change of segments is rare,
-    /// short enough that zeroing one when the log is opened is not noticed.
+    /// A segment length for real disks: long enough that segment rollover is rare, and short enough
+    /// that zeroing a segment on startup is fast.
     pub const SEGMENT_BYTES: u64 = 16 << 20;
 }
 
@@ -45,21 +45,21 @@ impl WalOptions {
 /// ```text
 /// append ──> readable ──sync──> durable ──store_snapshot, twice──> recycled
 /// ```
-/// After a failed call to the disk nothing is known of what is on it: every later call fails with
-/// the same error, and the log is to be opened again.
+/// After a fatal disk error the on-disk state is unknown. Every later call fails with the same
+/// error, and the log must be reopened.
 #[derive(Debug)]
 pub struct Wal<D> {
     disk: D,
     space: Space,
-    /// Where the next frame goes in the last segment, in bytes.
+    /// The byte offset of the next frame in the active segment.
     end: usize,
     last: Lsn,
     durable: Lsn,
-    /// The highest statement of durability that is itself on disk.
+    /// The highest LSN for which a proof of durability is itself on disk.
     attested: Lsn,
-    /// The snapshots that are kept, oldest first; at most two.
+    /// The LSNs of the retained snapshots, oldest first; at most two.
     snapshots: Vec<Lsn>,
-    /// The number of the newest snapshot job; older ones are abandoned.
+    /// The number of the current snapshot job. Jobs with a lower number are abandoned.
     snapshot_job: u64,
     failed: Option<DiskError>,
     frames: Vec<u8>,
@@ -67,39 +67,37 @@ pub struct Wal<D> {
 }
 
 impl<D: Disk> Wal<D> {
-    /// Opens the log in `disk`, or begins one if there is none.
+    /// Opens the log on `disk`, or creates one if there is none.
     ///
-    /// Discards what a crash left torn at the end ([`Wal::report`] tells), and makes durable
-    /// whatever it hands out. Whoever has to judge the records before anything is changed uses
-    /// [`Wal::read`].
+    /// Discards a torn tail (see [`Wal::report`]) and makes all returned records durable. To
+    /// validate the records before any file is modified, use [`Wal::read`].
     ///
     /// # Errors
-    /// If what is there cannot be trusted, is another node's or a newer program's: nothing was
-    /// changed then. If a call to the disk fails.
+    /// If the data is corrupt, belongs to another node or has a newer format; nothing is modified
+    /// in these cases. Also if a disk operation fails.
     pub fn open(disk: D, options: WalOptions) -> Result<(Wal<D>, Recovered), WalError> {
         let (found, recovered) = Wal::read(disk, options)?;
         Ok((found.settle()?, recovered))
     }
 
-    /// Reads the log in `disk`, and changes nothing. What it hands out may still be lost with the
-    /// next power loss: nobody may be told of it before [`Found::settle`].
+    /// Reads the log on `disk` without modifying it. The returned records may still be lost in a
+    /// power failure, so their effects must not be exposed before [`Found::settle`].
     ///
     /// # Errors
-    /// If what is there cannot be trusted, is another node's or a newer program's. If a call to the
-    /// disk fails.
+    /// If the data is corrupt, belongs to another node or has a newer format, or if a disk
+    /// operation fails.
     pub fn read(disk: D, options: WalOptions) -> Result<(Found<D>, Recovered), WalError> {
         Found::read(disk, options)
     }
 
-    /// Writes `records` behind the last one. They are readable at once and durable after
-    /// [`Wal::sync`].
+    /// Appends `records` to the log. They are readable immediately and durable after [`Wal::sync`].
     ///
     /// # Errors
-    /// If a call to the disk fails, or it has no room; some of the records may then be found when
-    /// the log is opened again.
+    /// If a disk operation fails or the disk is full. Some of the records may still be recovered
+    /// when the log is reopened.
     ///
     /// # Panics
-    /// If the records are not numbered on from [`Wal::last_lsn`].
+    /// If the LSNs do not continue consecutively from [`Wal::last_lsn`].
     pub fn append(&mut self, records: &[Record]) -> Result<(), WalError> {
         self.guard(|wal| {
             wal.space.obstacle = None;
@@ -110,32 +108,32 @@ impl<D: Disk> Wal<D> {
         })
     }
 
-    /// As [`Wal::append`], but if the disk has no room for all of them, writes those that fit and
-    /// says how many these are. The others are to be appended again as they are: some of them may
-    /// be found when the log is opened. Where there was no room, the disk is not asked for more
-    /// before [`Wal::prepare`].
+    /// Like [`Wal::append`], but on a full disk appends only the records that fit. Returns the
+    /// number appended. The remaining records must be retried unchanged, because recovery may find
+    /// some of them. After a failed allocation, call [`Wal::prepare`] to try allocating again.
     ///
     /// # Errors
-    /// If a call to the disk fails otherwise.
+    /// If a disk operation fails for a reason other than a full disk.
     ///
     /// # Panics
-    /// If the records are not numbered on from [`Wal::last_lsn`].
+    /// If the LSNs do not continue consecutively from [`Wal::last_lsn`].
     pub fn append_fitting(&mut self, records: &[Record]) -> Result<usize, WalError> {
         self.guard(|wal| wal.append_frames(records))
     }
 
-    /// How much it can still take.
+    /// The remaining capacity of the log.
     pub fn room(&self) -> Room {
         self.space.room(if self.space.takes_nothing() { 0 } else { self.rest() as u64 })
     }
 
-    /// Asks the disk how much it has left: others use it, too. [`Wal::room`] tells.
+    /// Refreshes the disk's free space, which other programs also affect. [`Wal::room`] uses the
+    /// result.
     pub fn look(&mut self) {
         self.space.look(&mut self.disk);
     }
 
-    /// Whether the disk has no room for the next segment, or little for new data: [`Wal::prepare`]
-    /// is to be called again, after some time.
+    /// Whether the disk lacks space for the next segment, or has little space for new data. If so,
+    /// call [`Wal::prepare`] again after a delay.
     pub fn is_cramped(&self) -> bool {
         self.space.is_cramped() || !self.room().has_margin()
     }
@@ -143,28 +141,27 @@ impl<D: Disk> Wal<D> {
     /// Makes all records durable.
     ///
     /// # Errors
-    /// If a call to the disk fails; the records may then be found or not when the log is opened
-    /// again.
+    /// If a disk operation fails. The unsynced records may or may not be recovered when the log is
+    /// reopened.
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.guard(Self::sync_frames)
     }
 
-    /// Syncs, and writes down that everything is durable, so that damage to the last records is
-    /// never taken for a torn tail. To be called when the log becomes idle, and before it is
-    /// closed. Does nothing if it is written already.
+    /// Syncs, then writes an attestation frame stating that all records are durable, so that
+    /// recovery cannot mistake corruption of the last records for a torn tail. Call this when the
+    /// log becomes idle and before closing it. Does nothing if all records are already attested.
     ///
     /// # Errors
-    /// If a call to the disk fails.
+    /// If a disk operation fails.
     pub fn attest(&mut self) -> Result<(), WalError> {
         self.guard(Self::write_attest)
     }
 
-    /// Creates the segment that will be needed next, if no old one can be used again: creating it
-    /// takes time, which an append would have to wait for. To be called when the log is idle. That
-    /// the disk has no room for it is no error.
+    /// Preallocates the next segment unless one can be recycled, so that an append need not wait
+    /// for it. Call this when the log is idle. A full disk is not an error.
     ///
     /// # Errors
-    /// If a call to the disk fails.
+    /// If a disk operation fails.
     pub fn prepare(&mut self) -> Result<(), WalError> {
         self.guard(|wal| {
             wal.look();
@@ -173,13 +170,14 @@ impl<D: Disk> Wal<D> {
         })
     }
 
-    /// Stores `snapshot`, which takes the place of all records up to `snapshot.upto`. The last two
-    /// snapshots are kept, and the records after the older one; only the last one if disk space is
-    /// low. Does nothing if a snapshot that is as new is stored.
+    /// Stores `snapshot`, which replaces all records up to `snapshot.upto`. The log retains the
+    /// last two snapshots and the records after the older one, or only the last snapshot if disk
+    /// space is low. Has no effect if an equally new or newer snapshot is already stored.
     ///
     /// # Errors
-    /// If a call to the disk fails. What was stored before is not touched. After a
-    /// [refusal](WalError::is_refusal), for want of room, the log goes on without the snapshot.
+    /// If a disk operation fails. Previously stored data remains recoverable. After a
+    /// [refusal](WalError::is_refusal), such as a full disk, the log remains usable without the
+    /// snapshot.
     ///
     /// # Panics
     /// If `snapshot.upto` is above [`Wal::last_lsn`].
@@ -189,11 +187,11 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// As [`Wal::store_snapshot`], in steps of [`Wal::step_snapshot`] between which records can be
-    /// appended. Beginning another one abandons one that is not done.
+    /// The incremental form of [`Wal::store_snapshot`]. Call [`Wal::step_snapshot`] until it
+    /// returns true; records can be appended between steps. Abandons any unfinished snapshot.
     ///
     /// # Errors
-    /// As [`Wal::store_snapshot`]. One that was refused is abandoned.
+    /// Same as [`Wal::store_snapshot`]. After a recoverable error the snapshot is abandoned.
     ///
     /// # Panics
     /// If `snapshot.upto` is above [`Wal::last_lsn`].
@@ -210,13 +208,14 @@ impl<D: Disk> Wal<D> {
         })
     }
 
-    /// Writes the next part of a snapshot, about a megabyte. True when the snapshot is stored.
+    /// Writes the next part of a snapshot, about one megabyte. Returns true when the snapshot is
+    /// stored.
     ///
     /// # Errors
-    /// As [`Wal::begin_snapshot`].
+    /// Same as [`Wal::begin_snapshot`].
     ///
     /// # Panics
-    /// If another snapshot was begun since.
+    /// If `job` was abandoned, for example because another snapshot was started.
     pub fn step_snapshot(&mut self, job: &mut SnapshotJob) -> Result<bool, WalError> {
         assert_eq!(job.number(), self.snapshot_job, "this snapshot was abandoned for another one");
         self.guard_snapshot(|wal| {
@@ -231,32 +230,32 @@ impl<D: Disk> Wal<D> {
         })
     }
 
-    /// The number of the last record; 0 if there was never one.
+    /// The LSN of the last appended record, or 0 if none was ever appended.
     pub fn last_lsn(&self) -> Lsn {
         self.last
     }
 
-    /// The number of the last record that is on disk.
+    /// The LSN of the last durable record.
     pub fn durable_lsn(&self) -> Lsn {
         self.durable
     }
 
-    /// Which data folder this is.
+    /// The ID of the data directory.
     pub fn data_id(&self) -> DataId {
         self.space.identity.data
     }
 
-    /// What recovery met on its way.
+    /// The summary of the recovery that ran when the log was opened.
     pub fn report(&self) -> &RecoveryReport {
         &self.report
     }
 
-    /// The disk.
+    /// The underlying disk.
     pub fn disk_mut(&mut self) -> &mut D {
         &mut self.disk
     }
 
-    /// Gives the disk back. What was not synced stays so.
+    /// Returns the underlying disk, without syncing.
     pub fn into_disk(self) -> D {
         self.disk
     }
@@ -271,14 +270,15 @@ impl<D: Disk> Wal<D> {
         })
     }
 
-    /// As [`Wal::guard`], but for what the log can do without.
+    /// Like [`Wal::guard`], but a recoverable disk error only abandons the snapshot and does not
+    /// fail the log.
     fn guard_snapshot<T>(
         &mut self,
         call: impl FnOnce(&mut Self) -> Result<T, DiskError>,
     ) -> Result<T, WalError> {
         let refused = self.guard(|wal| match call(wal) {
             Err(error) if error.is_refusal() => {
-                // What was written of it takes room that is wanted.
+                // Free the space taken by the partial snapshot.
                 snapshot::discard(&mut wal.disk)?;
                 wal.snapshot_job += 1;
                 wal.space.temporary_bytes = 0;
@@ -290,7 +290,7 @@ impl<D: Disk> Wal<D> {
         refused?
     }
 
-    /// Appends what there is room for: so many of them.
+    /// Appends as many records as fit on the disk, and returns their count.
     fn append_frames(&mut self, records: &[Record]) -> Result<usize, DiskError> {
         let begun = self.last;
         let mut written = begun;
@@ -312,8 +312,8 @@ impl<D: Disk> Wal<D> {
         Ok(usize::try_from(written.0 - begun.0).expect("as many as records"))
     }
 
-    /// Continues in a new segment with room for a frame of `frame` bytes. False if the disk has no
-    /// space for one. All records must be on disk.
+    /// Rolls over to a new segment that can hold a frame of `frame` bytes. Returns false if the
+    /// disk has no space for one. All records must be durable.
     fn begin_segment(&mut self, first: Lsn, frame: usize) -> Result<bool, DiskError> {
         self.release_fallback_if_low()?;
         let is_added = self.space.add_segment(&mut self.disk, first, frame)?;
@@ -324,7 +324,8 @@ impl<D: Disk> Wal<D> {
         Ok(is_added)
     }
 
-    /// Writes the gathered records behind `written`. If the disk refuses them, they are taken back.
+    /// Writes the buffered frames and advances `written`. If the disk is full, drops the frames and
+    /// rolls the last LSN back to `written`.
     fn write_records(&mut self, written: &mut Lsn) -> Result<(), DiskError> {
         let bytes = self.frames.len() as u64;
         match self.write_frames() {
@@ -342,9 +343,8 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Whether the disk takes what is written to the current segment. That can be refused although
-    /// the file is there: on file systems that write everything to a new place, or do not store
-    /// zeros.
+    /// Whether the disk accepts writes to the active segment. Even a write to a preallocated file
+    /// can fail for lack of space, on file systems that use copy-on-write or do not store zeros.
     fn is_writable(&mut self) -> Result<bool, DiskError> {
         if !self.space.takes_nothing() {
             return Ok(true);
@@ -357,14 +357,14 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Writes the gathered frames with one call.
+    /// Writes the buffered frames in a single call.
     fn write_frames(&mut self) -> Result<(), DiskError> {
         if !self.frames.is_empty() {
             let name = &self.space.active().name;
             self.disk.write_at(name, self.end as u64, &self.frames)?;
             self.end += self.frames.len();
             self.frames.clear();
-            // One huge record must not hold its size in memory for ever.
+            // Shrink the buffer, so that one huge record does not pin its memory forever.
             self.frames.shrink_to(FRAMES_BYTES_KEPT);
         }
         Ok(())
@@ -380,7 +380,8 @@ impl<D: Disk> Wal<D> {
 
     fn write_attest(&mut self) -> Result<(), DiskError> {
         self.sync_frames()?;
-        // Where there is no room, the next segment will attest by being there.
+        // Skip the attestation if it does not fit. The existence of the next segment will prove
+        // durability.
         if self.attested < self.durable && self.rest() >= ATTEST_BYTES && !self.space.takes_nothing() {
             let salt = self.space.active().salt;
             frame::put_attest(&mut self.frames, salt, self.durable);
@@ -394,7 +395,7 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// The bytes left in the last segment.
+    /// The bytes left in the active segment.
     fn rest(&self) -> usize {
         usize::try_from(self.space.active().bytes).expect("a segment fits into memory") - self.end
     }

@@ -1,4 +1,4 @@
-//! A topic filter: what a subscription asks for.
+//! Topic filters: parsing, validation and matching.
 
 use super::name::{TopicError, TopicName};
 use crate::base::text;
@@ -14,10 +14,10 @@ pub struct TopicFilter {
 }
 
 impl TopicFilter {
-    /// Parses `text`, `$share/NAME/FILTER` included.
+    /// Parses `text`, including the shared subscription form `$share/NAME/FILTER`.
     ///
     /// # Errors
-    /// Says which rule is broken.
+    /// If `text` is not a valid topic filter.
     pub fn parse(text: &ByteString) -> Result<Self, TopicError> {
         if text.len() > usize::from(u16::MAX) {
             return Err(TopicError::TooLong);
@@ -37,8 +37,8 @@ impl TopicFilter {
         Ok(TopicFilter { share: Some(text.slice_ref(name)), filter: text.slice_ref(filter) })
     }
 
-    /// The same filter in memory of its own, for a filter that is kept longer than the packet it
-    /// came in.
+    /// Copies the filter into its own allocation, so that storing it does not keep the packet's
+    /// buffer alive.
     #[must_use]
     pub fn owned(&self) -> Self {
         TopicFilter { share: self.share.as_ref().map(text::own), filter: text::own(&self.filter) }
@@ -64,7 +64,8 @@ impl TopicFilter {
         if topic.is_dollar() && self.filter.starts_with(['+', '#']) {
             return false;
         }
-        // Wildcards are whole levels, so bytes can be compared without cutting anything into levels.
+        // Wildcards occupy whole levels, so matching can compare bytes without splitting into
+        // levels.
         let (mut filter, mut topic) = (self.filter.as_bytes().as_ref(), topic.as_str().as_bytes());
         loop {
             (filter, topic) = match (filter, topic) {
@@ -101,7 +102,7 @@ fn check(filter: &str) -> Result<(), TopicError> {
 }
 
 impl fmt::Display for TopicFilter {
-    /// The text as the client wrote it.
+    /// Formats the filter as the client sent it, including any `$share/NAME/` prefix.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.share {
             Some(share) => write!(f, "$share/{share}/{}", self.filter),

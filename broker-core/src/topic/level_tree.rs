@@ -1,31 +1,31 @@
-//! A tree of topic levels, kept in one vector.
+//! A trie of topic levels, with its nodes stored in one vector.
 //!
-//! Nodes name each other by number, so walks go up and down with a loop where recursion could run
-//! out of stack: a topic may have 65,536 levels. Children are in the order of their names; nothing
-//! that a walk sees depends on the numbers, and so not on the history of insertions either.
+//! Nodes refer to each other by index, so traversals can loop instead of recursing. Recursion could
+//! overflow the stack, because a topic may have 65,536 levels. Children are sorted by name, so
+//! traversal order does not depend on node indices or on insertion order.
 
 use std::collections::BTreeMap;
 
-/// The number of a node in its tree.
+/// The index of a node in its tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TreePlace(u32);
 
-/// The node above the first level.
+/// The root node, whose children are the first topic levels.
 pub(super) const ROOT: TreePlace = TreePlace(0);
 
-/// One level of a path.
+/// A node of the trie, representing one topic level.
 #[derive(Clone, Debug)]
 pub(super) struct TreeNode<T> {
-    /// The next levels. Their names are copies: a slice would keep the whole packet of the
-    /// subscriber in memory.
+    /// The child nodes by level name. Names are copied, because a slice would keep the whole packet
+    /// in memory.
     pub(super) children: BTreeMap<Box<str>, TreePlace>,
-    /// The node of the level before; the root's is the root.
+    /// The parent node. The root is its own parent.
     pub(super) parent: TreePlace,
-    /// What is known of this path.
+    /// The value stored for the path that ends at this node.
     pub(super) content: T,
 }
 
-/// Contents by path.
+/// A trie that maps paths of topic levels to values.
 #[derive(Clone, Debug)]
 pub(super) struct LevelTree<T> {
     nodes: Vec<TreeNode<T>>,
@@ -33,18 +33,18 @@ pub(super) struct LevelTree<T> {
 }
 
 impl<T: Default> LevelTree<T> {
-    /// A root with nothing in it.
+    /// A tree with only an empty root.
     pub(super) fn new() -> Self {
         let root = TreeNode { children: BTreeMap::new(), parent: ROOT, content: T::default() };
         LevelTree { nodes: vec![root], free: Vec::new() }
     }
 
-    /// The node with the number `id`.
+    /// The node at index `id`.
     pub(super) fn node(&self, id: TreePlace) -> &TreeNode<T> {
         &self.nodes[id.0 as usize]
     }
 
-    /// What is known of the node with the number `id`.
+    /// A mutable reference to the value of the node at index `id`.
     pub(super) fn content_mut(&mut self, id: TreePlace) -> &mut T {
         &mut self.nodes[id.0 as usize].content
     }
@@ -58,7 +58,7 @@ impl<T: Default> LevelTree<T> {
         Some(at)
     }
 
-    /// The node at the end of `path`, made if it is not there.
+    /// The node at the end of `path`, creating any missing nodes.
     pub(super) fn make<'p>(&mut self, path: impl Iterator<Item = &'p str>) -> TreePlace {
         let mut at = ROOT;
         for level in path {
@@ -70,8 +70,8 @@ impl<T: Default> LevelTree<T> {
         at
     }
 
-    /// Removes `at` and then each node above it, as long as the node has no children and `is_empty`
-    /// says that nothing is known of it. `names` are the levels of its path from the right.
+    /// Removes `at` and then its ancestors, for as long as the node has no children and its value
+    /// satisfies `is_empty`. `names` are the levels of the path to `at`, in reverse order.
     pub(super) fn prune<'p>(
         &mut self,
         mut at: TreePlace,
@@ -109,7 +109,7 @@ impl<T: Default> LevelTree<T> {
         id
     }
 
-    /// An empty tree keeps no memory of its greatest extent.
+    /// Releases the node vector's capacity if only the root is left.
     fn give_back_if_empty(&mut self) {
         if self.nodes[0].children.is_empty() {
             self.nodes.truncate(1);

@@ -1,4 +1,4 @@
-//! Topic names, topic filters and what matches what.
+//! Topic names, topic filters, and the indexes that match them against each other.
 
 pub mod filter;
 mod level_tree;

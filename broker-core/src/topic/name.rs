@@ -1,4 +1,4 @@
-//! A topic name: where a message is published.
+//! Topic names: parsing and validation.
 
 use crate::base::text;
 use bytestring::ByteString;
@@ -14,7 +14,7 @@ impl TopicName {
     /// Parses `text`.
     ///
     /// # Errors
-    /// Says which rule is broken.
+    /// If `text` is not a valid topic name.
     pub fn parse(text: ByteString) -> Result<Self, TopicError> {
         if text.is_empty() {
             return Err(TopicError::Empty);
@@ -29,38 +29,38 @@ impl TopicName {
         }
     }
 
-    /// The topic name in a text that was parsed as one before: that of a PUBLISH, by the codec.
+    /// Wraps text that is already validated, such as the topic of a decoded PUBLISH.
     ///
     /// # Panics
-    /// In debug builds, if it is not valid.
+    /// In debug builds, if `text` is not a valid topic name.
     pub(crate) fn of_parsed(text: ByteString) -> Self {
         debug_assert!(TopicName::parse(text.clone()).is_ok(), "it was parsed before");
         TopicName(text)
     }
 
-    /// The same name in memory of its own, for a name that is kept longer than the packet it came
-    /// in.
+    /// Copies the name into its own allocation, so that storing it does not keep the packet's
+    /// buffer alive.
     #[must_use]
     pub fn owned(&self) -> Self {
         TopicName(text::own(&self.0))
     }
 
-    /// The topic as text.
+    /// The topic as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The topic's bytes, shared.
+    /// The underlying reference-counted string.
     pub fn text(&self) -> &ByteString {
         &self.0
     }
 
-    /// The topic's bytes, given away.
+    /// Converts into the underlying string.
     pub fn into_text(self) -> ByteString {
         self.0
     }
 
-    /// The levels, from the left; an empty level is a level.
+    /// Iterates over the levels from left to right, including empty levels.
     pub fn levels(&self) -> impl Iterator<Item = &str> {
         self.0.split('/')
     }
@@ -78,22 +78,22 @@ impl fmt::Display for TopicName {
     }
 }
 
-/// Why a text is no topic name or no topic filter.
+/// Why a string is not a valid topic name or topic filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicError {
-    /// It has no character. \[MQTT-4.7.3-1\]
+    /// The string is empty. \[MQTT-4.7.3-1\]
     Empty,
-    /// It has U+0000. \[MQTT-4.7.3-2\]
+    /// The string contains U+0000. \[MQTT-4.7.3-2\]
     Null,
-    /// It is longer than 65,535 bytes. \[MQTT-4.7.3-3\]
+    /// The string is longer than 65,535 bytes. \[MQTT-4.7.3-3\]
     TooLong,
-    /// A topic name has `+` or `#`. \[MQTT-3.3.2-2\]
+    /// A topic name contains `+` or `#`. \[MQTT-3.3.2-2\]
     WildcardInName,
-    /// `+` does not fill a whole level. \[MQTT-4.7.1-2\]
+    /// `+` does not occupy a whole level. \[MQTT-4.7.1-2\]
     PlusNotAlone,
-    /// `#` does not fill the last level. \[MQTT-4.7.1-1\]
+    /// `#` is not the whole last level. \[MQTT-4.7.1-1\]
     HashNotLast,
-    /// `$share/` is followed by an empty name, by one with a wildcard, or by no filter.
+    /// The share name after `$share/` is empty or contains a wildcard, or no filter follows it.
     /// \[MQTT-4.8.2-1, 4.8.2-2\]
     BadShare,
 }

@@ -1,5 +1,5 @@
-//! The former form of [`RetainedTopics`](super::RetainedTopics), for released programs: it takes any
-//! value, also one that cannot be cloned.
+//! The deprecated predecessor of [`RetainedTopics`](super::RetainedTopics), kept for API
+//! compatibility. Unlike its successor, it does not require values to be `Clone`.
 
 #![expect(deprecated, reason = "it is deprecated itself")]
 
@@ -7,10 +7,10 @@ use super::level_tree::{LevelTree, ROOT, TreeNode, TreePlace};
 use super::{TopicFilter, TopicName};
 use std::collections::btree_map;
 
-/// One value for each topic, found by topic name or by filter.
+/// A map from topic names to values that can also be searched by topic filter.
 ///
-/// A search costs what it finds, and what it must look at in between: each level of the filter that
-/// is not a wildcard is one step, whatever the number of topics.
+/// A search visits the matches and the nodes that it must pass to find them. A literal filter level
+/// is a single lookup, regardless of the number of topics.
 #[derive(Clone, Debug)]
 #[deprecated(note = "`RetainedTopics` can be copied while it changes")]
 pub struct RetainedStore<V> {
@@ -19,12 +19,12 @@ pub struct RetainedStore<V> {
 }
 
 impl<V> RetainedStore<V> {
-    /// No topic has a value.
+    /// An empty store.
     pub fn new() -> Self {
         RetainedStore { topics: LevelTree::new(), len: 0 }
     }
 
-    /// Gives `topic` the value `value`. Returns the value that it had.
+    /// Sets the value of `topic`, and returns the previous value.
     pub fn set(&mut self, topic: TopicName, value: V) -> Option<V> {
         let node = self.topics.make(topic.levels());
         let old = self.topics.content_mut(node).replace((topic, value));
@@ -32,7 +32,7 @@ impl<V> RetainedStore<V> {
         old.map(|(_, value)| value)
     }
 
-    /// Takes the value of `topic` away.
+    /// Removes `topic` and returns its value.
     pub fn remove(&mut self, topic: &TopicName) -> Option<V> {
         let node = self.topics.find(topic.levels())?;
         let (_, value) = self.topics.content_mut(node).take()?;
@@ -47,9 +47,9 @@ impl<V> RetainedStore<V> {
         self.topics.node(node).content.as_ref().map(|(_, value)| value)
     }
 
-    /// Calls `visit` for each topic that matches `filter`, in the order of the topics' levels.
-    /// Share names are not looked at: a shared subscription gets no retained messages, which is the
-    /// caller's to know. \[MQTT-4.7.1, 4.7.2-1\]
+    /// Calls `visit` for each topic that matches `filter`, sorted level by level. The share name is
+    /// ignored: the caller must skip shared subscriptions, which get no retained messages.
+    /// \[MQTT-4.7.1, 4.7.2-1\]
     pub fn for_each_match(&self, filter: &TopicFilter, mut visit: impl FnMut(&TopicName, &V)) {
         let mut levels: Vec<&str> = filter.levels().collect();
         let below = levels.pop_if(|last| *last == "#").is_some();
@@ -57,12 +57,12 @@ impl<V> RetainedStore<V> {
             .for_each(|(topic, value)| visit(topic, value));
     }
 
-    /// All topics and their values, in the order of the topics' levels.
+    /// Iterates over all topics and their values, sorted level by level.
     pub fn iter(&self) -> impl Iterator<Item = (&TopicName, &V)> {
         RetainedWalk::new(&self.topics, Search { levels: Vec::new(), below: true, dollar: true })
     }
 
-    /// Whether no topic has a value.
+    /// Whether the store is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -79,13 +79,13 @@ impl<V> Default for RetainedStore<V> {
     }
 }
 
-/// What a walk looks for.
+/// The filter that a traversal matches against.
 struct Search<'f> {
-    /// The levels of the filter without a `#` at its end.
+    /// The levels of the filter, without a trailing `#`.
     levels: Vec<&'f str>,
-    /// Whether all topics below are wanted too.
+    /// Whether the filter ends in `#`, so that all descendant topics match too.
     below: bool,
-    /// Whether a wildcard in the first level stands for `$...`. \[MQTT-4.7.2-1\]
+    /// Whether a wildcard in the first level matches topics that start with `$`. \[MQTT-4.7.2-1\]
     dollar: bool,
 }
 
@@ -104,7 +104,7 @@ impl Search<'_> {
     }
 }
 
-/// The children of one node that are still to be walked.
+/// The children of one node that are still to be visited.
 enum LevelBranches<'s> {
     One(Option<TreePlace>),
     All(btree_map::Iter<'s, Box<str>, TreePlace>),
@@ -121,7 +121,7 @@ impl LevelBranches<'_> {
     }
 }
 
-/// A walk through the topics that are wanted. Its stack holds one entry for each level of the
+/// A depth-first iterator over the matching topics. Its stack holds one entry per level of the
 /// current topic.
 struct RetainedWalk<'s, 'f, V> {
     topics: &'s LevelTree<Option<(TopicName, V)>>,

@@ -1,26 +1,25 @@
-//! The last message of each topic: topic -> value, asked by filter whenever somebody subscribes.
+//! The index of retained messages: a map from topic to value, searched by filter on each subscribe.
 
 use super::{TopicFilter, TopicName};
 use crate::base::shared_map::{SharedMap, Walk};
 use serde::Serialize;
 use std::cmp::Ordering;
 
-/// One value for each topic, found by topic name or by filter.
+/// A map from topic names to values that can also be searched by topic filter.
 ///
-/// Topics are in the order of their levels, so those below a level are neighbours. A search costs
-/// what it finds, and one step for each stretch of topics between, whatever their number.
+/// Topics are sorted level by level, so each subtree is a contiguous range. A search costs one step
+/// per match, plus one seek for each run of non-matching topics, however long the run is.
 #[derive(Clone, Debug)]
 pub struct RetainedTopics<V> {
     topics: SharedMap<ByLevels, V>,
 }
 
-/// A topic in the order of its levels: a topic comes before those below it, and those come before
-/// any other.
+/// A topic name that sorts level by level: each topic is directly followed by its descendants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct ByLevels(TopicName);
 
 impl<V> RetainedTopics<V> {
-    /// No topic has a value.
+    /// An empty map.
     pub fn new() -> Self {
         RetainedTopics { topics: SharedMap::new() }
     }
@@ -30,9 +29,9 @@ impl<V> RetainedTopics<V> {
         self.topics.find(|other| by_levels(other.0.as_str(), topic.as_str()))
     }
 
-    /// Calls `visit` for each topic that matches `filter`, in the order of the topics' levels.
-    /// Share names are not looked at: a shared subscription gets no retained messages, which is the
-    /// caller's to know. \[MQTT-4.7.1, 4.7.2-1\]
+    /// Calls `visit` for each topic that matches `filter`, sorted level by level. The share name is
+    /// ignored: the caller must skip shared subscriptions, which get no retained messages.
+    /// \[MQTT-4.7.1, 4.7.2-1\]
     pub fn for_each_match(&self, filter: &TopicFilter, mut visit: impl FnMut(&TopicName, &V)) {
         let mut levels: Vec<&str> = filter.levels().collect();
         let below = levels.pop_if(|last| *last == "#").is_some();
@@ -52,12 +51,12 @@ impl<V> RetainedTopics<V> {
         }
     }
 
-    /// All topics and their values, in the order of the topics' levels.
+    /// Iterates over all topics and their values, sorted level by level.
     pub fn iter(&self) -> impl Iterator<Item = (&TopicName, &V)> {
         self.topics.iter().map(|(topic, value)| (&topic.0, value))
     }
 
-    /// Whether no topic has a value.
+    /// Whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.topics.is_empty()
     }
@@ -67,19 +66,19 @@ impl<V> RetainedTopics<V> {
         self.topics.len()
     }
 
-    /// A walk through all topics as they are now.
+    /// A cursor over a point-in-time view of all topics.
     pub(crate) fn walk(&self) -> Walk<ByLevels, V> {
         self.topics.walk()
     }
 }
 
 impl<V: Clone> RetainedTopics<V> {
-    /// Gives `topic` the value `value`. Returns the value that it had.
+    /// Sets the value of `topic`, and returns the previous value.
     pub fn set(&mut self, topic: TopicName, value: V) -> Option<V> {
         self.topics.insert(ByLevels(topic), value)
     }
 
-    /// Takes the value of `topic` away.
+    /// Removes `topic` and returns its value.
     pub fn remove(&mut self, topic: &TopicName) -> Option<V> {
         self.topics.remove(&ByLevels(topic.clone()))
     }
@@ -103,7 +102,7 @@ impl PartialOrd for ByLevels {
     }
 }
 
-/// The order of two topics: that of their bytes, but `/` comes before every other one.
+/// Compares two topics bytewise, except that `/` sorts before every other byte.
 fn by_levels(left: &str, right: &str) -> Ordering {
     let (left, right) = (left.as_bytes(), right.as_bytes());
     let eights = left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0);
@@ -117,43 +116,45 @@ fn by_levels(left: &str, right: &str) -> Ordering {
     }
 }
 
-/// What a walk looks for.
+/// The filter that a search matches against.
 struct Search<'f> {
-    /// The levels of the filter without a `#` at its end.
+    /// The levels of the filter, without a trailing `#`.
     levels: Vec<&'f str>,
-    /// Whether all topics below are wanted too.
+    /// Whether the filter ends in `#`, so that all descendant topics match too.
     below: bool,
 }
 
-/// What a search does with a topic.
+/// The result of testing one topic during a search.
 enum Judged<'s> {
-    /// It matches.
+    /// The topic matches.
     Match,
-    /// Neither it nor any later one matches.
+    /// Neither this topic nor any later one matches, so the search ends.
     None,
-    /// It does not match, and no later one before the topic that these two make together.
+    /// The topic does not match. Seek to the concatenation of the two strings; no earlier topic
+    /// matches.
     GoOnAt(&'s str, &'s str),
 }
 
-/// Behind a topic: what comes after everything below it. No topic has U+0000, and `/` comes first.
+/// Appended to a topic, this gives a key just past all its descendants, because `/` sorts first and
+/// topics cannot contain U+0000.
 const BEHIND_ALL_BELOW: &str = "\u{1}";
 
 impl Search<'_> {
-    /// Before all topics that match.
+    /// A lower bound on the matching topics: the filter's levels before the first wildcard.
     fn beginning(&self) -> String {
         self.levels.iter().take_while(|level| **level != "+").copied().collect::<Vec<_>>().join("/")
     }
 
     fn judge<'s>(&'s self, topic: &'s str) -> Judged<'s> {
-        // Where the next level begins, and where the last one ended for which there may be others.
+        // `at` is the start of the next level. `other` is the end of the last level matched by `+`.
         let (mut at, mut other) = (0, None);
-        // A wildcard in the first level does not stand for `$...`. [MQTT-4.7.2-1]
+        // A wildcard in the first level does not match `$...`. [MQTT-4.7.2-1]
         if topic.starts_with('$') && self.levels.first().is_none_or(|first| *first == "+") {
             return Judged::GoOnAt(&topic[..end_of_level(topic, 0)], BEHIND_ALL_BELOW);
         }
         for wanted in &self.levels {
             if at > topic.len() {
-                // What matches is below it, and those come next.
+                // The topic has too few levels. Its descendants may match, and they sort next.
                 return Judged::GoOnAt(topic, "/");
             }
             let end = end_of_level(topic, at);
@@ -171,20 +172,20 @@ impl Search<'_> {
         if at > topic.len() || self.below {
             Judged::Match
         } else {
-            // It has more levels, and so have all others below.
+            // The topic has too many levels, as do all other descendants of the matched prefix.
             Judged::GoOnAt(&topic[..at - 1], BEHIND_ALL_BELOW)
         }
     }
 }
 
 impl<'s> Judged<'s> {
-    /// Goes on behind all that is below the level that ends at `end`.
+    /// Skips all descendants of the prefix `topic[..end]`. Ends the search if `end` is `None`.
     fn behind(topic: &'s str, end: Option<usize>) -> Self {
         end.map_or(Judged::None, |end| Judged::GoOnAt(&topic[..end], BEHIND_ALL_BELOW))
     }
 }
 
-/// Where the level ends that begins at `at`.
+/// The end offset of the level that starts at offset `at`.
 fn end_of_level(topic: &str, at: usize) -> usize {
     let rest = &topic.as_bytes()[at..];
     at + rest.iter().position(|byte| *byte == b'/').unwrap_or(rest.len())

@@ -1,19 +1,20 @@
-//! Who subscribes to a topic: filters -> subscribers, asked once for each message.
+//! The subscription index: maps topic filters to subscribers, and is queried once per message.
 //!
-//! Filters without a wildcard are in one sorted map, the others in a tree of levels, because most
-//! subscriptions are exact: among 100,000 of them the map finds a topic in 0.09 (warm) to 1.0
-//! microseconds (cold), a tree of levels alone in 0.18 to 1.4. A hash table would halve that, but a
-//! fixed hash lets clients choose filters that collide, and a keyed one needs a seed; beside one
-//! system call of 65 microseconds neither is worth it. A match allocates nothing.
+//! Most filters have no wildcard, so those are kept in a sorted map and only the others in a trie.
+//! With 100,000 exact filters, a map lookup takes 0.09 (warm) to 1.0 (cold) microseconds, and a
+//! trie lookup 0.18 to 1.4. A hash table would halve that, but a fixed hash lets clients choose
+//! colliding filters, and a keyed hash needs a seed. The gain is negligible next to a system call
+//! of 65 microseconds. Matching does not allocate.
 
 use super::level_tree::{LevelTree, ROOT, TreePlace};
 use super::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
 use std::mem;
 
-/// Subscribers by topic filter; `K` names a subscriber, `V` is what the subscription asks for.
+/// Subscribers by topic filter. `K` identifies a subscriber, and `V` holds its subscription
+/// options.
 ///
-/// Share names are not looked at: the caller keeps shared subscriptions apart, keyed by group.
+/// Share names are ignored: the caller tracks shared subscriptions separately, keyed by group.
 #[derive(Clone, Debug)]
 pub struct SubscriptionTrie<K, V> {
     exact: BTreeMap<Box<str>, Subscribers<K, V>>,
@@ -21,25 +22,25 @@ pub struct SubscriptionTrie<K, V> {
     len: usize,
 }
 
-/// The subscriptions whose filter ends at a node of the tree. `+` is a node like any other: no
-/// topic name has it.
+/// The subscriptions whose filter ends at a trie node. `+` is stored as an ordinary level, which is
+/// unambiguous because topic names cannot contain it.
 #[derive(Clone, Debug)]
 struct Ending<K, V> {
-    /// Filters that end in this level.
+    /// Subscribers whose filter ends at this level.
     here: Subscribers<K, V>,
-    /// Filters that go on with `/#` (at the root: the filter `#`), so that `a/#` is found at `a`.
-    /// \[MQTT-4.7.1-2\]
+    /// Subscribers whose filter continues with `/#` (at the root: the filter `#`). They are stored
+    /// here because `a/#` also matches `a`. \[MQTT-4.7.1-2\]
     below: Subscribers<K, V>,
 }
 
 impl<K: Ord, V> SubscriptionTrie<K, V> {
-    /// Nobody subscribes to anything.
+    /// An empty index.
     pub fn new() -> Self {
         SubscriptionTrie { exact: BTreeMap::new(), wild: LevelTree::new(), len: 0 }
     }
 
-    /// Subscribes `subscriber` to `filter`. Returns what it asked for before, if it had the same
-    /// filter.
+    /// Subscribes `subscriber` to `filter`. Returns the previous options if the subscription
+    /// already existed.
     pub fn insert(&mut self, filter: &TopicFilter, subscriber: K, options: V) -> Option<V> {
         let path = Path::of(filter);
         let subscribers = if path.is_exact() {
@@ -53,7 +54,7 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
         old
     }
 
-    /// Ends the subscription of `subscriber` to `filter`. Returns what it asked for.
+    /// Removes the subscription of `subscriber` to `filter`, and returns its options.
     pub fn remove(&mut self, filter: &TopicFilter, subscriber: &K) -> Option<V> {
         let path = Path::of(filter);
         let old = if path.is_exact() {
@@ -73,7 +74,7 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
         Some(old)
     }
 
-    /// What `subscriber` asked for with `filter`.
+    /// The options of the subscription of `subscriber` to `filter`.
     pub fn get(&self, filter: &TopicFilter, subscriber: &K) -> Option<&V> {
         let path = Path::of(filter);
         if path.is_exact() {
@@ -83,10 +84,9 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
         if path.hash { ending.below.get(subscriber) } else { ending.here.get(subscriber) }
     }
 
-    /// Calls `visit` for each subscription that matches `topic`: once for each *filter*, so more
-    /// than once for a subscriber whose filters overlap. The order depends only on what is
-    /// subscribed: filter by filter, and the subscribers of a filter in the order of `K`.
-    /// \[MQTT-4.7.1, 4.7.2-1\]
+    /// Calls `visit` for each subscription that matches `topic`, so a subscriber with overlapping
+    /// filters is visited more than once. The order depends only on the current subscriptions:
+    /// filter by filter, and within a filter sorted by `K`. \[MQTT-4.7.1, 4.7.2-1\]
     pub fn for_each_match(&self, topic: &TopicName, mut visit: impl FnMut(&K, &V)) {
         if let Some(subscribers) = self.exact.get(topic.as_str()) {
             subscribers.for_each(&mut visit);
@@ -101,7 +101,7 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
             if walk.down_literal() || walk.down_plus() {
                 continue;
             }
-            // Back to the nearest node whose '+' is still to be tried.
+            // Backtrack to the nearest ancestor whose '+' child has not been tried.
             loop {
                 match walk.up() {
                     None => return,
@@ -112,7 +112,7 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
         }
     }
 
-    /// Whether nobody subscribes to anything.
+    /// Whether there are no subscriptions.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -125,7 +125,8 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
 
 impl<K: Ord, V> SubscriptionTrie<K, V> {
     fn exact_or_new(&mut self, filter: &str) -> &mut Subscribers<K, V> {
-        // Two searches instead of one, so that only a new filter is copied.
+        // Look up twice instead of using `entry`, so that the key is allocated only for a new
+        // filter.
         if !self.exact.contains_key(filter) {
             self.exact.insert(filter.into(), Subscribers::default());
         }
@@ -139,10 +140,10 @@ impl<K: Ord, V> Default for SubscriptionTrie<K, V> {
     }
 }
 
-/// A filter as a way through the tree.
+/// A topic filter as a path through the trie.
 #[derive(Clone, Copy)]
 struct Path<'f> {
-    /// The filter without a `/#` at its end; `None` for the filter `#`.
+    /// The filter without a trailing `/#`; `None` for the filter `#`.
     text: Option<&'f str>,
     /// Whether the filter ends in `#`.
     hash: bool,
@@ -158,7 +159,7 @@ impl<'f> Path<'f> {
     }
 
     fn is_exact(self) -> bool {
-        // In a valid filter '+' stands for nothing but a whole level.
+        // In a valid filter, any '+' is a wildcard level.
         !self.hash && self.text.is_some_and(|text| !text.contains('+'))
     }
 
@@ -187,18 +188,18 @@ impl<K, V> Default for Ending<K, V> {
     }
 }
 
-/// A walk through the nodes that match a topic: at each node the literal level first, then `+`.
+/// A depth-first traversal of the nodes that match a topic. Tries the literal child first, then
+/// `+`.
 struct Walk<'t, K, V> {
     tree: &'t LevelTree<Ending<K, V>>,
     topic: &'t TopicName,
     at: TreePlace,
-    /// Where in the topic the next level starts; one past its end if there is none. The walk back
-    /// up finds the start of a level by searching the topic, so that no stack of positions is
-    /// needed.
+    /// The offset of the next level in the topic; one past the topic's length if there is none.
+    /// Backtracking rescans the topic for the previous level, so no stack of offsets is needed.
     next: usize,
 }
 
-/// How the walk came to a node.
+/// The kind of edge by which the traversal reached a node.
 enum Branch {
     Literal,
     Plus,
@@ -230,7 +231,7 @@ impl<'t, K: Ord, V> Walk<'t, K, V> {
         true
     }
 
-    /// Goes to the parent, and says by which branch it had come from there; `None` at the root.
+    /// Moves to the parent, and returns the kind of edge that it ascended; `None` at the root.
     fn up(&mut self) -> Option<Branch> {
         if self.at == ROOT {
             return None;
@@ -246,7 +247,7 @@ impl<'t, K: Ord, V> Walk<'t, K, V> {
 
     fn level(&self) -> Option<&'t str> {
         let rest = self.topic.as_str().get(self.next..)?;
-        // '/' is one byte and no part of another character.
+        // A byte search is safe: in UTF-8, '/' never occurs inside another character.
         let end = rest.bytes().position(|byte| byte == b'/');
         Some(end.map_or(rest, |end| &rest[..end]))
     }
@@ -257,7 +258,8 @@ impl<'t, K: Ord, V> Walk<'t, K, V> {
     }
 }
 
-/// The subscribers of one filter. Most filters have one, and a map of one takes the room of eleven.
+/// The subscribers of one filter. A single subscriber, the common case, is stored inline, because a
+/// `BTreeMap` node allocates space for eleven entries.
 #[derive(Clone, Debug)]
 enum Subscribers<K, V> {
     Few(Option<(K, V)>),

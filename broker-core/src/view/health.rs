@@ -6,12 +6,12 @@
 //!                          │ View::health
 //!                          ▼
 //!                 Health of one node ──► /ready, metrics, alerts
-//!                          │ Health::merge, over all nodes that answer
+//!                          │ Health::merge, over all nodes that respond
 //!                          ▼
 //!                Health of the cluster ──► members, top, dashboard
 //! ```
-//! A [`Health`] holds observations. Every judgement (readiness, quorums, failure tolerance) is a
-//! method of it, so consumers only format.
+//! A [`Health`] holds observations. All derived results (readiness, quorums, failure tolerance) are
+//! its methods, so consumers only need to format them.
 
 mod group;
 mod merge;
@@ -35,9 +35,9 @@ use std::fmt;
 #[serde(default)]
 #[non_exhaustive]
 pub struct Health {
-    /// The observer.
+    /// The observer: the node that produced this report.
     pub node: NodeId,
-    /// The members. Lacks the observer before it has joined and after it has left.
+    /// The cluster members. Excludes the observer before it has joined and after it has left.
     pub members: BTreeSet<NodeId>,
     /// The observer, and the members with which it has a working link.
     pub reachable: BTreeSet<NodeId>,
@@ -45,27 +45,28 @@ pub struct Health {
     pub missing_links: BTreeSet<(NodeId, NodeId)>,
     /// The Raft groups: all shards, then the meta group. Empty in architectures without quorums.
     pub groups: Vec<GroupHealth>,
-    /// Problems that keep a node from serving: of the observer, and of peers that it refuses.
+    /// Problems that keep a node from serving: the observer's own, and those of peers that it
+    /// rejects.
     pub problems: Vec<Problem>,
-    /// Why the observer refuses new clients on purpose, for example because it is drained.
+    /// Why the observer deliberately refuses new clients, for example because it is drained.
     pub closed: Option<String>,
-    /// The messages that the observer has dropped at full queues.
+    /// The messages that the observer has dropped because a queue was full.
     pub queue_drops: QueueDrops,
 }
 
-/// How many nodes may fail, whichever they are, while every Raft group keeps its quorum.
+/// The number of arbitrary node failures that leave every Raft group with a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Tolerance {
-    /// While all voters work.
+    /// The failures tolerated when all voters are healthy.
     pub configured: usize,
-    /// In addition to the nodes that have already failed.
+    /// The further failures tolerated now, in addition to the nodes that have already failed.
     pub now: usize,
 }
 
 impl Health {
-    /// The health of a node that holds all its data itself. `peers` says for each other member
-    /// whether it is linked.
+    /// The health of a node without Raft replication. `peers` lists each other member and whether
+    /// it is connected.
     pub fn unreplicated(node: NodeId, peers: impl IntoIterator<Item = (NodeId, bool)>) -> Self {
         let mut health =
             Health { node, members: [node].into(), reachable: [node].into(), ..Health::default() };
@@ -76,7 +77,7 @@ impl Health {
         health
     }
 
-    /// The health that follows from the links of `node` alone, for members of versions that report
+    /// Derives the health from the peer links of `node` alone, for members whose version reports
     /// nothing else. Groups with a quorum are [`GroupState::Unknown`].
     pub fn from_links(node: NodeId, directory: &Directory, is_linked: impl Fn(NodeId) -> bool) -> Self {
         let peers = directory.members().keys().map(|peer| (*peer, is_linked(*peer)));
@@ -110,7 +111,7 @@ impl Health {
         self.members.contains(&self.node)
     }
 
-    /// Whether the architecture replicates by quorums.
+    /// Whether the architecture uses quorum replication.
     pub fn has_quorums(&self) -> bool {
         !self.groups.is_empty()
     }
@@ -135,7 +136,7 @@ impl Health {
         self.groups.iter().filter(|group| group.group != META)
     }
 
-    /// The Raft group that decides changes of the membership.
+    /// The Raft group that manages the cluster membership.
     pub fn meta(&self) -> Option<&GroupHealth> {
         self.groups.iter().find(|group| group.group == META)
     }
@@ -150,8 +151,8 @@ impl Health {
         self.shards().filter(|shard| shard.state == GroupState::NoQuorum).count()
     }
 
-    /// The failure tolerance of the weakest group, the meta group included. A voter with a problem
-    /// counts as failed. `None` without quorums, and while the voters are not known.
+    /// The failure tolerance of the weakest group, including the meta group. A voter with a problem
+    /// counts as failed. `None` without quorum replication, or while the voters are unknown.
     pub fn tolerance(&self) -> Option<Tolerance> {
         if self.groups.iter().any(|group| group.voters.is_empty()) {
             return None;

@@ -1,25 +1,25 @@
-//! How long something took, as a histogram with fixed bounds.
+//! A latency histogram with fixed buckets.
 
 use crate::base::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The upper bounds of all classes but the last, in microseconds.
+/// The inclusive upper bounds of all buckets except the last, in microseconds.
 pub const LATENCY_BOUNDS_US: [u64; 16] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000, 5_000_000, 10_000_000,
 ];
 
-/// How often something took how long. Counts only grow.
+/// A latency histogram. Its counts are never reset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Latency {
-    /// How many fall into each class; the last has no upper bound.
+    /// The number of samples in each bucket. The last bucket has no upper bound.
     pub counts: [u64; LATENCY_BOUNDS_US.len() + 1],
-    /// The sum of all, in microseconds.
+    /// The sum of all samples, in microseconds.
     pub sum_us: u64,
 }
 
 impl Latency {
-    /// Counts one more.
+    /// Records one sample.
     pub fn add(&mut self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.counts[LATENCY_BOUNDS_US.partition_point(|bound| *bound < us)] += 1;

@@ -1,20 +1,20 @@
-//! What passes between a node and some of its clients.
+//! Packet tracing between a node and selected clients.
 
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use serde::Serialize;
 
-/// Which packets to show.
+/// Selects the packets to trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TraceOf {
     /// All packets of the client with this identifier, except CONNECT and CONNACK.
     Client(ByteString),
-    /// Messages with a matching topic, of all clients.
+    /// Messages with a matching topic, from or to any client.
     Topic(TopicFilter),
 }
 
 impl TraceOf {
-    /// Whether this is a packet to show.
+    /// Whether a packet of `client` with this `topic` is selected.
     pub fn includes(&self, client: &str, topic: Option<&TopicName>) -> bool {
         match self {
             TraceOf::Client(wanted) => **wanted == *client,
@@ -23,7 +23,7 @@ impl TraceOf {
     }
 }
 
-/// Which way a packet went.
+/// The direction of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Direction {
@@ -33,22 +33,22 @@ pub enum Direction {
     Out,
 }
 
-/// A packet that was shown.
+/// A traced packet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TracedPacket {
-    /// The client.
+    /// The client identifier.
     pub client: ByteString,
-    /// Which way.
+    /// Whether the packet was received or sent.
     pub direction: Direction,
-    /// The packet's name.
+    /// The name of the packet type.
     pub packet: &'static str,
     /// The packet identifier, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<u16>,
-    /// The reason code of an answer.
+    /// The reason code, if the packet has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<u8>,
-    /// What a PUBLISH carries.
+    /// The message, if the packet is a PUBLISH.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     pub message: Option<TracedMessage>,
 }
@@ -56,26 +56,26 @@ pub struct TracedPacket {
 /// The message of a PUBLISH.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TracedMessage {
-    /// Its topic.
+    /// The topic name.
     #[serde(serialize_with = "as_text")]
     pub topic: TopicName,
-    /// 0 to 2.
+    /// The QoS, 0 to 2.
     pub qos: u8,
-    /// RETAIN.
+    /// The RETAIN flag.
     pub retain: bool,
-    /// The length of its payload.
+    /// The payload length in bytes.
     pub bytes: u64,
-    /// How the payload begins, if it is text.
+    /// A preview of the payload, if it is UTF-8 text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
 }
 
-/// What was traced since the last question.
+/// The packets traced since the last poll.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Traced {
-    /// The packets, in their order.
+    /// The packets, oldest first.
     pub packets: Vec<TracedPacket>,
-    /// How many more there were.
+    /// The number of further matching packets that were omitted.
     pub left_out: u64,
 }
 

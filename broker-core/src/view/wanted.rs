@@ -1,52 +1,52 @@
-//! Which of many things to show, and the things found.
+//! List queries of the admin API (search, sort order, limit) and their results.
 
 use serde::Serialize;
 use std::cmp::Ordering;
 
-/// By what clients are ordered. Numbers begin with the largest.
+/// The sort key of a client list. Numeric keys sort in descending order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientOrder {
     /// By client identifier.
     #[default]
     Name,
-    /// By the time that they have been connected.
+    /// By connection duration.
     Connected,
-    /// By subscriptions.
+    /// By number of subscriptions.
     Subscriptions,
-    /// By messages from them.
+    /// By messages received from the client.
     MessagesReceived,
-    /// By messages to them.
+    /// By messages sent to the client.
     MessagesSent,
-    /// By bytes from them.
+    /// By bytes received from the client.
     BytesReceived,
-    /// By bytes to them.
+    /// By bytes sent to the client.
     BytesSent,
-    /// By bytes that wait for them.
+    /// By bytes buffered for the client.
     BytesWaiting,
 }
 
-/// What to look for.
+/// A list query: a search term and a result limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// A text that must be in a name, whatever its case. Empty: everything.
+    /// A substring to search for in names, ignoring case. An empty string matches everything.
     pub search: String,
-    /// At most so many.
+    /// The maximum number of results.
     pub limit: usize,
 }
 
 impl Wanted {
-    /// Whether one of these names is looked for.
+    /// Whether any of `names` matches the search term.
     pub fn includes<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> bool {
         self.search.is_empty() || names.into_iter().any(|name| contains(name, &self.search))
     }
 }
 
-/// The first of all that were looked for.
+/// The result of a list query: the first matches and the total count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Found<T> {
-    /// How many there are.
+    /// The total number of matches.
     pub total: u64,
-    /// The first of them.
+    /// The first matches in sort order, up to the limit.
     pub first: Vec<T>,
 }
 
@@ -57,7 +57,8 @@ impl<T> Default for Found<T> {
 }
 
 impl<T> Found<T> {
-    /// The first `limit` of `all`, in this order. It takes no more memory than twice that.
+    /// Selects the first `limit` items (at least one) of `all`, sorted by `order`. Buffers at most
+    /// twice that many items.
     pub fn first_of(
         all: impl IntoIterator<Item = T>,
         limit: usize,
@@ -78,7 +79,7 @@ impl<T> Found<T> {
         Found { total, first }
     }
 
-    /// The same with something else in the place of each.
+    /// Maps each item, keeping the total.
     pub fn map<U>(self, change: impl FnMut(T) -> U) -> Found<U> {
         Found { total: self.total, first: self.first.into_iter().map(change).collect() }
     }

@@ -1,4 +1,5 @@
-//! A gateway that cannot be told of a takeover serves the old connection only until its lease ends.
+//! A gateway that cannot be notified of a session takeover serves the old connection only until its
+//! lease expires.
 
 use crate::nodes::SHARDS;
 use crate::{STEADY, TICK, elected};
@@ -6,7 +7,8 @@ use broker_core::cluster::Placement;
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
 
-/// The bound of invariant 17.
+/// The maximum time from a takeover until the old connection is fenced (invariant 17 in
+/// `docs/invariants.md`).
 const BOUND: Duration = Duration::from_millis(10_500);
 
 #[test]

@@ -1,4 +1,5 @@
-//! Leadership moves to where it should be, and away from who stops.
+//! Tests of leadership transfer: to each group's preferred leader, and away from a node that shuts
+//! down.
 
 mod fencing;
 #[path = "../support/nodes.rs"]
@@ -15,7 +16,7 @@ const TICK: Duration = Duration::from_millis(100);
 const STEADY: Duration = Duration::from_secs(10);
 const SEEDS: u64 = 8;
 
-/// Nodes of which one leads something that another one should lead, just elected.
+/// A three-node cluster just after its first elections, before any transfer to a preferred leader.
 fn elected(seed: u64) -> Nodes {
     let mut nodes = Nodes::new(3, 100 * seed);
     nodes.pass(Duration::from_secs(3));
@@ -65,7 +66,7 @@ fn a_link_counts_from_its_beginning() {
 fn who_was_asked_in_vain_is_asked_again_after_as_long() {
     let mut nodes = elected(2);
     let (shard, leader, to) = misled(&nodes);
-    // From now on it declines.
+    // A node that is shutting down declines leadership transfers.
     nodes.input(to, Input::Shutdown);
     nodes.settle();
     nodes.pass(STEADY + Duration::from_secs(25));
@@ -104,7 +105,8 @@ fn heartbeats_are_answered_with_the_next_frame_and_keep_their_leaders() {
     assert!(nodes.prompt > before, "entries are answered at once");
 }
 
-/// A shard, who leads it, and who should.
+/// Finds a shard that is not led by its preferred leader. Returns the shard, its leader and its
+/// preferred leader.
 fn misled(nodes: &Nodes) -> (ShardId, NodeId, NodeId) {
     let (leaders, preferred) = (nodes.leaders(), nodes.preferred());
     let shards = (0..SHARDS).map(ShardId).map(|shard| (shard, leaders[&shard], preferred[&shard]));
@@ -124,7 +126,7 @@ fn what_is_asked_during_a_hand_over_that_comes_to_nothing_is_done_right_after_it
     nodes.pass(STEADY + Duration::from_secs(3));
     let asked = nodes.asked_since(Instant::ZERO);
     let asked = asked.iter().find(|said| said.shard == shard).expect("it is handed over");
-    // The same again, but it is not heard.
+    // Repeat the run, but drop the leader's frames to the transfer target.
     let (mut nodes, shard, leader, to, gateway) = connected();
     let before = asked.at.saturating_since(nodes.now).saturating_sub(TICK);
     nodes.pass(before);
@@ -152,7 +154,8 @@ fn who_stops_is_not_missed() {
         nodes.settle();
         assert_eq!(nodes.now, now, "no time was needed");
         if !nodes.may_stop(stops.0) {
-            // Who had not answered in this second counts as lagging until it is heard.
+            // A follower that has not responded in the current second counts as lagging until it
+            // responds.
             nodes.pass(Duration::from_millis(300));
         }
         assert!(nodes.may_stop(stops.0), "seed {seed}: {:?}", nodes.asked_since(now));

@@ -1,11 +1,11 @@
-//! A message that passes is answered in the name of the present leader, and of no other one.
+//! An unlogged publish is acknowledged only on behalf of the shard's current leader and term.
 
 use crate::elected;
 use broker_core::face::Input;
 use broker_core::ids::{NodeId, ShardId};
 use bytes::Bytes;
 
-/// The kinds of the frames `Passed` and `NotVouched`.
+/// The type bytes of the `Passed` and `NotVouched` frames.
 const PASSED: u8 = 0x23;
 const NOT_VOUCHED: u8 = 0x29;
 
@@ -43,7 +43,8 @@ fn the_node_of_a_publisher_believes_only_the_leader_that_it_follows() {
         let own = if leader == NodeId(1) { 2 } else { 1 };
         let gateway = NodeId(own.into());
         nodes.connect(gateway);
-        // The first publish is an entry. The second one is to pass, and stays on its way.
+        // The first publish goes through the Raft log. The second is unlogged, and its frame is
+        // never delivered.
         nodes.publish(gateway, shard);
         nodes.settle();
         nodes.publish(gateway, shard);

@@ -1,4 +1,4 @@
-//! What comes late, from a connection or a gateway that others have taken the place of.
+//! Fencing of late requests from superseded connections and gateways.
 
 use crate::shard::{apply, ask, attach, gateway, publish, retained, session, tell, topic_shard};
 use broker_core::ids::{Position, ShardId};
@@ -11,8 +11,8 @@ use bytestring::ByteString;
 #[test]
 fn an_older_copy_of_a_retained_message_does_not_come_after_what_replaced_it() {
     let (mut machine, old, new) = (topic_shard(), gateway(1, 1, 0), gateway(2, 1, 0));
-    // The copy by the old gateway is still on its way when the client sends it again, and then
-    // something newer.
+    // The request through the old gateway is still in flight while the client retransmits the
+    // message and then publishes a newer one.
     for payload in ["first", "second"] {
         assert_eq!(ask(&mut machine, new, publish(2, None, payload)), Verdict::Accepted { matched: false });
     }

@@ -1,4 +1,5 @@
-//! What a shard of several holds at most, and what it tells the others.
+//! The limits of a shard in a multi-shard cluster, and the operations that it sends to other
+//! shards.
 
 use crate::shard::{apply, ask, attach, gateway, publish, session, topic_shard};
 use broker_core::cluster::Placement;
@@ -62,8 +63,8 @@ fn a_message_leaves_a_trace_if_it_is_kept_for_somebody() {
     assert!(!wants("+", QoS::AtMostOnce) && !wants("u", QoS::AtLeastOnce));
 }
 
-/// A publish changes the number and the bytes of what waits for somebody, as `backlog` tells them,
-/// only within the limits.
+/// Asserts that publishes grow a queue only within its limits. `backlog` returns the queue's
+/// message count and bytes.
 fn has_limits(machine: &mut Machine, backlog: impl Fn(&Machine) -> (u64, u64)) {
     let gateway = gateway(1, 1, 0);
     let mut backlog_after = |limits: Limits| {

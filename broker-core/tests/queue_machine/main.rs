@@ -1,4 +1,5 @@
-//! The queue machine under random entries: alone, and as the shards of a little cluster.
+//! Tests of the shard state machine with random entries: as a single shard, and in a small model
+//! cluster.
 
 mod cluster;
 mod fencing;

@@ -1,4 +1,4 @@
-//! One shard of several, that is told what gateways and other shards may say.
+//! Helpers that apply requests from gateways and other shards to one shard of a cluster.
 
 use broker_core::cluster::Placement;
 use broker_core::codec::packet::{PublishProperties, QoS};
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use std::rc::Rc;
 
-/// A shard of four that holds topics of sessions of another one.
+/// Shard 1 of four. It holds topics used by sessions whose home is another shard.
 pub(crate) fn topic_shard() -> Machine {
     Machine::new(ShardId(1), Placement::new(4))
 }

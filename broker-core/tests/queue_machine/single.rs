@@ -1,5 +1,5 @@
-//! One machine: the same entries give the same bytes, a snapshot changes nothing, and all parts of
-//! the state agree with each other after every entry.
+//! Property test of a single shard: the same entries produce the same snapshot, restoring a
+//! snapshot does not change behavior, and the state is consistent after every entry.
 
 use broker_core::codec::packet::{PublishProperties, QoS, RetainHandling, SubscriptionOptions};
 use broker_core::face::Durability;
@@ -23,7 +23,7 @@ const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
 const TOPICS: [&str; 4] = ["t", "t/1", "u", "$s"];
 const FILTERS: [&str; 7] = ["t", "t/#", "#", "+/1", "$share/g/t/#", "$share/h/#", "$share/g/u"];
 
-/// What happens next; numbers are made to fit what exists when it happens.
+/// A random action. Its numbers are resolved against the shard's state when it runs.
 #[derive(Clone, Debug)]
 enum Act {
     Attach {
@@ -156,7 +156,8 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// Acts, how many milliseconds after the one before, and whether they come by an older connection.
+/// Generates the actions and the step at which to snapshot. Each action has a delay in
+/// milliseconds, and a flag for whether it comes from a stale connection.
 fn run() -> impl Strategy<Value = (Vec<(Act, u64, bool)>, usize)> {
     let acts = proptest::collection::vec((act(), 0..4_000_u64, proptest::bool::weighted(0.05)), 1..80);
     (acts, 0..80_usize)
@@ -184,7 +185,7 @@ fn position(machine: &Machine, client: usize, ahead: u64) -> Option<Position> {
     Some(Position(base.0 + ahead))
 }
 
-/// The entry that does `act` in this state; `None` where nobody could propose it.
+/// The operation for `act` in the current state, or `None` if no gateway could propose it.
 fn op(machine: &Machine, act: &Act, stale: bool) -> Option<Op> {
     Some(match *act {
         Act::Attach { client, clean_start, expiry_s, window, will, old } => {
@@ -214,7 +215,8 @@ fn op(machine: &Machine, act: &Act, stale: bool) -> Option<Op> {
         }
         Act::Detach { client, expiry_s, discard_will, sent, grace_ms } => {
             let session = attachment(machine, client, stale)?;
-            // Session code refuses to give an expiry to a session without one. [MQTT-3.14.2-2]
+            // The session layer rejects a DISCONNECT that sets an expiry if CONNECT had none.
+            // [MQTT-3.14.2-2]
             let expiry_s =
                 expiry_s.filter(|_| machine.session_of(CLIENTS[client]).is_some_and(|s| s.expiry_s > 0));
             Op::Detach(Detach {
@@ -293,7 +295,7 @@ fn message(
     }
 }
 
-/// Entries as they were written to disk and read again.
+/// Round-trips an entry through its WAL encoding.
 fn through_the_log(group: &mut LocalGroup<()>, entry: &Entry) -> Entry {
     group.propose(entry.clone(), (), true);
     let write = group.take_write(Instant::ZERO).expect("a record");
@@ -302,15 +304,14 @@ fn through_the_log(group: &mut LocalGroup<()>, entry: &Entry) -> Entry {
     read
 }
 
-/// Where each durable session's queue ends.
+/// The tail position of each durable session's queue.
 fn tails(machine: &Machine) -> BTreeMap<ByteString, u64> {
     let durable = machine.sessions().filter(|record| record.durable);
     let tail = |session| machine.participant(session).map_or(0, |held| held.queue.tail().0);
     durable.map(|record| (record.client_id.clone(), tail(record.incarnation))).collect()
 }
 
-/// The sessions that must get a message of this entry, by their own subscriptions and with QoS 1 or
-/// 2.
+/// The sessions that must receive `publish` with QoS 1 or 2 through a non-shared subscription.
 fn wanted_by(machine: &Machine, publish: &Publish) -> Vec<ByteString> {
     let message = &publish.message;
     let hears = |record: &&broker_core::shard::session::SessionRecord| {

@@ -1,14 +1,14 @@
-//! A machine whose state is the list of what was applied to it, and the agreement that all replicas
-//! of it must keep.
+//! A test state machine that records the applied commands, and a checker for Raft's safety
+//! properties.
 
 use broker_core::ids::{Index, ShardId, Term};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes of a chunk of the machine: few, so that it has many.
+/// The size of a snapshot chunk. It is small, so that snapshots have many chunks.
 const CHUNK_BYTES: usize = 64;
 
-/// Numbers of the commands that were applied, in order.
+/// The applied commands, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Machine {
     pub(crate) commands: Vec<u64>,
@@ -28,7 +28,8 @@ impl Machine {
     }
 }
 
-/// What the replicas of all groups have shown so far.
+/// Checks Raft's safety properties against everything that the replicas of all groups have
+/// reported.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
     entries: BTreeMap<(ShardId, Index), (Term, u64)>,
@@ -37,31 +38,32 @@ pub(crate) struct Agreement {
 }
 
 impl Agreement {
-    /// A replica applied an entry: whoever applied one at this index applied the same.
+    /// Records an applied entry, and checks that all replicas apply the same entry at this index.
     pub(crate) fn on_applied(&mut self, group: ShardId, index: Index, term: Term, command: u64) {
         let agreed = *self.entries.entry((group, index)).or_insert((term, command));
         assert_eq!(agreed, (term, command), "shard {group}: two entries are committed at {index}");
     }
 
-    /// A replica goes on with a machine: it holds what was committed up to there.
+    /// Checks that a snapshot installed at `index` holds exactly the commands committed up to that
+    /// index.
     pub(crate) fn on_machine(&self, group: ShardId, index: Index, machine: &Machine) {
         let range = (group, Index(0))..=(group, index);
         let expected: Vec<u64> = self.entries.range(range).map(|(_, (_, command))| *command).collect();
         assert_eq!(machine.commands, expected, "shard {group}: a machine at {index} is another one");
     }
 
-    /// A leader applied an entry that it had proposed.
+    /// Records that a leader applied its own proposal, which counts as an acknowledgement.
     pub(crate) fn on_acknowledged(&mut self, group: ShardId, command: u64) {
         self.acknowledged.insert((group, command));
     }
 
-    /// A replica leads: nobody else does in its term.
+    /// Records a leader, and checks that its term has no other leader.
     pub(crate) fn on_leader(&mut self, group: ShardId, term: Term, node: u32) {
         let leader = *self.leaders.entry((group, term)).or_insert(node);
         assert_eq!(leader, node, "shard {group}: two leaders in term {term}");
     }
 
-    /// What must be in the machine of every replica in the end, each once.
+    /// Checks a replica's final state: it has every acknowledged command, and no command twice.
     pub(crate) fn check_complete(&self, group: ShardId, machine: &Machine) {
         let applied: BTreeSet<u64> = machine.commands.iter().copied().collect();
         assert_eq!(applied.len(), machine.commands.len(), "shard {group}: a command was applied twice");
@@ -74,7 +76,7 @@ impl Agreement {
         assert!(lost.is_empty(), "shard {group}: acknowledged and lost: {lost:?}");
     }
 
-    /// Whether a command from `first` on was acknowledged.
+    /// Whether any command numbered `first` or higher was acknowledged.
     pub(crate) fn has_acknowledged_from(&self, group: ShardId, first: u64) -> bool {
         self.acknowledged.range((group, first)..=(group, u64::MAX)).next().is_some()
     }

@@ -1,5 +1,5 @@
-//! Groups of replicas under faults: links that lose, delay and reorder, partitions, crashes that
-//! take what was not synced, replicas that were away so long that they need the machine.
+//! Raft groups under faults: frame loss, delay and reordering, partitions, crashes that lose
+//! unsynced writes, and replicas that lag so far that they need a snapshot.
 
 mod machine;
 mod node;
@@ -19,7 +19,7 @@ fn run(seed: u64) -> Summary {
 fn replicas_agree_and_lose_nothing_that_was_acknowledged() {
     let runs: Vec<Summary> = (0..SEEDS).map(run).collect();
     let sum = |of: fn(&Summary) -> usize| runs.iter().map(of).sum::<usize>();
-    // What the faults are for was reached.
+    // Check that the faults exercised the intended code paths.
     assert!(sum(|run| run.acknowledged) > 20_000, "{} acknowledged", sum(|run| run.acknowledged));
     assert!(sum(|run| run.elections) > 1_500, "{} elections", sum(|run| run.elections));
     assert!(sum(|run| run.installs) > 200, "{} machines were sent", sum(|run| run.installs));

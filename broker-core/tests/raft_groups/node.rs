@@ -1,4 +1,4 @@
-//! A node: its groups and their log, and a disk that forgets what was not synced.
+//! A simulated node: its Raft groups, their WAL, and a disk that loses unsynced writes in a crash.
 
 use crate::machine::{Agreement, Machine};
 use broker_core::cluster::Assignment;
@@ -10,54 +10,55 @@ use broker_core::time::Instant;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Records so large that a snapshot of the node is taken.
+/// The WAL size at which the node takes a snapshot.
 const SNAPSHOT_LOG_BYTES: u64 = 3_000;
 
-/// Entries that are kept: so few that a replica which was away needs the machine.
+/// The number of retained log entries. It is small, so that a lagging replica needs a snapshot.
 const KEPT_ENTRIES_MAX: usize = 20;
 
-/// What a node asks of its disk, in order.
+/// A disk operation. Operations complete in order.
 #[derive(Clone, Debug)]
 pub(crate) enum DiskJob {
     Write { id: WriteId, records: Vec<Record> },
     Snapshot(Snapshot),
 }
 
-/// What runs, and is gone after a crash.
+/// The in-memory state of a node, which is lost in a crash.
 struct Process {
     log: NodeLog,
     groups: BTreeMap<ShardId, RaftGroup>,
     machines: BTreeMap<ShardId, Machine>,
-    /// What it proposed as a leader and did not see applied.
+    /// Commands that this node proposed as leader and has not seen applied.
     proposed: BTreeSet<(ShardId, u64)>,
     snapshot_pending: bool,
 }
 
-/// A node.
+/// A simulated node.
 pub(crate) struct Node {
     pub(crate) id: NodeId,
-    /// To whom each group is assigned, as far as this node knows.
+    /// This node's view of each group's replica assignment.
     view: BTreeMap<ShardId, Assignment>,
     seed: u64,
     disk: Recovered,
-    /// Handed to the disk and not synced.
+    /// Disk operations that were submitted but are not yet durable.
     jobs: VecDeque<DiskJob>,
     process: Option<Process>,
-    /// How often it went on with a machine that a leader sent.
+    /// The number of snapshots installed from a leader.
     pub(crate) installs: usize,
-    /// How often a crash took records.
+    /// The number of writes that lost records in a crash.
     pub(crate) losses: usize,
-    /// How often it began a replica of a group that was there already.
+    /// The number of times that the node joined an existing group as a new replica.
     pub(crate) joins: usize,
 }
 
-/// What comes of a turn.
+/// The output of one event-loop turn.
 #[derive(Default)]
 pub(crate) struct Turn {
     pub(crate) frames: Vec<(NodeId, ShardId, Bytes)>,
-    /// Groups that it leads and that are where they were to be by the assignment of this epoch.
+    /// Groups led by this node whose membership matches their assignment, with the assignment's
+    /// epoch.
     pub(crate) settled: Vec<(ShardId, u64)>,
-    /// How many jobs the disk was given.
+    /// The number of disk operations submitted.
     pub(crate) disk_jobs: usize,
 }
 
@@ -80,7 +81,7 @@ impl Node {
         self.process.is_some()
     }
 
-    /// A process begins with what is on disk.
+    /// Starts the node and recovers its state from disk.
     pub(crate) fn start(&mut self, agreement: &mut Agreement, now: Instant) -> Turn {
         let Opened { mut log, replicas, .. } =
             NodeLog::open(&self.disk, now).expect("what was written can be read");
@@ -104,7 +105,7 @@ impl Node {
         turn
     }
 
-    /// The process dies; of what was not synced the first `kept` records survive.
+    /// Crashes the node. Only the first `kept` unsynced records survive.
     pub(crate) fn crash(&mut self, mut kept: usize) {
         self.process = None;
         for job in std::mem::take(&mut self.jobs) {
@@ -116,7 +117,7 @@ impl Node {
         }
     }
 
-    /// The disk finishes its oldest job.
+    /// Completes the oldest disk operation.
     pub(crate) fn synced(&mut self, agreement: &mut Agreement, now: Instant) -> Turn {
         match self.jobs.pop_front().expect("the disk has something to do") {
             DiskJob::Write { id, records } => {
@@ -148,13 +149,14 @@ impl Node {
         Turn { settled, ..self.end_turn(agreement, now) }
     }
 
-    /// It hears of the assignments as they are now.
+    /// Updates the node's view of the assignments.
     pub(crate) fn learn(&mut self, view: BTreeMap<ShardId, Assignment>) {
         self.view = view;
         self.follow_view();
     }
 
-    /// Holds what is assigned to it, and nothing that is assigned to others for good.
+    /// Creates the replicas assigned to this node, and removes those whose move elsewhere has
+    /// completed.
     fn follow_view(&mut self) {
         for (shard, held) in self.view.clone() {
             let setup = self.setup(shard);
@@ -203,7 +205,7 @@ impl Node {
         }
     }
 
-    /// Proposes a command, if this node leads.
+    /// Proposes a command. The node must be the leader.
     pub(crate) fn propose(
         &mut self,
         shard: ShardId,
@@ -220,7 +222,7 @@ impl Node {
         self.end_turn(agreement, now)
     }
 
-    /// Hands the group of `shard` over to `to`, if this node leads it.
+    /// Transfers leadership of `shard` to `to`. The node must be the leader.
     pub(crate) fn transfer(
         &mut self,
         shard: ShardId,
@@ -234,7 +236,7 @@ impl Node {
         self.end_turn(agreement, now)
     }
 
-    /// Whether its replica of `shard` leads.
+    /// Whether this node is the leader of `shard`.
     pub(crate) fn leads(&self, shard: ShardId) -> bool {
         let role = self.process.as_ref().and_then(|process| Some(process.groups.get(&shard)?.role()));
         matches!(role, Some(Role::Leader { .. }))
@@ -249,8 +251,8 @@ impl Node {
         self.process.iter_mut().flat_map(|process| process.groups.values_mut())
     }
 
-    /// As a router does it: every group is advanced, what is committed applied, what was recorded
-    /// handed to the disk.
+    /// Ends an event-loop turn like the production router: advances every group, applies committed
+    /// entries, and submits new WAL records to the disk.
     pub(crate) fn end_turn(&mut self, agreement: &mut Agreement, now: Instant) -> Turn {
         let mut turn = Turn::default();
         let Some(process) = &mut self.process else { return turn };

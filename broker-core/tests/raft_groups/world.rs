@@ -1,4 +1,4 @@
-//! A little world of discrete events: nodes, lossy links, disks, crashes.
+//! A small discrete-event simulator with nodes, lossy links, disks and crashes.
 
 use crate::machine::Agreement;
 use crate::node::{Node, Turn};
@@ -12,24 +12,24 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const GROUPS: u16 = 2;
 const TICK_MS: u64 = 100;
 
-/// What is wrong with the world of one seed, and how much.
+/// The fault configuration of one run, derived from its seed.
 #[derive(Clone, Copy, Debug)]
 struct Weather {
-    /// In a thousand frames.
+    /// Frames lost per thousand.
     lost: u64,
-    /// Milliseconds that a frame takes at most.
+    /// Maximum frame delay, in milliseconds.
     delay_ms_max: u64,
-    /// Milliseconds that a sync takes at most.
+    /// Maximum sync duration, in milliseconds.
     sync_ms_max: u64,
-    /// In a thousand syncs, one that takes a second.
+    /// Syncs per thousand that stall for one second.
     stalls: u64,
     crashes: bool,
     partitions: bool,
-    /// Whether one node is away for most of the time.
+    /// Whether one node starts out isolated, so that it falls far behind.
     away: bool,
-    /// Whether replicas move from node to node.
+    /// Whether replicas are moved between nodes.
     moves: bool,
-    /// Milliseconds between two proposals to a group, at most.
+    /// Maximum interval between proposals to a group, in milliseconds.
     pace_ms_max: u64,
 }
 
@@ -47,10 +47,10 @@ enum Event {
     Learn(usize),
 }
 
-/// What came of a run.
+/// Statistics of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Summary {
-    /// A hash of everything that happened, in order.
+    /// A hash of all events, in order.
     pub(crate) trace: u64,
     pub(crate) acknowledged: usize,
     pub(crate) elections: usize,
@@ -64,16 +64,17 @@ pub(crate) struct World {
     rng: Rng,
     weather: Weather,
     nodes: Vec<Node>,
-    /// To whom each group is assigned.
+    /// The replica assignment of each group.
     assignments: BTreeMap<ShardId, Assignment>,
     moves: usize,
-    /// Raised at every crash, so that a sync of the process before it is none of this one's.
+    /// Each node's boot epoch. It is incremented on a crash, so that stale sync completions are
+    /// ignored.
     lives: Vec<u32>,
     agreement: Agreement,
     now: Instant,
     events: BTreeMap<(Instant, u64), Event>,
     next_event: u64,
-    /// Pairs of nodes of which the second does not hear the first.
+    /// Blocked links, as (sender, receiver) pairs.
     cut: BTreeSet<(usize, usize)>,
     healed: bool,
     next_command: u64,
@@ -81,8 +82,9 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Of so many nodes. If a number of `replicas` is given each group has that many, and they
-    /// move; otherwise it has three that may move, or is on all nodes.
+    /// Creates a cluster of `size` nodes. If `replicas` is given, each group has that many
+    /// replicas, and they are moved. Otherwise a group has either three replicas that are moved, or
+    /// one on every node.
     pub(crate) fn new(seed: u64, size: u32, replicas: Option<usize>) -> Self {
         let root = Rng::from_seed(seed);
         let mut rng = root.fork("weather");
@@ -99,7 +101,7 @@ impl World {
             pace_ms_max: rng.between(20, 200),
         };
         let members: Vec<NodeId> = (0..size).map(NodeId).collect();
-        // Without moves all have everything.
+        // Without moves, every node replicates every group.
         let held = if weather.moves { replicas.unwrap_or(3) } else { members.len() };
         let first: Vec<NodeId> = members.iter().copied().take(held).collect();
         let assignment = Assignment { replicas: first, epoch: 0, settled: true };
@@ -139,10 +141,10 @@ impl World {
         world
     }
 
-    /// Faults for `faults_ms`, then none until all replicas agree on everything.
+    /// Injects faults for `faults_ms`, then runs without faults until all replicas converge.
     ///
     /// # Panics
-    /// If a promise is broken, or if they do not come to agree within a minute.
+    /// If an invariant is violated, or if the replicas do not converge within a minute.
     pub(crate) fn run(mut self, faults_ms: u64) -> Summary {
         self.run_until(Instant::from_millis(faults_ms));
         self.heal();
@@ -262,7 +264,7 @@ impl World {
         self.propose_to_leaders(shard);
     }
 
-    /// To all who think that they lead: only one of them can be right.
+    /// Proposes a command at every node that considers itself the leader, including stale leaders.
     fn propose_to_leaders(&mut self, shard: ShardId) {
         let now = self.now;
         for node in self.leaders(shard) {
@@ -289,8 +291,8 @@ impl World {
         self.schedule(after, Event::Crash(next));
     }
 
-    /// A replica is to be on another node, sometimes before the last move is at its end: every node
-    /// hears of it some time.
+    /// Reassigns a replica to another node, sometimes before the previous move has completed. Each
+    /// node learns of the new assignment after a random delay.
     fn move_replica(&mut self, shard: ShardId) {
         if self.healed {
             return;
@@ -329,7 +331,7 @@ impl World {
         }
     }
 
-    /// Some links are cut, in one direction or both, until the next change.
+    /// Heals the current partition and may create a new one, which is symmetric or one-way.
     fn partition(&mut self) {
         if self.healed {
             return;
@@ -349,7 +351,7 @@ impl World {
         self.schedule(after, Event::Partition);
     }
 
-    /// Lets a node have its turn, and sends what comes of it.
+    /// Runs one event-loop turn of a node, and schedules the resulting frames and disk operations.
     fn turn(&mut self, node: usize, act: impl FnOnce(&mut Node, &mut Agreement) -> Turn) {
         let turn = act(&mut self.nodes[node], &mut self.agreement);
         self.sync(node, turn.disk_jobs);
@@ -374,8 +376,9 @@ impl World {
         }
     }
 
-    /// Whether all replicas have applied the same, a command from `first` on among it: then a
-    /// leader has applied all that was ever acknowledged.
+    /// Whether all moves are complete and each group's replicas have applied the same commands,
+    /// including one numbered `first` or higher. That implies that they applied every earlier
+    /// acknowledged command.
     fn is_settled(&self, first: u64) -> bool {
         (0..GROUPS).map(ShardId).all(|shard| {
             let held = &self.assignments[&shard];
@@ -414,7 +417,7 @@ impl World {
         self.next_event += 1;
     }
 
-    /// Mixes what happens into the trace.
+    /// Mixes an event into the trace hash.
     fn note(&mut self, event: &Event) {
         let content = match event {
             Event::Frame { to, from, frame, .. } => {

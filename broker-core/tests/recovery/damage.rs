@@ -42,7 +42,8 @@ fn disk_with_snapshot() -> Recovered {
     Recovered { records: Vec::new(), ..nodes.disks[&ONE].clone() }
 }
 
-/// Whether node 1 opens on this disk. If so, it runs until it has campaigned.
+/// Whether node 1 starts successfully on this disk. If it does, it runs until it has started an
+/// election.
 fn opens(disk: &Recovered) -> bool {
     let mut nodes = Nodes::stopped(3, 1);
     nodes.disks.insert(ONE, disk.clone());
@@ -57,7 +58,7 @@ fn a_huge_number_anywhere_in_a_snapshot_never_causes_a_panic_at_startup() {
     let snapshot = disk.snapshot.as_ref().expect("a snapshot was taken");
     assert!(opens(&disk));
     let mut refused = 0;
-    // The node's own state, and the state of its first shard.
+    // Corrupt the first two chunks: the node's own state, and the state of its first shard.
     for (number, chunk) in snapshot.chunks.iter().enumerate().take(2) {
         let starts = (0..chunk.len()).filter(|at| *at == 0 || chunk[at - 1] < 0x80);
         for start in starts {

@@ -89,7 +89,7 @@ fn survivor_returns_late(mut nodes: Nodes) {
     nodes.pass(ELECTIONS);
     assert!(commits_everywhere(&mut nodes, TWO, 1));
     assert_eq!(alerted(&nodes), [ONE, TWO, THREE].into());
-    // The version byte is followed by the kind. Kinds 1 to 4 change a replica.
+    // The second byte of a record is its type. Types 1 to 4 modify a replica.
     let written = &nodes.disks[&ONE].records[before..];
     assert!(written.iter().all(|record| !(1..=4).contains(&record.body[1])), "{written:?}");
 }

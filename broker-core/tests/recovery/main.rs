@@ -1,4 +1,4 @@
-//! Members that start on data directories which were lost, rolled back or damaged.
+//! Tests of members that start on lost, rolled-back or corrupt data directories.
 
 mod damage;
 mod identity;
@@ -17,7 +17,7 @@ const TWO: NodeId = NodeId(2);
 const THREE: NodeId = NodeId(3);
 const SEEDS: u64 = 8;
 
-/// Enough for the founding grace and several rounds of elections.
+/// Long enough for the grace period before a new cluster is founded, and for several elections.
 const ELECTIONS: Duration = Duration::from_secs(8);
 
 /// A running cluster of three nodes with a leader in every group.

@@ -1,4 +1,4 @@
-//! Data directories that were copied from a running cluster, and put back later.
+//! Tests of data directories that were copied from a running cluster and restored later.
 
 use crate::nodes::{Nodes, SHARDS};
 use crate::{ELECTIONS, ONE, SEEDS, THREE, TWO, cluster, commits_everywhere, reporters};
@@ -69,7 +69,8 @@ fn a_replica_that_is_ahead_of_a_rolled_back_majority_is_quarantined() {
         [ONE, TWO].into_iter().for_each(|node| nodes.start(node));
         nodes.pass(ELECTIONS);
         nodes.connect(ONE);
-        // The leaders' logs end before the committed log of node 3 in one case, and behind it in the other.
+        // With 1 round, the leaders' logs are shorter than the committed log of node 3; with 60,
+        // longer.
         assert!(commits_everywhere(&mut nodes, ONE, rounds));
         nodes.start(THREE);
         nodes.pass(ELECTIONS);

@@ -1,5 +1,5 @@
-//! Clients that send anything that is well formed, whenever they like: nothing of it may end the
-//! node or leave its state in contradiction with itself.
+//! Property test with arbitrary well-formed packets in any order. The node must not panic, and its
+//! state must stay consistent.
 
 use crate::bench::{Bench, ack, subscribe};
 use broker_core::codec::ReasonCode;
@@ -34,7 +34,7 @@ fn qos() -> impl Strategy<Value = QoS> {
     prop_oneof![Just(QoS::AtMostOnce), Just(QoS::AtLeastOnce), Just(QoS::ExactlyOnce)]
 }
 
-/// Identifiers that clients use, and those that the node gives first.
+/// Packet identifiers at the start of both ranges that the node assigns from.
 fn id() -> impl Strategy<Value = u16> {
     prop_oneof![1..6_u16, 32_768..32_774_u16]
 }

@@ -1,4 +1,5 @@
-//! What every client relies on: publish, deliver, retain, share, resume, expire.
+//! Basic MQTT behavior: publish, delivery, retained messages, shared subscriptions, session
+//! resumption and expiry.
 
 use crate::bench::{Bench, ack, clean, durable, publish, retain, subscribe};
 use broker_core::codec::ReasonCode;

@@ -1,5 +1,5 @@
-//! A test bench: one node, clients that speak packets, a disk whose writes finish when the test
-//! says so, and a timeline of what the clients saw.
+//! A test harness: one node, packet-level clients, a disk whose writes complete under the test's
+//! control, and a timeline of the clients' traffic.
 
 use broker_core::auth::{AuthAnswer, AuthRequest, ClientIds, Decision, Permissions};
 use broker_core::broker::{self, Node};
@@ -29,32 +29,31 @@ struct Client {
 /// One node under test.
 pub(crate) struct Bench {
     pub(crate) node: Node,
-    /// Those of the next life of the node.
+    /// The limits to use at the node's next restart.
     pub(crate) limits: Limits,
     durability: Durability,
     pub(crate) permissions: Arc<Permissions>,
     now: Instant,
-    /// What the wall clock would have shown when the node opened, if it had been set to what it
-    /// shows now.
+    /// The wall-clock time at node startup, adjusted for all clock steps since then.
     wall: WallTime,
     clients: BTreeMap<ConnId, Client>,
     names: BTreeMap<&'static str, ConnId>,
     next_conn: u64,
-    /// On disk for certain.
+    /// Records that are durable.
     durable: Vec<Record>,
     snapshot: Option<Snapshot>,
-    /// Handed out, not yet on disk; whether somebody waits for it.
+    /// Writes that are submitted but not yet durable, each with its `urgent` flag.
     pending: Vec<(WriteId, Vec<Record>, bool)>,
-    /// What the driver answers to clients that prove who they are, in this order.
+    /// The driver's scripted results for enhanced authentication steps, in order.
     pub(crate) auth_answers: VecDeque<AuthAnswer>,
     pub(crate) tells_questions: bool,
-    /// Whether writes finish at once.
+    /// Whether writes complete immediately.
     pub(crate) disk_is_fast: bool,
-    /// Whether what was dropped, and the limits that were reached, are told too.
+    /// Whether the timeline also shows dropped messages, reached limits and ended sessions.
     pub(crate) tells_events: bool,
-    /// Whether the sockets take what is sent at once.
+    /// Whether client sockets accept output immediately.
     pub(crate) takes_bytes: bool,
-    /// What they have not taken.
+    /// The bytes that sockets have not accepted yet, per write.
     waiting: Vec<(ConnId, usize)>,
     timeline: String,
 }
@@ -110,34 +109,35 @@ impl Bench {
         bench
     }
 
-    /// Users have these client identifiers from now on.
+    /// Sets the policy that binds client identifiers to users.
     pub(crate) fn bind_client_ids(&mut self, client_ids: ClientIds) {
         self.node.bind_client_ids(client_ids);
     }
 
-    /// Clients may subscribe to more than they may read from now on.
+    /// Accepts subscriptions whose filter is broader than the client's read permissions.
     pub(crate) fn accept_wide_subscriptions(&mut self) {
         self.node.accept_wide_subscriptions(true);
     }
 
-    /// Clients may prove who they are with this method.
+    /// Enables an enhanced authentication method.
     pub(crate) fn offer_auth_method(&mut self, method: &'static str) {
         self.node.offer_auth_methods(&[method]);
     }
 
-    /// Limits what each client may send in a second.
+    /// Sets the per-client rate limits.
     pub(crate) fn limit_rates(&mut self, rates: Rates) {
         self.node.limit_rates(rates);
     }
 
-    /// The driver finds so much memory left.
+    /// Reports the level of memory pressure to the node.
     pub(crate) fn set_memory(&mut self, memory: Memory) {
         let _ = writeln!(self.timeline, "=== memory: {memory:?}");
         self.node.set_memory(self.now, memory);
         self.turn();
     }
 
-    /// Gives everybody who is connected the rights of now; whoever is in `out` has none.
+    /// Applies the current `permissions` to all connected clients, and revokes access for those in
+    /// `out`.
     pub(crate) fn review(&mut self, out: &[&'static str]) {
         for client in self.node.connected() {
             let is_out = out.iter().any(|name| self.names[name] == client.conn);
@@ -163,7 +163,7 @@ impl Bench {
         self.turn();
     }
 
-    /// The client of the connection named `name` has proved that it is `user`.
+    /// Marks the connection named `name` as authenticated as `user` by the transport.
     pub(crate) fn prove_user(&mut self, name: &'static str, user: &str) {
         self.node.prove_user(self.names[name], user);
     }
@@ -173,7 +173,7 @@ impl Bench {
         self.send_all(name, &[packet.borrow()]);
     }
 
-    /// Sends packets on the connection named `name` in one run of bytes.
+    /// Sends packets on the connection named `name` in a single chunk.
     pub(crate) fn send_all(&mut self, name: &'static str, packets: &[impl Borrow<Packet>]) {
         let conn = self.names[name];
         let mut bytes = BytesMut::new();
@@ -185,21 +185,21 @@ impl Bench {
         self.turn();
     }
 
-    /// Sends bytes on the connection named `name`, and does not put them into the timeline.
+    /// Sends raw bytes on the connection named `name`, without recording them in the timeline.
     pub(crate) fn send_bytes(&mut self, name: &'static str, bytes: Bytes) {
         let conn = self.names[name];
         self.input(Input::ClientBytes { conn, bytes });
         self.turn();
     }
 
-    /// The node is asked to stop.
+    /// Requests a graceful shutdown.
     pub(crate) fn stop(&mut self) {
         let _ = writeln!(self.timeline, "=== stop");
         self.input(Input::Shutdown);
         self.turn();
     }
 
-    /// The network loses a connection.
+    /// Drops a connection without DISCONNECT, as a network failure would.
     pub(crate) fn lose(&mut self, name: &'static str) {
         let conn = self.names[name];
         self.clients.remove(&conn);
@@ -208,7 +208,7 @@ impl Bench {
         self.turn();
     }
 
-    /// Time passes; the node is woken whenever it wants to be.
+    /// Advances time, and wakes the node at each of its deadlines.
     pub(crate) fn pass(&mut self, duration: Duration) {
         let end = self.now + duration;
         let _ = writeln!(self.timeline, "--- {} ms", duration.as_millis());
@@ -220,7 +220,8 @@ impl Bench {
         self.now = end;
     }
 
-    /// Time passes, and nobody wakes the node: its process is stopped, or its machine suspended.
+    /// Advances time and wakes the node only afterwards, as if its process or host had been
+    /// suspended.
     pub(crate) fn stand_still(&mut self, duration: Duration) {
         let _ = writeln!(self.timeline, "--- stands still for {} ms", duration.as_millis());
         self.now = self.now + duration;
@@ -228,21 +229,20 @@ impl Bench {
         self.turn();
     }
 
-    /// Somebody sets the wall clock.
+    /// Steps the wall clock by `by_s` seconds.
     pub(crate) fn set_clock(&mut self, by_s: i64) {
         let wall_ms = self.wall.as_millis().checked_add_signed(by_s * 1_000).expect("after 1970");
         self.wall = WallTime::from_millis(wall_ms);
     }
 
-    /// All writes that were handed out are on disk now.
+    /// Completes all pending writes.
     pub(crate) fn sync(&mut self) {
         while !self.pending.is_empty() {
             self.sync_first(self.pending.len());
         }
     }
 
-    /// The disk does what somebody waits for, and leaves what was written after that. False if
-    /// nobody waits.
+    /// Completes pending writes up to the last urgent one. Returns false if none is urgent.
     pub(crate) fn sync_if_urgent(&mut self) -> bool {
         let last = self.pending.iter().rposition(|(_, _, urgent)| *urgent);
         last.into_iter().for_each(|last| self.sync_first(last + 1));
@@ -257,7 +257,7 @@ impl Bench {
         self.turn_without_sync();
     }
 
-    /// The node dies with everything that is not on disk, and starts again `outage` later.
+    /// Crashes the node, losing all pending writes, and restarts it after `outage`.
     pub(crate) fn power_loss(&mut self, outage: Duration) {
         let _ = writeln!(self.timeline, "=== power loss");
         self.pending.clear();
@@ -272,7 +272,7 @@ impl Bench {
         self.turn();
     }
 
-    /// The sockets take what waits, and all that comes.
+    /// Unblocks the client sockets, so that they accept all buffered and future output.
     pub(crate) fn take_bytes(&mut self) {
         self.takes_bytes = true;
         for (conn, bytes) in std::mem::take(&mut self.waiting) {
@@ -286,7 +286,7 @@ impl Bench {
         self.names.get(name).is_some_and(|conn| self.clients.contains_key(conn))
     }
 
-    /// Checks that the node's state does not contradict itself.
+    /// Checks the internal consistency of the node's state.
     pub(crate) fn check(&self) {
         self.node.machines()[0].check();
         if self.pending.is_empty() {
@@ -296,7 +296,7 @@ impl Bench {
         }
     }
 
-    /// What the clients saw since the last call.
+    /// Takes the timeline recorded since the last call.
     pub(crate) fn timeline(&mut self) -> String {
         std::mem::take(&mut self.timeline)
     }
@@ -332,7 +332,8 @@ impl Bench {
         }
     }
 
-    /// True if the node has heard of it and is to be drained again.
+    /// Executes one output. Returns true if that produced an input, so the node must be drained
+    /// again.
     fn carry_out(&mut self, output: Output) -> bool {
         match output {
             Output::SendClient { conn, bytes } => {
@@ -415,7 +416,7 @@ impl Bench {
     }
 }
 
-/// A packet in one line: what matters to a story.
+/// Formats the fields of a packet that matter to tests, on one line.
 fn render(packet: &Packet) -> String {
     match packet {
         Packet::Connect(connect) => format!("CONNECT {} clean={}", connect.client_id, connect.clean_start),
@@ -456,7 +457,7 @@ fn reasons(codes: &[codec::ReasonCode]) -> String {
     codes.join(" ")
 }
 
-/// CONNECT that resumes, with a session that lasts for `expiry_s`.
+/// A CONNECT without clean start, whose session expires after `expiry_s`.
 pub(crate) fn durable(client_id: &'static str, expiry_s: u32) -> Connect {
     let mut connect = Connect::new(Version::V5, client_id);
     connect.clean_start = false;
@@ -464,12 +465,12 @@ pub(crate) fn durable(client_id: &'static str, expiry_s: u32) -> Connect {
     connect
 }
 
-/// CONNECT of a session that ends with its connection.
+/// A CONNECT whose session ends with the connection.
 pub(crate) fn clean(client_id: &'static str) -> Connect {
     Connect::new(Version::V5, client_id)
 }
 
-/// PUBLISH.
+/// A PUBLISH. Use `id` 0 for QoS 0.
 pub(crate) fn publish(topic: &'static str, payload: &'static str, qos: QoS, id: u16) -> Packet {
     let mut publish = Publish::new(topic, payload.as_bytes());
     publish.qos = qos;
@@ -494,7 +495,7 @@ pub(crate) fn subscribe(filter: &'static str, qos: QoS) -> Packet {
     Packet::Subscribe(Subscribe { id, properties: Default::default(), filters: vec![asked] })
 }
 
-/// An acknowledgement's packet identifier and success.
+/// A successful acknowledgement of packet identifier `id`.
 pub(crate) fn ack(id: u16) -> codec::packet::Ack {
     codec::packet::Ack::new(PacketId::new(id).expect("not 0"), codec::ReasonCode::Success)
 }

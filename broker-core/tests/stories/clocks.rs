@@ -1,4 +1,4 @@
-//! Clocks that are set, and a node that was not there: what counts is how long.
+//! Timeouts and expiry depend on elapsed time, despite wall-clock steps, downtime and suspension.
 
 use crate::bench::{Bench, clean, durable, publish, subscribe};
 use broker_core::codec::packet::{Connect, Packet, QoS};
@@ -8,7 +8,8 @@ use broker_core::time::Duration;
 const QOS1: QoS = QoS::AtLeastOnce;
 const MONTH_S: i64 = 30 * 86_400;
 
-/// Whether the session that `expires` in so many seconds is there when its client comes.
+/// Reconnects with a session expiry of `expires` seconds, and returns whether the session was
+/// present.
 fn is_there(bench: &mut Bench, expires: u32) -> bool {
     bench.timeline();
     bench.connect("again", durable("s", expires));
@@ -42,7 +43,7 @@ fn a_snapshot_knows_how_the_clock_was_set() {
     bench.connect("s", durable("s", 60));
     bench.send("s", subscribe("t", QOS1));
     bench.set_clock(MONTH_S);
-    // More than the log may have without a snapshot, several times.
+    // Write enough to trigger several snapshots.
     for id in 1..=200 {
         bench.send("s", publish("t", "more than the log may have without a snapshot", QOS1, id));
     }
@@ -54,8 +55,8 @@ fn a_snapshot_knows_how_the_clock_was_set() {
 fn no_time_has_passed_while_the_clock_went_back() {
     let mut bench = Bench::new();
     assert!(!is_there(&mut bench, 60));
-    // No battery: after an hour without power the clock shows the time of long ago, and is set
-    // right later.
+    // Simulate a host without a clock battery: after the power loss its clock is in the past, and
+    // is corrected later.
     bench.set_clock(-200);
     bench.power_loss(Duration::from_secs(100));
     assert!(is_there(&mut bench, 60));
@@ -73,8 +74,8 @@ fn what_a_node_did_not_hear_while_it_stood_still_is_nobodys_silence() {
     bench.pass(Duration::from_secs(3));
     bench.stand_still(Duration::from_secs(3_600));
     assert!(bench.is_open("c") && bench.is_open("slow"));
-    // It asks to be woken every four seconds: so much of the standstill it cannot tell from being
-    // idle.
+    // The node's timer fires every four seconds, so that much of the suspension is
+    // indistinguishable from idle time and counts towards the timeouts.
     bench.pass(Duration::from_millis(500));
     assert!(bench.is_open("slow"));
     bench.pass(Duration::from_secs(10));

@@ -1,4 +1,4 @@
-//! What devices, bridges and monitors do that a tidy client does not.
+//! Unusual but real behavior of devices, bridges and monitoring clients.
 
 use crate::bench::{Bench, ack, clean, durable, publish, retain, subscribe};
 use broker_core::codec::packet::{Connect, Disconnect, Packet, QoS, Unsubscribe, Version};
@@ -17,12 +17,13 @@ fn unsubscribe(filter: &'static str) -> Packet {
     Packet::Unsubscribe(Unsubscribe { id, user: Default::default(), filters: vec![filter.into()] })
 }
 
-/// The lines of the timeline that begin with `who` and have `what` in them.
+/// Counts the timeline lines that start with `who` and contain `what`.
 fn seen(timeline: &str, who: &str, what: &str) -> usize {
     timeline.lines().filter(|line| line.starts_with(who) && line.contains(what)).count()
 }
 
-/// CONNECT of MQTT 3.1, or of a bridge, which our own packets cannot say.
+/// Encodes a CONNECT with any protocol name and level (MQTT 3.1, bridges), which the codec cannot
+/// produce.
 fn connect(name: &str, level: u8, client_id: &str) -> Bytes {
     let text =
         |text: &str| [&u16::try_from(text.len()).expect("short").to_be_bytes(), text.as_bytes()].concat();
@@ -36,7 +37,7 @@ fn a_device_that_says_all_in_one_go_and_hangs_up_is_heard() {
         let mut bench = Bench::new();
         bench.connect("listener", clean("listener"));
         bench.send("listener", subscribe("readings/#", QOS1));
-        // The disk is slow, so CONNACK is not due before the device is gone.
+        // The disk is slow, so the device disconnects before any write is durable.
         bench.disk_is_fast = false;
         let mut bytes = BytesMut::new();
         let hello = if is_durable { durable("modem", 60) } else { clean("modem") };
@@ -54,7 +55,8 @@ fn a_device_that_says_all_in_one_go_and_hangs_up_is_heard() {
         bench.sync();
         let timeline = bench.timeline();
         assert_eq!(seen(&timeline, "listener < PUBLISH readings/", ""), 2, "{timeline}");
-        // A clean session is answered before the disk, and before anybody knows that it has gone.
+        // A clean session gets its responses without waiting for the disk, before the node sees the
+        // close.
         let answers = if is_durable { 0 } else { 2 };
         assert_eq!(seen(&timeline, "modem <", ""), answers, "{timeline}");
         bench.check();
@@ -100,7 +102,7 @@ fn bridges_and_clients_of_3_1_are_served() {
 fn packets_of_one_connection_take_effect_in_their_order() {
     for disk_is_fast in [true, false] {
         let mut bench = Bench::new();
-        // Somebody for whom messages are kept: publishes wait for the disk.
+        // A durable subscriber makes publishes wait for the disk.
         bench.connect("keeper", durable("keeper", 60));
         bench.send("keeper", subscribe("#", QOS1));
         bench.connect("a", clean("a"));
@@ -187,7 +189,7 @@ fn a_reader_that_reads_gets_all_of_qos_0_and_one_that_does_not_is_given_up() {
     assert_eq!((came + dropped, came < 10), (41, true), "{timeline}");
 }
 
-/// A thousand bytes.
+/// A payload of 1,000 bytes.
 const PICTURE: &str = const {
     const BYTES: [u8; 1_000] = [b'x'; 1_000];
     match std::str::from_utf8(&BYTES) {

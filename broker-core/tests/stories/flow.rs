@@ -1,4 +1,4 @@
-//! Windows, queues and back-pressure: what waits for whom, and that it goes on.
+//! Flow control: in-flight windows, queues and backpressure, and that delivery resumes afterwards.
 
 use crate::bench::{Bench, ack, clean, durable, publish, subscribe};
 use broker_core::codec::packet::{Connect, Packet, QoS};

@@ -1,5 +1,5 @@
-//! Flaws that other brokers had, each with what happens here. Those of configuration and password
-//! files are tested where these are read, in `real-runtime`.
+//! Regression tests for vulnerabilities of other brokers. Those that involve configuration and
+//! password files are tested in `real-runtime`.
 
 use crate::bench::{Bench, ack, clean, durable, publish, subscribe};
 use broker_core::codec::packet::{Connect, Packet, QoS, Version};
@@ -9,7 +9,7 @@ use bytes::Bytes;
 const QOS1: QoS = QoS::AtLeastOnce;
 const QOS2: QoS = QoS::ExactlyOnce;
 
-/// CVE-2017-7651: unauthenticated clients filled the memory with CONNECT packets of 256 MB.
+/// CVE-2017-7651: unauthenticated clients exhausted memory with CONNECT packets of 256 MB.
 #[test]
 fn a_huge_connect_is_refused_by_its_header() {
     let mut bench = Bench::new();
@@ -18,7 +18,7 @@ fn a_huge_connect_is_refused_by_its_header() {
     assert!(!bench.is_open("huge"));
 }
 
-/// CVE-2018-12543: a topic that begins with `$`, but is not under `$SYS`, ended the broker.
+/// CVE-2018-12543: a topic that starts with `$` but is not under `$SYS` crashed the broker.
 #[test]
 fn a_topic_that_begins_with_a_dollar_is_one_like_others() {
     let mut bench = Bench::new();
@@ -31,7 +31,7 @@ fn a_topic_that_begins_with_a_dollar_is_one_like_others() {
     assert!(bench.is_open("it") && timeline.contains("it < PUBLISH $x/y=x"), "{timeline}");
 }
 
-/// CVE-2021-28166: a client that sent CONNACK ended the broker.
+/// CVE-2021-28166: a client that sent CONNACK crashed the broker.
 #[test]
 fn a_packet_that_only_servers_send_closes_the_client() {
     let mut bench = Bench::new();
@@ -41,7 +41,7 @@ fn a_packet_that_only_servers_send_closes_the_client() {
     assert!(!bench.is_open("it") && bench.is_open("other"));
 }
 
-/// CVE-2023-0809: a first packet that was not CONNECT made the broker take memory for its length.
+/// CVE-2023-0809: a first packet other than CONNECT made the broker allocate its declared length.
 #[test]
 fn a_first_packet_that_is_not_connect_is_refused_by_its_header() {
     let mut bench = Bench::new();
@@ -50,7 +50,7 @@ fn a_first_packet_that_is_not_connect_is_refused_by_its_header() {
     assert!(!bench.is_open("it"));
 }
 
-/// CVE-2023-3592: a will with properties that it cannot have was never freed.
+/// CVE-2023-3592: a will with invalid properties leaked memory.
 #[test]
 fn a_will_with_a_property_of_connect_is_refused() {
     let mut bench = Bench::new();
@@ -61,7 +61,7 @@ fn a_will_with_a_property_of_connect_is_refused() {
     assert!(!bench.is_open("it"), "{}", bench.timeline());
 }
 
-/// CVE-2023-28366: a QoS 2 message that was sent again and again without PUBREL was kept each time.
+/// CVE-2023-28366: each retransmission of a QoS 2 message without PUBREL was stored again.
 #[test]
 fn a_qos_2_message_that_is_repeated_is_kept_once() {
     let mut bench = Bench::new();

@@ -1,5 +1,5 @@
-//! What is written lazily holds nobody up: the disk does at once what somebody waits for, and
-//! nothing else.
+//! Lazy writes must not delay clients. In these tests the disk completes writes only up to the last
+//! urgent one.
 
 use crate::bench::{Bench, ack, clean, durable, publish, subscribe};
 use broker_core::codec::packet::{Packet, QoS};
@@ -9,14 +9,14 @@ use broker_core::time::Duration;
 
 const QOS1: QoS = QoS::AtLeastOnce;
 
-/// The packet identifier of a position of the shard's queue.
+/// The packet identifier for a position in the shard's queue.
 fn id(position: u32) -> u16 {
     u16::try_from(32_768 + position % 32_767).expect("an identifier of the upper part")
 }
 
-/// A client comes back to `messages` that were queued for it, and acknowledges each at once. Tells
-/// how many it was given before somebody had to wait for something other than the disk, and how
-/// many syncs that took.
+/// Reconnects a client to a backlog of `messages` and acknowledges each one immediately. Returns
+/// how many it received before delivery stopped with no urgent write pending, and the number of
+/// syncs.
 fn catch_up(messages: u32, inflight_max: u16, durability: Durability) -> (u32, u32) {
     let mut bench = Bench::with(Limits { inflight_max, ..Limits::default() }, durability);
     bench.connect("sub", durable("s", 600));
@@ -82,8 +82,8 @@ fn an_acknowledgement_does_not_wait_for_what_was_written_lazily_before_it() {
     bench.send("pub", publish("t", "second", QOS1, 2));
     bench.send("sub", Packet::PubAck(ack(id(0))));
     bench.pass(Duration::from_millis(100));
-    // Nobody wants it, so it needs no entry; but it is answered behind the second, and after the
-    // progress.
+    // This message has no subscriber and needs no log entry. Its PUBACK must still follow the
+    // second one, and it is queued behind the lazily written delivery progress.
     bench.send("pub", publish("nobody/hears", "third", QOS1, 3));
     bench.timeline();
     while bench.sync_if_urgent() {}

@@ -1,4 +1,5 @@
-//! Limits of a node: connections, sessions, time to connect, what is sent too early, and the end.
+//! Node limits: connections, sessions, connect timeout, pipelined packets, rates, memory and
+//! shutdown.
 
 use crate::bench::{Bench, ack, clean, durable, publish, retain, subscribe};
 use broker_core::codec::packet::{Connect, Packet, QoS, Version};
@@ -205,7 +206,7 @@ fn a_client_that_is_ahead_of_its_rates_and_hangs_up_is_heard_out() {
     bench.pass(Duration::from_secs(4));
     let timeline = bench.timeline();
     assert_eq!(timeline.matches("sub < PUBLISH").count(), 5, "{timeline}");
-    // What comes before CONNACK is paced too.
+    // Packets sent before CONNACK are rate-limited too.
     bench.disk_is_fast = false;
     bench.connect("early", clean("e"));
     bench.send_all("early", &five);

@@ -1,7 +1,7 @@
-//! Short stories of one node, told as the timeline that the clients saw.
+//! Scenario tests of a single node, checked against the timeline of client traffic.
 //!
-//! Packet identifiers from 32768 on are those of the shard's queue, lower ones those of a clean
-//! session's own.
+//! Packet identifiers from 32768 up belong to messages from the shard's queue. Lower ones belong to
+//! a clean session's queue in the gateway.
 
 mod anything;
 mod basics;

@@ -1,4 +1,4 @@
-//! Clients that prove in several steps who they are. \[MQTT-4.12\]
+//! Enhanced authentication: multi-step exchanges with AUTH packets. \[MQTT-4.12\]
 
 use crate::bench::{Bench, clean, publish};
 use broker_core::auth::AuthAnswer;

@@ -1,4 +1,4 @@
-//! What is refused, and how each version of the protocol is told.
+//! Refused requests, and how each protocol version reports the refusal.
 
 use crate::bench::{Bench, ack, clean, durable, publish, retain, subscribe};
 use broker_core::auth::{Action, ClientIds, Permissions, Rule};
@@ -224,7 +224,7 @@ fn packets_fit_the_client_to_the_byte_or_are_not_sent() {
     let mut bench = Bench::new();
     bench.tells_events = true;
     bench.connect("pub", clean("p"));
-    // PUBLISH with QoS 0: two bytes of fixed header, three of topic, one of properties, the
+    // A QoS 0 PUBLISH takes 2 bytes of fixed header, 3 of topic and 1 of property length, plus the
     // payload.
     let mut connect = no_larger_than(40, clean("s"));
     connect.properties.topic_alias_max = Some(5);
@@ -284,8 +284,8 @@ fn a_message_that_its_topic_makes_too_large_for_any_packet_is_not_sent() {
     };
     named.properties.topic_alias = NonZeroU16::new(1);
     bench.send("pub", Packet::Publish(named));
-    // The largest packet there is: an empty topic, three bytes of alias behind their length,
-    // nothing but payload. Its pages are never touched.
+    // The largest possible packet: an empty topic, a 3-byte alias property, and payload for the
+    // rest. The payload's memory pages are never touched.
     let mut largest = vec![0; PACKET_BYTES_MAX as usize];
     largest[..11].copy_from_slice(b"\x30\xFF\xFF\xFF\x7F\0\0\x03\x23\0\x01");
     bench.send_bytes("pub", Bytes::from(largest));

@@ -1,4 +1,4 @@
-//! A will counts only if its CONNECT is accepted, however long the disk takes.
+//! A will takes effect only if its CONNECT is accepted, however slow the disk is.
 
 use crate::bench::{Bench, clean, durable, subscribe};
 use broker_core::codec::packet::{Connect, QoS, Will, WillProperties};
@@ -6,7 +6,7 @@ use broker_core::time::Duration;
 use broker_core::topic::TopicName;
 use bytes::Bytes;
 
-/// Longer than a CONNECT may take.
+/// Longer than the connect timeout.
 const TIMEOUT: Duration = Duration::from_secs(11);
 
 fn with_will(connect: Connect, payload: &'static str) -> Connect {

@@ -1,5 +1,5 @@
-//! The truth table of rights: each way by which a message could pass a client that lacks the right,
-//! in each version of the protocol, for clean and for durable sessions.
+//! The authorization matrix: every path by which a client could publish or receive a message
+//! without permission, for each protocol version and for clean and durable sessions.
 
 use crate::bench::{Bench, ack, clean, durable, publish, retain, subscribe};
 use broker_core::auth::{Action, Permissions, Rule};
@@ -16,7 +16,7 @@ const QOS0: QoS = QoS::AtMostOnce;
 const QOS1: QoS = QoS::AtLeastOnce;
 const QOS2: QoS = QoS::ExactlyOnce;
 
-/// What kind of client is looked at.
+/// The protocol version and session type of the client under test.
 #[derive(Clone, Copy)]
 struct Kind {
     version: Version,
@@ -30,11 +30,11 @@ const KINDS: [Kind; 4] = [
     Kind { version: Version::V5, durable: true },
 ];
 
-/// The client that is looked at, `it`, and another one that may do everything.
+/// A node with the client under test, named `it`, and another client with full permissions.
 struct Scene {
     bench: Bench,
     kind: Kind,
-    /// The rights that `it` has from the moment at which it loses some.
+    /// The permissions of `it` after the restriction takes effect.
     rights: Arc<Permissions>,
 }
 
@@ -48,13 +48,13 @@ impl Scene {
         self.bench.connect("it", connect);
     }
 
-    /// `it` connects without the right.
+    /// Connects the client under test with the restricted permissions.
     fn come_without(&mut self) {
         self.bench.permissions = self.rights.clone();
         self.connect_it(None);
     }
 
-    /// The rules change while `it` is connected.
+    /// Restricts the permissions while the client under test is connected.
     fn take_the_right(&mut self) {
         self.bench.permissions = self.rights.clone();
         self.bench.review(&[]);
@@ -79,7 +79,7 @@ fn aliased(topic: &'static str, id: u16) -> Packet {
 
 type Way = (&'static str, fn(&mut Scene));
 
-/// Ways to publish to `secret/1` for a client that may not.
+/// Ways in which an unauthorized client could try to publish to `secret/1`.
 const TO_PUBLISH: [Way; 9] = [
     ("PUBLISH, QoS 0", |scene| {
         scene.come_without();
@@ -127,7 +127,7 @@ const TO_PUBLISH: [Way; 9] = [
     }),
 ];
 
-/// Ways to receive `secret/1` for a client that may not.
+/// Ways in which an unauthorized client could try to receive `secret/1`.
 const TO_RECEIVE: [Way; 10] = [
     ("SUBSCRIBE to the topic", |scene| {
         scene.come_without();
@@ -191,7 +191,8 @@ const TO_RECEIVE: [Way; 10] = [
     }),
 ];
 
-/// What `it` was answered, and whether the message came to whoever is to get it.
+/// Runs one case. Returns the error codes sent to the client under test, and whether `receiver` got
+/// the message.
 fn play(way: Way, kind: Kind, rights: Permissions, receiver: &str) -> (String, bool) {
     let mut scene = Scene { bench: Bench::new(), kind, rights: Arc::new(rights) };
     scene.bench.connect("other", clean("other"));
@@ -218,7 +219,8 @@ fn table(ways: &[Way], action: Action, receiver: &str) -> String {
             let all = play(*way, kind, Permissions::all(), receiver);
             let only_new = way.0.contains("alias") && kind.version == Version::V3;
             let only_durable = way.0.contains("away") && !kind.durable;
-            // Otherwise the table would say nothing about rights.
+            // Control case: with full permissions the message must arrive, or the case would prove
+            // nothing.
             assert_eq!(all, (String::new(), !only_new && !only_durable), "{} with the right", way.0);
             let denied = Rule { allow: false, action, filter: filter.clone() };
             let denying = Permissions { rules: vec![denied], otherwise: true };

@@ -1,4 +1,5 @@
-//! Sessions: taken over, resumed, changed and ended, with their wills.
+//! Session lifecycle: takeover, resumption, expiry changes and termination, and the effect on
+//! wills.
 
 use crate::bench::{Bench, ack, clean, durable, publish, subscribe};
 use broker_core::codec::ReasonCode;

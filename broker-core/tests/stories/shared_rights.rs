@@ -1,5 +1,5 @@
-//! A member of a shared subscription never takes a message that it may not read from a member that
-//! may.
+//! A shared subscription never assigns a message to a member without read permission while another
+//! member has that permission.
 
 use crate::bench::{Bench, ack, clean, durable, publish, subscribe};
 use broker_core::auth::{Action, Permissions, Rule};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 const GROUP: &str = "$share/g/lab/#";
 
-/// Everything but `lab/private`.
+/// Permissions that allow everything except reading `lab/private`.
 fn restricted() -> Arc<Permissions> {
     let filter = TopicFilter::parse(&"lab/private".into()).expect("valid");
     let rules = vec![Rule { allow: false, action: Action::Subscribe, filter }];
@@ -26,7 +26,8 @@ fn connect(bench: &mut Bench, name: &'static str, connect: Connect, permissions:
     bench.connect(name, connect);
 }
 
-/// A group of `guest` and the durable `reader`, which may read everything.
+/// A shared subscription with two members: `guest`, and the durable `reader`, which may read
+/// everything.
 fn group(guest: Connect, permissions: Arc<Permissions>, qos: QoS) -> Bench {
     let mut bench = Bench::new();
     connect(&mut bench, "guest", guest, permissions);

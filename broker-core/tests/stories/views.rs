@@ -1,4 +1,4 @@
-//! What people who watch a node can see of it.
+//! Tests of the introspection API: statistics, lists and packet traces.
 
 use crate::bench::{Bench, clean, durable, publish, retain, subscribe};
 use broker_core::codec::packet::QoS;
@@ -14,7 +14,8 @@ fn all() -> Wanted {
     Wanted { search: String::new(), limit: 10 }
 }
 
-/// `logger` is away with two messages waiting, `screen` listens, `probe` publishes.
+/// A node on which `logger` is offline with two queued messages, `screen` subscribes and `probe`
+/// publishes.
 fn lab() -> Bench {
     let mut bench = Bench::new();
     bench.connect("logger", durable("logger", 600));

@@ -1,4 +1,5 @@
-//! A few nodes whose frames arrive at once, unless they are held up, and whose disks take no time.
+//! An in-memory test cluster. Frames have no latency unless they are blocked, and disk writes
+//! complete instantly.
 
 #![allow(dead_code, reason = "each test program uses a part")]
 
@@ -20,19 +21,19 @@ use std::sync::Arc;
 const PUBACK: u8 = 0x40;
 /// The first byte of CONNACK.
 const CONNACK: u8 = 0x20;
-/// The kind of a frame between replicas.
+/// The type byte of a Raft frame.
 const RAFT: u8 = 0;
 const CONN: ConnId = ConnId(1);
 const TICK: Duration = Duration::from_millis(100);
 pub(crate) const SHARDS: u16 = 8;
 
-/// Something that a node said about leadership.
+/// A leadership event reported by a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Said {
     pub(crate) at: Instant,
     pub(crate) node: NodeId,
     pub(crate) shard: ShardId,
-    /// Whom it asks to lead; `None`: it leads.
+    /// The target of a leadership transfer, or `None` if the node itself became leader.
     pub(crate) asks: Option<NodeId>,
 }
 
@@ -51,19 +52,19 @@ pub(crate) struct Nodes {
     pub(crate) now: Instant,
     nodes: BTreeMap<NodeId, Node>,
     frames: VecDeque<(NodeId, NodeId, Bytes)>,
-    /// Links that lose everything: from, to.
+    /// Links that drop all frames, as (sender, receiver) pairs.
     pub(crate) deaf: BTreeSet<(NodeId, NodeId)>,
     pub(crate) said: Vec<Said>,
-    /// PUBACKs that the client got.
+    /// The number of PUBACKs that the client received.
     pub(crate) acknowledged: usize,
-    /// Whether the client is not read from.
+    /// Whether the node has paused reading from the client.
     pub(crate) pauses: bool,
-    /// Messages between replicas that were sent as soon as a frame came, and not at a tick.
+    /// The number of Raft messages sent immediately in response to a frame, rather than on a tick.
     pub(crate) prompt: usize,
 }
 
 impl Nodes {
-    /// Nodes numbered from 1, all linked.
+    /// A running cluster of `count` fully connected nodes, numbered from 1.
     pub(crate) fn new(count: u32, seed: u64) -> Self {
         let mut nodes = Nodes::stopped(count, seed);
         (1..=count).for_each(|node| nodes.start(NodeId(node)));
@@ -71,7 +72,7 @@ impl Nodes {
         nodes
     }
 
-    /// A cluster of founders numbered from 1, of which none runs yet.
+    /// A cluster of founding members numbered from 1, none of which is running yet.
     pub(crate) fn stopped(founders: u32, seed: u64) -> Self {
         Nodes { founders, seed, snapshot_log_bytes: 1 << 20, ..Nodes::default() }
     }
@@ -81,7 +82,7 @@ impl Nodes {
         self.start_as(Level::NEWEST, node).expect("its disk is valid");
     }
 
-    /// Like [`Nodes::start`], with a program whose newest level is `program`.
+    /// Like [`Nodes::start`], but simulates a build that supports feature levels up to `program`.
     pub(crate) fn start_as(&mut self, program: Level, node: NodeId) -> Result<(), OpenError> {
         let founders = (1..=self.founders).map(NodeId).map(|node| (node, Member::plain(node, ""))).collect();
         self.seed += 1;
@@ -122,7 +123,8 @@ impl Nodes {
         }
     }
 
-    /// Hands one input in, and takes what comes of it. Frames wait.
+    /// Feeds one input to a node and processes its outputs. Outgoing frames are queued, not
+    /// delivered.
     pub(crate) fn input(&mut self, to: NodeId, input: Input) {
         let (now, node) = (self.now, self.nodes.get_mut(&to).expect("it is there"));
         let disk = self.disks.entry(to).or_default();
@@ -163,7 +165,7 @@ impl Nodes {
         }
     }
 
-    /// A client of 3.1.1, the only one, connects to a node.
+    /// Connects the test's only client (MQTT 3.1.1) to a node.
     pub(crate) fn connect(&mut self, node: NodeId) {
         self.input(node, Input::ClientOpened { conn: CONN, peer: String::new() });
         let connect = b"\x10\x0d\0\x04MQTT\x04\x02\0\0\0\x01c";
@@ -184,12 +186,12 @@ impl Nodes {
         self.input(node, Input::ClientBytes { conn: CONN, bytes: Bytes::from_static(b"\xe0\0") });
     }
 
-    /// It publishes with QoS 1 to a topic of the shard.
+    /// The client publishes with QoS 1 to a topic of `shard`.
     pub(crate) fn publish(&mut self, node: NodeId, shard: ShardId) {
         self.send_publish(node, shard, 0x32);
     }
 
-    /// Like [`Nodes::publish`], with RETAIN, so that the message needs an entry.
+    /// Like [`Nodes::publish`], with RETAIN, so that the message needs a Raft log entry.
     pub(crate) fn publish_retained(&mut self, node: NodeId, shard: ShardId) {
         self.send_publish(node, shard, 0x33);
     }
@@ -206,12 +208,12 @@ impl Nodes {
         self.input(node, Input::ClientBytes { conn: CONN, bytes });
     }
 
-    /// It publishes with QoS 0, retained.
+    /// The client publishes a retained QoS 0 message.
     pub(crate) fn retain(&mut self, node: NodeId) {
         self.input(node, Input::ClientBytes { conn: CONN, bytes: Bytes::from_static(b"\x31\x04\0\x01aX") });
     }
 
-    /// Lets frames arrive until nobody says anything any more.
+    /// Delivers frames until none is in flight.
     pub(crate) fn settle(&mut self) {
         while let Some((from, to, frame)) = self.frames.pop_front() {
             if self.nodes.contains_key(&to) && !self.deaf.contains(&(from, to)) {
@@ -222,7 +224,7 @@ impl Nodes {
         }
     }
 
-    /// Lets time pass, tick by tick.
+    /// Advances time, tick by tick.
     pub(crate) fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
@@ -237,32 +239,33 @@ impl Nodes {
         self.nodes[&NodeId(node)].may_stop()
     }
 
-    /// The process of a node ends.
+    /// Kills a node's process and closes its links.
     pub(crate) fn end(&mut self, node: NodeId) {
         self.nodes.remove(&node);
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
         others.into_iter().for_each(|other| self.unlink(node, other));
     }
 
-    /// Who should lead what.
+    /// The preferred leader of each group.
     pub(crate) fn preferred(&self) -> BTreeMap<ShardId, NodeId> {
         let (_, node) = self.nodes.first_key_value().expect("there are nodes");
         node.directory().expect("it is a member").leaders()
     }
 
-    /// Who has said last that it leads.
+    /// The node that most recently reported becoming leader of each group.
     pub(crate) fn leaders(&self) -> BTreeMap<ShardId, NodeId> {
         let led = self.said.iter().filter(|said| said.asks.is_none());
         led.map(|said| (said.shard, said.node)).collect()
     }
 
-    /// What was asked of others since `from`.
+    /// The leadership transfers requested since `from`.
     pub(crate) fn asked_since(&self, from: Instant) -> Vec<Said> {
         self.said.iter().copied().filter(|said| said.asks.is_some() && said.at >= from).collect()
     }
 
-    /// The leader of a shard in `term` asks the one that hears a message to answer the publisher's node.
-    /// Returns to whom that says something, and the kind of each frame.
+    /// Injects a frame in which `leader`, in `term`, asks the subscriber's gateway `hearer` to
+    /// acknowledge an unlogged publish to the `publisher` node. Returns the destination and type of
+    /// each resulting frame.
     pub(crate) fn ask_to_vouch(
         &mut self,
         shard: ShardId,
@@ -273,7 +276,7 @@ impl Nodes {
             [u32::from(shard.0), publisher.0].map(|number| u8::try_from(number).expect("few"));
         let frame = Bytes::copy_from_slice(&[6, 0x28, shard, term, 1, publisher, 1, 0, 1, 7]);
         self.input(hearer, Input::PeerFrame { peer: leader, frame });
-        // What waited for company goes with it.
+        // Ignore Raft frames that were piggybacked on the response.
         let said = self.frames.drain(..).filter(|(_, _, frame)| frame[1] != RAFT);
         said.map(|(_, to, frame)| (to, frame[1])).collect()
     }

@@ -7,16 +7,17 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 
-/// What 9b8caab wrote, and what each later level writes that is new. None of it is ever changed.
+/// Golden files with the encodings introduced at each feature level. Existing lines must never
+/// change.
 const KEPT: [&str; 3] = [
     include_str!("../../../tests/formats/9b8caab.txt"),
     include_str!("../../../tests/formats/level-2.txt"),
     include_str!("../../../tests/formats/level-3.txt"),
 ];
 
-/// Holds a type to its bytes in `broker-core/tests/formats`: all that was ever written can be read,
-/// means what it meant, and is written so still. `new` are values of kinds that 9b8caab does not
-/// have.
+/// Checks a type against the golden files in `broker-core/tests/formats`: every stored encoding
+/// must decode to the same value and re-encode to the same bytes. `new` lists values introduced
+/// after feature level 1, which must also appear in the files.
 pub(crate) fn hold<T: Debug>(
     kind: &str,
     decode: impl Fn(&[Bytes]) -> Option<T>,
@@ -51,7 +52,7 @@ pub(crate) fn hold<T: Debug>(
     );
 }
 
-/// As [`hold`], of what is one run of bytes.
+/// Like [`hold`], for a type that is encoded as a single buffer.
 pub(crate) fn hold_bytes<T: Debug>(
     kind: &str,
     decode: impl Fn(&Bytes) -> Option<T>,
@@ -61,12 +62,12 @@ pub(crate) fn hold_bytes<T: Debug>(
     hold(kind, |chunks| decode(&chunks[0]), |value| vec![encode(value)], new);
 }
 
-/// As [`hold`], of what stands within other types only.
+/// Like [`hold`], for a type that only occurs nested in other types.
 pub(crate) fn hold_part<T: Debug + Serialize + DeserializeOwned>(kind: &str, new: &[(&str, T)]) {
     hold_bytes(kind, |bytes| exactly(bytes), |value| encode_marked(UNMARKED, value), new);
 }
 
-/// A value as the files tell it, which have the names that types had when they were written.
+/// The `Debug` output of `value`, with renamed types mapped to the names used in the golden files.
 fn in_former_words(value: &impl Debug) -> String {
     const RENAMED: [(&str, &str); 5] = [
         ("GroupMember {", "Member {"),
@@ -79,7 +80,7 @@ fn in_former_words(value: &impl Debug) -> String {
     RENAMED.iter().fold(now, |text, (today, then)| text.replace(today, then))
 }
 
-/// Whether all that was said is said still, in its order: fields may have come between.
+/// Whether the tokens of `then` are a subsequence of those of `now`. This allows for added fields.
 fn is_still_said(then: &str, now: &str) -> bool {
     const ENDS: [char; 8] = [' ', '(', ')', ',', '{', '}', '[', ']'];
     let mut now = now.split_inclusive(ENDS);

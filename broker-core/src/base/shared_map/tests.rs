@@ -1,4 +1,4 @@
-//! Compares the map with that of the standard library.
+//! Tests `SharedMap` against `BTreeMap` as a model.
 
 use super::{MapNode, SharedMap, WIDTH_MAX};
 use proptest::prelude::{Strategy, any, prop, prop_assert_eq, prop_oneof, proptest};
@@ -12,7 +12,7 @@ enum Change {
 }
 
 fn changes() -> impl Strategy<Value = Vec<Change>> {
-    // Few keys, so that they are met again; many changes, so that nodes split and join.
+    // A small key range makes keys repeat, and many operations make nodes split and merge.
     let key = 0_u16..600;
     let change = prop_oneof![
         (key.clone(), any::<u8>()).prop_map(|(key, value)| Change::Insert(key, value)),

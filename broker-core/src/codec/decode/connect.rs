@@ -12,14 +12,14 @@ use crate::codec::reason::ReasonCode;
 
 use super::reply::reason_for;
 
-/// What a CONNECT says of its sender beside the version.
+/// The protocol variant that a CONNECT announces, beyond its [`Version`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dialect {
-    /// The protocol level: 3 for MQTT 3.1, else that of the version.
+    /// The protocol level: 3 for MQTT 3.1, 4 for 3.1.1, 5 for 5.0.
     pub level: u8,
-    /// Whether it is a bridge of another broker. Mosquitto's say so by the highest bit of the
-    /// level: they are to get messages with the RETAIN flag they were published with, and none that
-    /// they published themselves.
+    /// Whether the client is another broker's bridge. Mosquitto bridges signal this with the top
+    /// bit of the protocol level. A bridge receives messages with their RETAIN flag as published,
+    /// and does not receive its own messages.
     pub is_bridge: bool,
 }
 
@@ -33,9 +33,9 @@ pub fn dialect(frame: &Frame) -> Dialect {
     }
 }
 
-/// The version in which to answer `frame`, a CONNECT that [`super::decode_connect`] refused: the
-/// one it names, or the nearest that exists. `None` if it is no CONNECT of any MQTT, and deserves
-/// no answer.
+/// The protocol version for the CONNACK to `frame`, a CONNECT that [`super::decode_connect`]
+/// rejected: the requested version, or the nearest supported one. `None` if the frame is not an
+/// MQTT CONNECT and gets no response.
 pub fn answer_version(frame: &Frame) -> Option<Version> {
     if frame.packet_type() != PacketType::Connect {
         return None;
@@ -95,15 +95,15 @@ pub(super) fn conn_ack(version: Version, body: &mut PacketReader) -> Result<Conn
     Ok(ConnAck { session_present, reason, properties: Box::new(properties) })
 }
 
-/// The bit of the protocol level by which a bridge says what it is.
+/// The bit of the protocol level that marks a bridge connection.
 const BRIDGE: u8 = 0x80;
 
-/// What a CONNECT says it speaks.
+/// The protocol name and level of a CONNECT.
 #[derive(Clone, Copy)]
 enum Protocol {
-    /// MQTT of this level.
+    /// Protocol name `MQTT`, with the protocol level.
     Mqtt(u8),
-    /// MQTT 3.1 by its former name, or an offspring of it.
+    /// Protocol name `MQIsdp` (MQTT 3.1 and its variants), with the protocol level.
     MqIsdp(u8),
     Other,
 }
@@ -131,7 +131,7 @@ struct ConnectFlags {
 }
 
 impl ConnectFlags {
-    /// MQTT 3.1 (`is_31`) demands nothing of bits that mean nothing.
+    /// Reads the flags. MQTT 3.1 (`is_31`) allows any value in reserved and unused bits.
     fn read(version: Version, is_31: bool, body: &mut PacketReader) -> Result<Self, DecodeError> {
         let bits = body.u8("connect flags")?;
         if bits & 0x01 != 0 && !is_31 {
@@ -226,7 +226,7 @@ fn conn_ack_properties(body: &mut PacketReader) -> Result<ConnAckProperties, Dec
         match id {
             PropertyId::SessionExpiry => properties.session_expiry_s = Some(list.u32()?),
             PropertyId::ReceiveMaximum => properties.receive_max = Some(list.nonzero_u16()?),
-            // Absent is 2; the norm has no other way to say so. [MQTT-3.2.2.3.4]
+            // Only 0 and 1 are valid; QoS 2 is expressed by omitting the property. [MQTT-3.2.2.3.4]
             PropertyId::MaximumQoS => {
                 properties.qos_max = Some(if list.flag()? { QoS::AtLeastOnce } else { QoS::AtMostOnce });
             }

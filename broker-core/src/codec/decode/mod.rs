@@ -1,4 +1,4 @@
-//! From a frame to a packet.
+//! Decodes frames into packets.
 
 mod connect;
 mod publish;
@@ -14,13 +14,14 @@ use super::framing::Frame;
 use super::packet::{Connect, Packet, PacketType, Version};
 use super::read::PacketReader;
 
-/// Reads the packet in `frame`, which must end where the packet ends. A CONNECT is read in the
-/// version it names.
+/// Decodes the packet in `frame`, rejecting trailing bytes. A CONNECT is decoded in the version
+/// that it announces, regardless of `version`.
 ///
-/// Texts, payload and binary data are slices of the frame, and so keep the chunk it came in alive.
+/// Strings, payload and binary data are slices of the frame, so they keep its read buffer alive.
 ///
 /// # Errors
-/// Names the culprit, and the reason to close the connection with.
+/// If the packet is invalid. The error names the offending field and the reason code for closing
+/// the connection.
 pub fn decode(version: Version, frame: Frame) -> Result<Packet, DecodeError> {
     let Frame { packet_type, flags, body } = frame;
     let mut body = PacketReader::new(body);
@@ -45,11 +46,12 @@ pub fn decode(version: Version, frame: Frame) -> Result<Packet, DecodeError> {
     Ok(packet)
 }
 
-/// Reads the first packet of a connection, which must be a CONNECT. \[MQTT-3.1.0-1\]
+/// Decodes the first packet of a connection, which must be a CONNECT. \[MQTT-3.1.0-1\]
 ///
 /// # Errors
-/// 0x82 for any other packet, 0x84 for a version that is none of 3.1, 3.1.1 and 5.0, else as
-/// [`decode`]. If an answer is due, [`answer_version`] tells the language to give it in.
+/// 0x82 for any other packet, 0x84 for a version other than 3.1, 3.1.1 and 5.0, and otherwise the
+/// errors of [`decode`]. [`answer_version`] gives the protocol version for the CONNACK, if one is
+/// due.
 pub fn decode_connect(frame: Frame) -> Result<Connect, DecodeError> {
     if frame.packet_type() != PacketType::Connect {
         return Err(DecodeError::protocol("first packet", "is not CONNECT"));

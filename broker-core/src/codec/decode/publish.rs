@@ -24,7 +24,8 @@ pub(super) fn publish(version: Version, flags: u8, body: &mut PacketReader) -> R
     Ok(Publish { dup, qos, retain: flags & 0b0001 != 0, topic, id, properties, payload: body.rest() })
 }
 
-/// A topic name, or in 5.0 nothing: whether an alias stands for it is known after the properties.
+/// Reads the topic name. In 5.0 it may be empty; the caller then checks for a topic alias after
+/// reading the properties.
 fn topic(version: Version, body: &mut PacketReader) -> Result<ByteString, DecodeError> {
     if version == Version::V5 && body.skip_empty_string() {
         return Ok(ByteString::new());

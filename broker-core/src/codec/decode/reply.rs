@@ -1,4 +1,4 @@
-//! PUBACK, PUBREC, PUBREL, PUBCOMP, DISCONNECT and AUTH: a reason, and why.
+//! PUBACK, PUBREC, PUBREL, PUBCOMP, DISCONNECT and AUTH: packets with a reason code and properties.
 //! \[MQTT-3.4 to 3.7, 3.14, 3.15\]
 
 use crate::codec::error::DecodeError;
@@ -35,8 +35,8 @@ pub(super) fn auth(version: Version, body: &mut PacketReader) -> Result<Auth, De
     }
     let reason = reason_for(PacketType::Auth, body.u8("reason code")?)?;
     let properties = auth_properties(body)?;
-    // [MQTT-3.15.2.2.2] demands the method, 3.15.2.1 lets everything be left out of a plain
-    // success.
+    // [MQTT-3.15.2.2.2] requires the method, but 3.15.2.1 allows a plain success to omit the reason
+    // code and all properties.
     let plain = reason == ReasonCode::Success && properties == AuthProperties::default();
     if properties.method.is_none() && !plain {
         return Err(DecodeError::protocol("authentication method", "is missing"));
@@ -44,14 +44,14 @@ pub(super) fn auth(version: Version, body: &mut PacketReader) -> Result<Auth, De
     Ok(Auth { reason, properties })
 }
 
-/// The reason `code`, if a packet of this type may have it.
+/// Parses a reason code and checks that it is valid for the packet type.
 pub(super) fn reason_for(packet: PacketType, code: u8) -> Result<ReasonCode, DecodeError> {
     ReasonCode::new(code)
         .filter(|reason| reason.belongs_to(packet))
         .ok_or(DecodeError::malformed("reason code", "is not one of this packet's"))
 }
 
-/// The properties of every acknowledgement.
+/// Reads the properties common to all acknowledgements.
 pub(super) fn ack_properties(body: &mut PacketReader) -> Result<AckProperties, DecodeError> {
     let mut properties = AckProperties::default();
     let mut list = Properties::read(body)?;
@@ -65,7 +65,7 @@ pub(super) fn ack_properties(body: &mut PacketReader) -> Result<AckProperties, D
     Ok(properties)
 }
 
-/// A reason that is success where it is left out. \[MQTT-3.4.2.1, 3.14.2.1\]
+/// Reads a reason code that defaults to success if omitted. \[MQTT-3.4.2.1, 3.14.2.1\]
 fn optional_reason(packet: PacketType, body: &mut PacketReader) -> Result<ReasonCode, DecodeError> {
     if body.is_empty() {
         return Ok(ReasonCode::Success);
@@ -73,7 +73,7 @@ fn optional_reason(packet: PacketType, body: &mut PacketReader) -> Result<Reason
     reason_for(packet, body.u8("reason code")?)
 }
 
-/// Properties that may be left out, their length too. \[MQTT-3.4.2.2.1, 3.14.2.2.1\]
+/// Reads a property list that may be omitted, including its length. \[MQTT-3.4.2.2.1, 3.14.2.2.1\]
 fn optional<T: Default>(
     version: Version,
     body: &mut PacketReader,

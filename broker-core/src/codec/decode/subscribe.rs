@@ -10,8 +10,8 @@ use crate::codec::property::{Properties, PropertyId};
 use crate::codec::read::PacketReader;
 use crate::codec::reason::ReasonCode;
 
-/// How many filters one SUBSCRIBE or UNSUBSCRIBE may have; one more is refused with 0x97. The same
-/// holds for the reasons of their answers.
+/// Maximum filters in one SUBSCRIBE or UNSUBSCRIBE, and maximum reason codes in one SUBACK or
+/// UNSUBACK. A packet with more is rejected with 0x97.
 pub const FILTERS_MAX: usize = 4_096;
 
 pub(super) fn subscribe(version: Version, body: &mut PacketReader) -> Result<Subscribe, DecodeError> {
@@ -71,8 +71,7 @@ pub(super) fn unsub_ack(version: Version, body: &mut PacketReader) -> Result<Uns
     Ok(UnsubAck { id, properties, reasons })
 }
 
-/// Reads one item after the other to the end of the packet: at least one.
-/// \[MQTT-3.8.3-2, 3.10.3-2\]
+/// Reads items up to the end of the packet. At least one is required. \[MQTT-3.8.3-2, 3.10.3-2\]
 fn many<T>(
     body: &mut PacketReader,
     what: &'static str,
@@ -92,7 +91,7 @@ fn many<T>(
     Ok(items)
 }
 
-/// The options of a filter. \[MQTT-3.8.3.1\]
+/// Parses the subscription options byte of a filter. \[MQTT-3.8.3.1\]
 fn options(version: Version, bits: u8) -> Result<SubscriptionOptions, DecodeError> {
     let reserved = match version {
         Version::V3 => 0b1111_1100,
@@ -116,7 +115,7 @@ fn options(version: Version, bits: u8) -> Result<SubscriptionOptions, DecodeErro
     })
 }
 
-/// The return codes of 3.1.1: a QoS, or failure. \[MQTT-3.9.3-2 of 3.1.1\]
+/// Parses a 3.1.1 SUBACK return code: a granted QoS, or failure. \[MQTT-3.9.3-2 of 3.1.1\]
 fn suback_v3(code: u8) -> Result<ReasonCode, DecodeError> {
     match code {
         0..=2 | 0x80 => ReasonCode::new(code),

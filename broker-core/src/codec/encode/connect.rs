@@ -7,7 +7,7 @@ use crate::codec::property::PropertyId;
 use crate::codec::write::{PropertyList, Sink};
 use std::num::{NonZeroU16, NonZeroU32};
 
-/// The return code of 3.1.1 for what it has no code for: Server unavailable.
+/// The 3.1.1 return code (Server unavailable) used for reasons that have no 3.1.1 equivalent.
 const CONNACK_V3_OTHER: u8 = 3;
 
 pub(super) fn connect<S: Sink>(connect: &Connect, sink: &mut S) {
@@ -92,7 +92,7 @@ impl PropertyList for ConnAckProperties {
     fn write<S: Sink>(&self, sink: &mut S) {
         sink.property_u32(PropertyId::SessionExpiry, self.session_expiry_s);
         sink.property_u16(PropertyId::ReceiveMaximum, self.receive_max.map(NonZeroU16::get));
-        // QoS 2 is what its absence says, and cannot be said otherwise.
+        // Maximum QoS 2 can only be expressed by omitting the property.
         let qos_max = self.qos_max.filter(|qos| *qos < QoS::ExactlyOnce);
         sink.property_u8(PropertyId::MaximumQoS, qos_max.map(|qos| qos as u8));
         sink.property_u8(PropertyId::RetainAvailable, self.retain_available.map(u8::from));

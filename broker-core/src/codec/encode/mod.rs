@@ -1,4 +1,4 @@
-//! From a packet to bytes.
+//! Encodes packets into bytes.
 
 mod connect;
 mod publish;
@@ -12,13 +12,13 @@ use super::write::{Count, Sink};
 use bytes::BytesMut;
 use bytestring::ByteString;
 
-/// Appends `packet` to `out` as `version` writes it: what 3.1.1 cannot say is left out. CONNECT is
-/// written in the version it names.
+/// Encodes `packet` for `version` and appends it to `out`. For 3.1.1, fields that exist only in 5.0
+/// are omitted. A CONNECT is encoded in its own version.
 ///
 /// # Panics
-/// If the packet cannot be expressed, which its maker could have known: a text or binary data of
-/// more than 65,535 bytes, a body of more than 268,435,455, a PUBLISH whose packet identifier does
-/// not fit its QoS, one for 3.1.1 without topic, AUTH in 3.1.1.
+/// If the packet cannot be encoded, which is a bug in the caller: a string or binary data over
+/// 65,535 bytes, a body over 268,435,455 bytes, a PUBLISH whose packet identifier is inconsistent
+/// with its QoS, a 3.1.1 PUBLISH without a topic, or AUTH in 3.1.1.
 pub fn encode(version: Version, packet: &Packet, out: &mut BytesMut) {
     let body_bytes = body_bytes(version, packet);
     out.reserve(packet_bytes(body_bytes));
@@ -30,17 +30,18 @@ pub fn encode(version: Version, packet: &Packet, out: &mut BytesMut) {
 /// How many bytes [`encode`] would append.
 ///
 /// # Panics
-/// As [`encode`].
+/// In the same cases as [`encode`].
 pub fn encoded_len(version: Version, packet: &Packet) -> usize {
     packet_bytes(body_bytes(version, packet))
 }
 
-/// Makes `packet` fit into `bytes_max`, the receiver's Maximum Packet Size, by leaving out first
-/// the user properties and then the reason string of an answer. Says whether it fits; if not, it
-/// must not be sent. \[MQTT-3.1.2-24, 3.2.2-19, 3.2.2-20, 3.4.2-2, 3.4.2-3, 3.14.2-3, 3.14.2-4\]
+/// Shrinks `packet` to `bytes_max`, the receiver's Maximum Packet Size, by removing first the user
+/// properties and then the reason string of an acknowledgement, DISCONNECT or AUTH. Returns false
+/// if the packet is still too large; it must not be sent then. \[MQTT-3.1.2-24, 3.2.2-19, 3.2.2-20,
+/// 3.4.2-2, 3.4.2-3, 3.14.2-3, 3.14.2-4\]
 ///
 /// # Panics
-/// As [`encode`].
+/// In the same cases as [`encode`].
 pub fn fit(version: Version, packet: &mut Packet, bytes_max: u32) -> bool {
     let fits = |packet: &Packet| encoded_len(version, packet) <= bytes_max as usize;
     if fits(packet) {
@@ -57,7 +58,7 @@ pub fn fit(version: Version, packet: &mut Packet, bytes_max: u32) -> bool {
     fits(packet)
 }
 
-/// What an answer can do without.
+/// The properties that may be removed to shrink `packet`: user properties and reason string.
 fn expendable(packet: &mut Packet) -> Option<(&mut UserProperties, &mut Option<ByteString>)> {
     match packet {
         Packet::ConnAck(ack) => Some((&mut ack.properties.user, &mut ack.properties.reason_string)),
@@ -68,7 +69,7 @@ fn expendable(packet: &mut Packet) -> Option<(&mut UserProperties, &mut Option<B
         Packet::UnsubAck(ack) => Some(expendable_of_ack(&mut ack.properties)),
         Packet::Disconnect(end) => Some((&mut end.properties.user, &mut end.properties.reason_string)),
         Packet::Auth(auth) => Some((&mut auth.properties.user, &mut auth.properties.reason_string)),
-        // User properties of these belong to the application.
+        // The user properties of these packets belong to the application and must be preserved.
         Packet::Connect(_) | Packet::Publish(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) => None,
         Packet::PingReq | Packet::PingResp => None,
     }
@@ -78,7 +79,7 @@ fn expendable_of_ack(properties: &mut AckProperties) -> (&mut UserProperties, &m
     (&mut properties.user, &mut properties.reason_string)
 }
 
-/// Type and flags.
+/// The first byte of the fixed header: packet type and flags.
 fn first_byte(version: Version, packet: &Packet) -> u8 {
     let packet_type = packet.packet_type();
     match packet {
@@ -87,7 +88,7 @@ fn first_byte(version: Version, packet: &Packet) -> u8 {
     }
 }
 
-/// The size of a packet with this body.
+/// The total size of a packet whose body has `body_bytes` bytes.
 pub(super) fn packet_bytes(body_bytes: usize) -> usize {
     let mut head = Count(1);
     head.varint(body_bytes);

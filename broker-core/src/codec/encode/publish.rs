@@ -1,4 +1,4 @@
-//! PUBLISH: all but the payload, which goes out as it is. \[MQTT-3.3\]
+//! Encodes the headers of a PUBLISH, so that the payload can be sent without copying. \[MQTT-3.3\]
 
 use crate::base::ids::PacketId;
 use crate::codec::packet::{PacketType, Publish, PublishProperties, QoS, Version};
@@ -8,35 +8,35 @@ use crate::codec::write::{Count, PropertyList, Sink};
 use bytes::BytesMut;
 use std::num::NonZeroU16;
 
-/// A PUBLISH without its payload, put together from a message that many receivers share and what is
-/// this receiver's.
+/// A PUBLISH without its payload. It combines a message shared by many subscribers with the fields
+/// that are specific to one subscriber.
 #[derive(Clone, Copy, Debug)]
 pub struct PublishHead<'a> {
-    /// It may have been sent before.
+    /// The DUP flag: the packet may be a retransmission.
     pub dup: bool,
-    /// The QoS of this hop.
+    /// The QoS of this delivery.
     pub qos: QoS,
-    /// It was kept, or is passed on as published.
+    /// The RETAIN flag: set for a retained message, or under Retain As Published.
     pub retain: bool,
-    /// The topic; empty if the alias stands for it.
+    /// The topic name; empty if the topic alias replaces it.
     pub topic: &'a str,
-    /// Present with QoS 1 and 2 and only then.
+    /// The packet identifier; present if and only if the QoS is 1 or 2.
     pub id: Option<PacketId>,
-    /// The message's own properties. Expiry, alias and subscription identifiers are not taken from
-    /// here.
+    /// The message's properties. Their expiry, topic alias and subscription identifiers are ignored
+    /// in favor of the separate fields of this struct.
     pub properties: &'a PublishProperties,
-    /// What is left of the message's expiry, in seconds. \[MQTT-3.3.2-6\]
+    /// The remaining message expiry interval, in seconds. \[MQTT-3.3.2-6\]
     pub message_expiry_s: Option<u32>,
-    /// This connection's number for the topic.
+    /// The topic alias on this connection.
     pub topic_alias: Option<NonZeroU16>,
-    /// The identifiers of the receiver's subscriptions that it matched. \[MQTT-3.3.4-3\]
+    /// The identifiers of the receiver's matching subscriptions. \[MQTT-3.3.4-3\]
     pub subscription_ids: &'a [u32],
-    /// How many bytes of payload will follow.
+    /// The length of the payload that will follow.
     pub payload_bytes: usize,
 }
 
 impl<'a> PublishHead<'a> {
-    /// The head of `publish` as it stands.
+    /// The head of `publish`, with all fields unchanged.
     pub fn of(publish: &'a Publish) -> Self {
         PublishHead {
             dup: publish.dup,
@@ -55,30 +55,31 @@ impl<'a> PublishHead<'a> {
     /// The size of the packet, payload included.
     ///
     /// # Panics
-    /// As [`super::encode`].
+    /// In the same cases as [`super::encode`].
     pub fn packet_bytes(&self, version: Version) -> usize {
         super::packet_bytes(self.body_bytes(version))
     }
 
-    /// Whether the packet, payload included, has at most `bytes_max` bytes, and not more than any
-    /// packet may have. A message that came in the largest packet does not fit into one if its
-    /// topic had been named by an alias.
+    /// Whether the packet, including its payload, fits both `bytes_max` and the protocol's maximum
+    /// size. A message that arrived with a topic alias can exceed that maximum once the topic name
+    /// is included.
     pub fn fits(&self, version: Version, bytes_max: u32) -> bool {
         let body_bytes = self.body_bytes(version);
         body_bytes <= VARINT_MAX as usize && super::packet_bytes(body_bytes) <= bytes_max as usize
     }
 
-    /// Appends the packet up to where the payload begins.
+    /// Appends the fixed and variable headers to `out`. The caller sends the payload after them.
     ///
     /// # Panics
-    /// As [`super::encode`].
+    /// In the same cases as [`super::encode`].
     pub fn encode(&self, version: Version, out: &mut BytesMut) {
         out.u8(self.first_byte(version));
         out.varint(self.body_bytes(version));
         self.variable_header(version, out);
     }
 
-    /// Type and flags, of a PUBLISH that can be sent.
+    /// The first byte of the fixed header: packet type and flags. Asserts that the PUBLISH is
+    /// valid.
     pub(super) fn first_byte(&self, version: Version) -> u8 {
         assert_eq!(self.id.is_some(), self.qos > QoS::AtMostOnce, "an identifier goes with QoS 1 and 2");
         assert!(!self.dup || self.qos > QoS::AtMostOnce, "QoS 0 is never sent again");
@@ -90,7 +91,7 @@ impl<'a> PublishHead<'a> {
         PacketType::Publish.number() << 4 | flags
     }
 
-    /// All between the fixed header and the payload.
+    /// Writes the variable header: topic name, packet identifier and properties.
     pub(super) fn variable_header<S: Sink>(&self, version: Version, sink: &mut S) {
         sink.bytes(self.topic.as_bytes());
         if let Some(id) = self.id {

@@ -28,7 +28,7 @@ pub(super) fn auth<S: Sink>(version: Version, auth: &Auth, sink: &mut S) {
     }
 }
 
-/// Reason and properties, in the shortest form that says them. \[MQTT-3.4.2.1, 3.14.2.1\]
+/// Writes the reason code and properties in their shortest form. \[MQTT-3.4.2.1, 3.14.2.1\]
 fn optional<S: Sink>(reason: ReasonCode, properties: &impl PropertyList, sink: &mut S) {
     match (reason, properties.is_empty()) {
         (ReasonCode::Success, true) => {}

@@ -1,4 +1,4 @@
-//! CONNECT and CONNACK: who a client is, and what the two sides promise each other.
+//! CONNECT and CONNACK: client identification and negotiation of connection parameters.
 
 use super::publish::{PayloadFormat, PublishExtras, PublishProperties};
 use super::{QoS, UserProperties, Version};
@@ -10,25 +10,25 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::num::{NonZeroU16, NonZeroU32};
 
-/// A client asks to be let in. \[MQTT-3.1\]
+/// A client's connection request. \[MQTT-3.1\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connect {
-    /// The version both sides speak from here on.
+    /// The protocol version of the connection.
     pub version: Version,
-    /// Discard what is left of an earlier session (3.1.1: Clean Session, which also ends the
-    /// session with the connection).
+    /// Discard any existing session. In 3.1.1 this is Clean Session, which also ends the session
+    /// when the connection closes.
     pub clean_start: bool,
-    /// The longest silence of the client, in seconds; 0 turns the watch off.
+    /// The keep alive interval in seconds; 0 disables it.
     pub keep_alive_s: u16,
-    /// The client's name; empty if the server is to assign one.
+    /// The client identifier; empty if the server should assign one.
     pub client_id: ByteString,
     /// The user name.
     pub user_name: Option<ByteString>,
-    /// The password: any bytes.
+    /// The password, as arbitrary bytes.
     pub password: Option<Password>,
-    /// What to publish if the client is lost.
+    /// The message to publish if the connection ends abnormally.
     pub will: Option<Will>,
-    /// What only 5.0 can say.
+    /// Properties (MQTT 5.0 only).
     pub properties: ConnectProperties,
 }
 
@@ -51,63 +51,63 @@ impl Connect {
 /// The properties of CONNECT. \[MQTT-3.1.2.11\]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConnectProperties {
-    /// How long the session outlives the connection, in seconds: absent is 0, 0xFFFFFFFF is for
-    /// ever.
+    /// Session Expiry Interval in seconds. Defaults to 0; 0xFFFFFFFF means that the session never
+    /// expires.
     pub session_expiry_s: Option<u32>,
-    /// How many QoS 1 and 2 messages the client takes at once: absent is 65,535.
+    /// Maximum unacknowledged QoS 1 and 2 messages that the client accepts. Defaults to 65,535.
     pub receive_max: Option<NonZeroU16>,
-    /// The largest packet the client takes, in bytes: absent is as large as the protocol allows.
+    /// The largest packet that the client accepts, in bytes. Defaults to the protocol's maximum.
     pub packet_bytes_max: Option<NonZeroU32>,
-    /// The highest topic alias the client takes: absent is 0.
+    /// The highest topic alias that the client accepts. Defaults to 0.
     pub topic_alias_max: Option<u16>,
-    /// The client would like Response Information: absent is no.
+    /// Whether the client requests Response Information. Defaults to false.
     pub request_response_information: Option<bool>,
-    /// The client would like reason strings and user properties on failures: absent is yes.
+    /// Whether the client accepts reason strings and user properties on failures. Defaults to true.
     pub request_problem_information: Option<bool>,
     /// User properties.
     pub user: UserProperties,
-    /// The method of extended authentication.
+    /// The enhanced authentication method.
     pub auth_method: Option<ByteString>,
-    /// Its first data.
+    /// The client's initial data for enhanced authentication.
     pub auth_data: Option<Bytes>,
 }
 
-/// What the server publishes if the client is lost. \[MQTT-3.1.2.5\]
+/// The message that the server publishes if the connection ends abnormally. \[MQTT-3.1.2.5\]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Will {
-    /// Its QoS.
+    /// The QoS of the will message.
     pub qos: QoS,
-    /// Whether it is retained.
+    /// Whether the will message is retained.
     pub retain: bool,
-    /// Its topic.
+    /// The will topic.
     pub topic: TopicName,
-    /// Its payload.
+    /// The will payload.
     pub payload: Bytes,
-    /// What only 5.0 can say.
+    /// Properties (MQTT 5.0 only).
     pub properties: WillProperties,
 }
 
 /// The properties of a will. \[MQTT-3.1.3.2\]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WillProperties {
-    /// How long after the loss it is published, in seconds: absent is 0.
+    /// Will Delay Interval: seconds from the disconnect until the will is published. Defaults to 0.
     pub delay_s: Option<u32>,
-    /// Whether the payload is text.
+    /// Whether the payload is UTF-8 text.
     pub payload_format: Option<PayloadFormat>,
-    /// How long the message is good for once published, in seconds.
+    /// Message Expiry Interval in seconds, counted from when the will is published.
     pub message_expiry_s: Option<u32>,
-    /// What the payload is.
+    /// The content type of the payload.
     pub content_type: Option<ByteString>,
-    /// Where an answer is awaited: a valid topic name.
+    /// The topic for a response; a valid topic name.
     pub response_topic: Option<ByteString>,
-    /// What the answer is to carry.
+    /// Correlation data for the response.
     pub correlation_data: Option<Bytes>,
     /// User properties.
     pub user: UserProperties,
 }
 
 impl From<WillProperties> for PublishProperties {
-    /// The properties of the will's PUBLISH: all but the delay.
+    /// The properties of the will's PUBLISH: all except the will delay.
     fn from(will: WillProperties) -> Self {
         let WillProperties {
             delay_s: _,
@@ -128,15 +128,15 @@ impl From<WillProperties> for PublishProperties {
     }
 }
 
-/// The answer to CONNECT. \[MQTT-3.2\]
+/// The server's response to CONNECT. \[MQTT-3.2\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnAck {
-    /// Whether the server goes on with an earlier session. Only with [`ReasonCode::Success`].
+    /// Whether the server resumed an existing session. Only valid with [`ReasonCode::Success`].
     /// \[MQTT-3.2.2-6\]
     pub session_present: bool,
-    /// Success, or why not; 3.1.1 says [`ReasonCode::connack_v3`].
+    /// The reason code. For 3.1.1 it is mapped by [`ReasonCode::connack_v3`].
     pub reason: ReasonCode,
-    /// What only 5.0 can say; boxed because it is large and sent once a connection.
+    /// Properties (MQTT 5.0 only). Boxed because they are large and sent only once per connection.
     pub properties: Box<ConnAckProperties>,
 }
 
@@ -150,38 +150,38 @@ impl ConnAck {
 /// The properties of CONNACK. \[MQTT-3.2.2.3\]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConnAckProperties {
-    /// The session expiry granted, in seconds: absent is what the client asked for.
+    /// The granted session expiry in seconds. Defaults to the value that the client requested.
     pub session_expiry_s: Option<u32>,
-    /// How many QoS 1 and 2 messages the server takes at once: absent is 65,535.
+    /// Maximum unacknowledged QoS 1 and 2 messages that the server accepts. Defaults to 65,535.
     pub receive_max: Option<NonZeroU16>,
-    /// The highest QoS the server takes, 0 or 1: absent is 2.
+    /// The highest QoS that the server accepts, 0 or 1. Defaults to 2.
     pub qos_max: Option<QoS>,
-    /// Whether the server retains messages: absent is yes.
+    /// Whether the server supports retained messages. Defaults to true.
     pub retain_available: Option<bool>,
-    /// The largest packet the server takes, in bytes: absent is as large as the protocol allows.
+    /// The largest packet that the server accepts, in bytes. Defaults to the protocol's maximum.
     pub packet_bytes_max: Option<NonZeroU32>,
-    /// The name the server gave to a client without one.
+    /// The identifier that the server assigned to a client that sent an empty one.
     pub assigned_client_id: Option<ByteString>,
-    /// The highest topic alias the server takes: absent is 0.
+    /// The highest topic alias that the server accepts. Defaults to 0.
     pub topic_alias_max: Option<u16>,
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason_string: Option<ByteString>,
     /// User properties.
     pub user: UserProperties,
-    /// Whether filters may have wildcards: absent is yes.
+    /// Whether the server supports wildcard subscriptions. Defaults to true.
     pub wildcard_subscriptions_available: Option<bool>,
-    /// Whether subscriptions may have identifiers: absent is yes.
+    /// Whether the server supports subscription identifiers. Defaults to true.
     pub subscription_ids_available: Option<bool>,
-    /// Whether subscriptions may be shared: absent is yes.
+    /// Whether the server supports shared subscriptions. Defaults to true.
     pub shared_subscriptions_available: Option<bool>,
-    /// The keep alive the client is to use instead of its own, in seconds.
+    /// The keep alive that the client must use instead of its own, in seconds.
     pub server_keep_alive_s: Option<u16>,
-    /// A basis for response topics.
+    /// A string from which the client can build response topics.
     pub response_information: Option<ByteString>,
-    /// Another server to use.
+    /// Another server that the client should use.
     pub server_reference: Option<ByteString>,
-    /// The method of extended authentication.
+    /// The enhanced authentication method.
     pub auth_method: Option<ByteString>,
-    /// Its last data.
+    /// The server's final data of an enhanced authentication.
     pub auth_data: Option<Bytes>,
 }

@@ -1,7 +1,7 @@
-//! The packets of MQTT 3.1.1 and 5.0 as values.
+//! Types for the control packets of MQTT 3.1.1 and 5.0.
 //!
-//! One set of types serves both versions: what only 5.0 can say is a property, absent in 3.1.1 and
-//! left out when a packet is written for it.
+//! Both versions share one set of types. Properties exist only in 5.0: they are empty when decoding
+//! 3.1.1, and omitted when encoding it.
 
 mod connect;
 mod publish;
@@ -19,11 +19,11 @@ pub use subscribe::{
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
-/// User properties: pairs of name and value, in order, names may repeat.
+/// User properties: an ordered list of name-value pairs, in which names may repeat.
 /// \[MQTT-3.1.2-29, 3.3.2-17\]
 pub type UserProperties = Vec<(ByteString, ByteString)>;
 
-/// The version of the protocol a connection speaks.
+/// The protocol version of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Version {
     /// MQTT 3.1.1.
@@ -42,18 +42,18 @@ impl Version {
     }
 }
 
-/// How often a message may arrive. \[MQTT-4.3\]
+/// The quality of service: a message's delivery guarantee. \[MQTT-4.3\]
 ///
-/// Stored by its place in this list.
+/// Serialized by variant index, so the order of the variants must not change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum QoS {
-    /// QoS 0: once or never.
+    /// QoS 0: at most once.
     #[default]
     AtMostOnce = 0,
-    /// QoS 1: once or more often.
+    /// QoS 1: at least once.
     AtLeastOnce = 1,
-    /// QoS 2: once.
+    /// QoS 2: exactly once.
     ExactlyOnce = 2,
 }
 
@@ -70,7 +70,7 @@ impl TryFrom<u8> for QoS {
     }
 }
 
-/// A number that is no QoS: 3 or more.
+/// The error for an invalid QoS value (3 or more).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadQoS;
 
@@ -97,7 +97,7 @@ pub enum PacketType {
 }
 
 impl PacketType {
-    /// Every type, in the order of their numbers.
+    /// All packet types, in numerical order.
     pub const ALL: [PacketType; 15] = [
         PacketType::Connect,
         PacketType::ConnAck,
@@ -121,7 +121,7 @@ impl PacketType {
         PacketType::ALL.get(usize::from(number).checked_sub(1)?).copied()
     }
 
-    /// The name that the norm uses.
+    /// The packet's name in the specification.
     pub const fn name(self) -> &'static str {
         match self {
             PacketType::Connect => "CONNECT",
@@ -147,7 +147,7 @@ impl PacketType {
         self as u8
     }
 
-    /// The flags beside the type, which all packets but PUBLISH have fixed. \[MQTT-2.1.3\]
+    /// The required flags of the fixed header. `None` for PUBLISH, whose flags vary. \[MQTT-2.1.3\]
     pub(super) const fn flags(self) -> Option<u8> {
         match self {
             PacketType::Publish => None,
@@ -160,33 +160,33 @@ impl PacketType {
 /// One control packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet {
-    /// A client asks to be let in; boxed because it is large and rare.
+    /// A connection request. Boxed because it is large and rare.
     Connect(Box<Connect>),
-    /// The answer to CONNECT.
+    /// The response to CONNECT.
     ConnAck(ConnAck),
-    /// A message.
+    /// An application message.
     Publish(Publish),
-    /// QoS 1: the message is taken over.
+    /// QoS 1: acknowledges a PUBLISH.
     PubAck(Ack),
-    /// QoS 2, first answer: the message is taken over.
+    /// QoS 2, step 1: acknowledges receipt of a PUBLISH.
     PubRec(Ack),
-    /// QoS 2, second step: the identifier is released.
+    /// QoS 2, step 2: releases the packet identifier.
     PubRel(Ack),
-    /// QoS 2, last answer: the identifier may be used again.
+    /// QoS 2, step 3: completes the exchange, so that the packet identifier can be reused.
     PubComp(Ack),
-    /// A client asks for messages.
+    /// A request to add subscriptions.
     Subscribe(Subscribe),
-    /// The answer to SUBSCRIBE.
+    /// The response to SUBSCRIBE.
     SubAck(SubAck),
-    /// A client wants no more messages.
+    /// A request to remove subscriptions.
     Unsubscribe(Unsubscribe),
-    /// The answer to UNSUBSCRIBE.
+    /// The response to UNSUBSCRIBE.
     UnsubAck(UnsubAck),
-    /// A client asks for a sign of life.
+    /// A client's keep-alive ping.
     PingReq,
-    /// The answer to PINGREQ.
+    /// The response to PINGREQ.
     PingResp,
-    /// The end, with a reason in 5.0.
+    /// Ends the connection. Has a reason code in 5.0.
     Disconnect(Disconnect),
     /// A step of an authentication exchange (5.0 only).
     Auth(Auth),

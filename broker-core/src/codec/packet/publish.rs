@@ -1,4 +1,4 @@
-//! PUBLISH: a message on its way.
+//! The PUBLISH packet and its properties.
 
 use super::{QoS, UserProperties};
 use crate::base::ids::PacketId;
@@ -7,23 +7,24 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU16;
 
-/// A message on its way. \[MQTT-3.3\]
+/// A PUBLISH packet, which carries an application message. \[MQTT-3.3\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publish {
-    /// It may have been sent before. Only with QoS 1 and 2. \[MQTT-3.3.1-2\]
+    /// The DUP flag: the packet may be a retransmission. Only with QoS 1 and 2. \[MQTT-3.3.1-2\]
     pub dup: bool,
-    /// The QoS of this hop.
+    /// The QoS between this packet's sender and receiver.
     pub qos: QoS,
-    /// Keep it for later subscribers, or: it was kept.
+    /// The RETAIN flag. From a client: retain the message. From the server: the message was
+    /// retained.
     pub retain: bool,
-    /// The topic: a valid topic name, or empty in 5.0 where an alias stands for it. A slice of what
-    /// was read.
+    /// A valid topic name, or empty in 5.0 if a topic alias replaces it. After decoding, it is a
+    /// slice of the read buffer.
     pub topic: ByteString,
-    /// Present with QoS 1 and 2 and only then. \[MQTT-2.2.1-2\]
+    /// The packet identifier; present if and only if the QoS is 1 or 2. \[MQTT-2.2.1-2\]
     pub id: Option<PacketId>,
-    /// What only 5.0 can say.
+    /// Properties (MQTT 5.0 only).
     pub properties: PublishProperties,
-    /// The message itself. A slice of what was read.
+    /// The payload. After decoding, it is a slice of the read buffer.
     pub payload: Bytes,
 }
 
@@ -45,61 +46,60 @@ impl Publish {
 /// The properties of PUBLISH. \[MQTT-3.3.2.3\]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishProperties {
-    /// Whether the payload is text.
+    /// Whether the payload is UTF-8 text.
     pub payload_format: Option<PayloadFormat>,
-    /// How long the message is good for, in seconds.
+    /// Message Expiry Interval in seconds.
     pub message_expiry_s: Option<u32>,
-    /// The number that stands for the topic on this connection.
+    /// The topic alias on this connection.
     pub topic_alias: Option<NonZeroU16>,
-    /// User properties, handed on in order. \[MQTT-3.3.2-17, 3.3.2-18\]
+    /// User properties, forwarded in their original order. \[MQTT-3.3.2-17, 3.3.2-18\]
     pub user: UserProperties,
-    /// The identifiers of the subscriptions it matched: 1 to 268,435,455. Only from server to
-    /// client.
+    /// The identifiers of the matching subscriptions: 1 to 268,435,455. Only from server to client.
     pub subscription_ids: Vec<u32>,
-    /// What few messages have, apart so that the others stay small; `None` where it would be empty.
+    /// Rarely used properties, boxed to keep the struct small. `None` if none of them is set.
     pub extras: Option<Box<PublishExtras>>,
 }
 
 impl PublishProperties {
-    /// Where an answer is awaited.
+    /// The topic for a response.
     pub fn response_topic(&self) -> Option<&ByteString> {
         self.extras.as_ref()?.response_topic.as_ref()
     }
 
-    /// What the answer is to carry.
+    /// Correlation data, which links a response to its request.
     pub fn correlation_data(&self) -> Option<&Bytes> {
         self.extras.as_ref()?.correlation_data.as_ref()
     }
 
-    /// What the payload is.
+    /// The content type of the payload.
     pub fn content_type(&self) -> Option<&ByteString> {
         self.extras.as_ref()?.content_type.as_ref()
     }
 }
 
-/// The properties of PUBLISH that few messages have.
+/// The rarely used properties of PUBLISH.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishExtras {
-    /// Where an answer is awaited: a valid topic name. \[MQTT-3.3.2-14\]
+    /// The topic for a response; a valid topic name. \[MQTT-3.3.2-14\]
     pub response_topic: Option<ByteString>,
-    /// What the answer is to carry.
+    /// Correlation data, which links a response to its request.
     pub correlation_data: Option<Bytes>,
-    /// What the payload is.
+    /// The content type of the payload.
     pub content_type: Option<ByteString>,
 }
 
 impl PublishExtras {
-    /// The form that [`PublishProperties::extras`] takes: `None` if nothing is set.
+    /// Converts to a value for [`PublishProperties::extras`]: `None` if no property is set.
     pub fn boxed(self) -> Option<Box<Self>> {
         (self != PublishExtras::default()).then(|| Box::new(self))
     }
 }
 
-/// What a payload says of itself. \[MQTT-3.3.2.3.2\]
+/// The Payload Format Indicator. \[MQTT-3.3.2.3.2\]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum PayloadFormat {
-    /// Any bytes.
+    /// Unspecified bytes.
     Bytes = 0,
     /// UTF-8 text.
     Utf8 = 1,

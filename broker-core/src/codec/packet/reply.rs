@@ -1,4 +1,4 @@
-//! The answers to PUBLISH, and the two packets that only carry a reason: DISCONNECT and AUTH.
+//! The acknowledgements of PUBLISH, and the DISCONNECT and AUTH packets.
 
 use super::UserProperties;
 use crate::base::ids::PacketId;
@@ -9,11 +9,11 @@ use bytestring::ByteString;
 /// PUBACK, PUBREC, PUBREL or PUBCOMP. \[MQTT-3.4 to 3.7\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// The PUBLISH's identifier.
+    /// The packet identifier of the PUBLISH.
     pub id: PacketId,
-    /// Success, or why not; not sent in 3.1.1.
+    /// The reason code; not sent in 3.1.1.
     pub reason: ReasonCode,
-    /// What only 5.0 can say.
+    /// Properties (MQTT 5.0 only).
     pub properties: AckProperties,
 }
 
@@ -27,18 +27,18 @@ impl Ack {
 /// The properties of all acknowledgements (SUBACK and UNSUBACK too).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AckProperties {
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason_string: Option<ByteString>,
     /// User properties.
     pub user: UserProperties,
 }
 
-/// The end of a connection. \[MQTT-3.14\]
+/// A DISCONNECT packet. \[MQTT-3.14\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disconnect {
-    /// Why; not sent in 3.1.1, where only clients send DISCONNECT.
+    /// The reason code; not sent in 3.1.1, where only clients send DISCONNECT.
     pub reason: ReasonCode,
-    /// What only 5.0 can say.
+    /// Properties (MQTT 5.0 only).
     pub properties: DisconnectProperties,
 }
 
@@ -52,34 +52,34 @@ impl Disconnect {
 /// The properties of DISCONNECT. \[MQTT-3.14.2.2\]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DisconnectProperties {
-    /// How long the session outlives the connection after all, in seconds. Only from client to
-    /// server.
+    /// Overrides the Session Expiry Interval of CONNECT, in seconds. Only from client to server.
     pub session_expiry_s: Option<u32>,
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason_string: Option<ByteString>,
     /// User properties.
     pub user: UserProperties,
-    /// Another server to use. Only from server to client.
+    /// Another server that the client should use. Only from server to client.
     pub server_reference: Option<ByteString>,
 }
 
 /// A step of an authentication exchange, 5.0 only. \[MQTT-3.15\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Auth {
-    /// Success, continue, or (from a client) begin anew.
+    /// Success, Continue Authentication, or (from a client) Re-authenticate.
     pub reason: ReasonCode,
-    /// Method and data.
+    /// The properties, including the authentication method and data.
     pub properties: AuthProperties,
 }
 
 /// The properties of AUTH. \[MQTT-3.15.2.2\]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuthProperties {
-    /// The method; may be absent only where nothing at all is said (`f0 00`).
+    /// The authentication method. May be absent only in a plain success without properties (`f0
+    /// 00`).
     pub method: Option<ByteString>,
-    /// The data.
+    /// The authentication data.
     pub data: Option<Bytes>,
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason_string: Option<ByteString>,
     /// User properties.
     pub user: UserProperties,

@@ -1,4 +1,4 @@
-//! SUBSCRIBE, UNSUBSCRIBE and their answers.
+//! SUBSCRIBE, UNSUBSCRIBE and their acknowledgements.
 
 use super::reply::AckProperties;
 use super::{QoS, UserProperties};
@@ -7,12 +7,12 @@ use crate::codec::reason::ReasonCode;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
-/// A client asks for messages. \[MQTT-3.8\]
+/// A request to add subscriptions. \[MQTT-3.8\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribe {
-    /// Its identifier.
+    /// The packet identifier.
     pub id: PacketId,
-    /// What only 5.0 can say.
+    /// Properties (MQTT 5.0 only).
     pub properties: SubscribeProperties,
     /// At least one filter. \[MQTT-3.8.3-2\]
     pub filters: Vec<SubscribeFilter>,
@@ -30,68 +30,68 @@ pub struct SubscribeProperties {
 /// One filter of a SUBSCRIBE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscribeFilter {
-    /// The filter as written, maybe not a valid one: that is answered filter by filter with 0x8F.
+    /// The filter as sent, not yet validated. An invalid filter is refused individually with 0x8F.
     pub filter: ByteString,
-    /// How its messages are to come.
+    /// The subscription options.
     pub options: SubscriptionOptions,
 }
 
-/// How a subscription's messages are to come. 3.1.1 has only the QoS. \[MQTT-3.8.3.1\]
+/// The delivery options of a subscription. 3.1.1 has only the QoS. \[MQTT-3.8.3.1\]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SubscriptionOptions {
-    /// The highest QoS at which the client wants them.
+    /// The maximum QoS for delivered messages.
     pub qos: QoS,
-    /// Not those that the client itself publishes.
+    /// No Local: do not deliver the client's own messages.
     pub no_local: bool,
-    /// With the RETAIN flag as published.
+    /// Retain As Published: preserve the RETAIN flag of forwarded messages.
     pub retain_as_published: bool,
-    /// Which retained messages are sent at once.
+    /// Whether retained messages are sent on subscribe.
     pub retain_handling: RetainHandling,
 }
 
-/// Which retained messages a subscription gets at once. \[MQTT-3.3.1-9 to 3.3.1-11\]
+/// Whether retained messages are sent on subscribe. \[MQTT-3.3.1-9 to 3.3.1-11\]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum RetainHandling {
-    /// 0: all that match.
+    /// 0: always send the matching retained messages.
     #[default]
     Always = 0,
-    /// 1: all that match, if the subscription is new.
+    /// 1: send them only if the subscription is new.
     IfNew = 1,
-    /// 2: none.
+    /// 2: never send them.
     Never = 2,
 }
 
-/// The answer to SUBSCRIBE. \[MQTT-3.9\]
+/// The response to SUBSCRIBE. \[MQTT-3.9\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubAck {
-    /// The SUBSCRIBE's identifier.
+    /// The packet identifier of the SUBSCRIBE.
     pub id: PacketId,
-    /// What only 5.0 can say.
+    /// Properties (MQTT 5.0 only).
     pub properties: AckProperties,
-    /// One for each filter, in order: the QoS granted, or why not; 3.1.1 says 0x80 for every
-    /// failure.
+    /// One reason code per filter, in order: the granted QoS or an error. In 3.1.1 every error is
+    /// sent as 0x80.
     pub reasons: Vec<ReasonCode>,
 }
 
-/// A client wants no more messages. \[MQTT-3.10\]
+/// A request to remove subscriptions. \[MQTT-3.10\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unsubscribe {
-    /// Its identifier.
+    /// The packet identifier.
     pub id: PacketId,
     /// User properties (5.0 only).
     pub user: UserProperties,
-    /// At least one filter, as written. \[MQTT-3.10.3-2\]
+    /// At least one filter, not yet validated. \[MQTT-3.10.3-2\]
     pub filters: Vec<ByteString>,
 }
 
-/// The answer to UNSUBSCRIBE. \[MQTT-3.11\]
+/// The response to UNSUBSCRIBE. \[MQTT-3.11\]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsubAck {
-    /// The UNSUBSCRIBE's identifier.
+    /// The packet identifier of the UNSUBSCRIBE.
     pub id: PacketId,
-    /// What only 5.0 can say.
+    /// Properties (MQTT 5.0 only).
     pub properties: AckProperties,
-    /// One for each filter, in order; not sent in 3.1.1, and empty when decoded from it.
+    /// One reason code per filter, in order. Not sent in 3.1.1, and empty when decoded from 3.1.1.
     pub reasons: Vec<ReasonCode>,
 }

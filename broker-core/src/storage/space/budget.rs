@@ -1,4 +1,4 @@
-//! Divides the disk between new data, the next snapshot, and records that consume a backlog.
+//! Divides disk space between new data, the next snapshot, and the records needed to drain queues.
 //!
 //! Only a snapshot releases segments, and a snapshot is as large as the state. So the state may grow
 //! only while a snapshot of it still fits. Each new byte counts twice: in the log, and in that
@@ -7,8 +7,8 @@
 //! ```text
 //!   ├─ snapshots, segments ─┼─── growth, twice ───┼─ next snapshot + 25 % ─┼─ reserve file ─┤
 //! ```
-//! The reserve file is allocated in advance, so another program that fills the disk cannot take its
-//! space. It becomes a segment when no other can be made.
+//! The reserve file is preallocated, so another program that fills the disk cannot take its space.
+//! It becomes a segment when no other segment can be created.
 
 use super::{Space, Spare};
 use crate::storage::disk::{Disk, DiskError};
@@ -21,7 +21,7 @@ const RESERVE_BYTES_MIN: u64 = 1 << 20;
 pub(super) const BLOCK_BYTES: u64 = 4096;
 
 impl Space {
-    /// The room in the log if the active segment has `rest` bytes left.
+    /// The remaining capacity of the log, given that the active segment has `rest` bytes left.
     pub(in crate::storage) fn room(&self, rest: u64) -> Room {
         if self.free_bytes.is_none() && self.obstacle.is_none() {
             return Room::AMPLE;
@@ -53,18 +53,18 @@ impl Space {
         self.free_bytes.is_none() || self.pool() >= bytes + self.headroom(bytes)
     }
 
-    /// Whether disk space is low enough to give up the older snapshot, and to seal segments early.
+    /// Whether disk space is low enough to delete the older snapshot and to seal segments early.
     pub(in crate::storage) fn is_low(&self) -> bool {
         !self.can_afford(2 * self.segment_bytes)
     }
 
-    /// Allocates the reserve file, as far as that leaves space for a snapshot. A disk that does not
-    /// report its free space gets none.
+    /// Allocates the reserve file, shortened if necessary to leave space for a snapshot. Does
+    /// nothing if the disk does not report its free space.
     pub(in crate::storage) fn allocate_reserve<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
         let Some(free) = self.free_bytes else { return Ok(()) };
         let available = free.saturating_sub(with_margin(self.estimate.bytes()) + 2 * BLOCK_BYTES);
         let bytes = self.reserve_bytes().min(available / BLOCK_BYTES * BLOCK_BYTES);
-        // A short one is replaced only by one of full size.
+        // A short reserve file is replaced only by a full-size one.
         let is_better = |held: &Spare| held.bytes < bytes && bytes == self.reserve_bytes();
         if bytes == 0 || !self.reserve.as_ref().is_none_or(is_better) {
             return Ok(());

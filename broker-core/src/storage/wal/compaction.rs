@@ -1,4 +1,4 @@
-//! Releases disk space around snapshots.
+//! WAL compaction: releases disk space before and after a snapshot is stored.
 //!
 //! With enough space the log keeps a *fallback*: the older snapshot and the segments after it, in
 //! case the newer snapshot is damaged. When space is low, the fallback is released first.
@@ -10,7 +10,7 @@ use crate::storage::segment::DATA_START;
 use crate::storage::snapshot::{self, SnapshotJob};
 use crate::storage::space::no_room;
 
-/// The fallback is kept only while the disk has this many times its size free.
+/// The fallback is kept only while the free space is at least this multiple of its size.
 const FREE_PER_FALLBACK: u64 = 4;
 
 impl<D: Disk> Wal<D> {
@@ -19,8 +19,8 @@ impl<D: Disk> Wal<D> {
     pub(super) fn make_room_for_snapshot(&mut self, upto: Lsn, bytes: u64) -> Result<(), DiskError> {
         snapshot::discard(&mut self.disk)?;
         self.space.temporary_bytes = 0;
-        // Another program may take the space of the reserve file. That risk pays only if most of
-        // the log is garbage.
+        // Once the reserve file is deleted, another program may take its space. Accept that risk
+        // only if most of the log is garbage.
         let may_use_reserve = self.space.estimate.bytes() >= 2 * bytes;
         if self.snapshots.last().is_none_or(|newest| *newest < upto) {
             self.space.estimate.on_snapshot(upto, bytes);
@@ -34,14 +34,14 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Gives a snapshot that is on disk its name, and removes what it makes superfluous.
+    /// Renames a fully written snapshot into place, and releases the files that it makes obsolete.
     pub(super) fn keep_snapshot(&mut self, job: &SnapshotJob) -> Result<(), DiskError> {
         let upto = job.upto();
         self.space.temporary_bytes = 0;
         if self.snapshots.last().is_some_and(|newest| *newest >= upto) {
             return self.disk.remove(snapshot::TEMPORARY);
         }
-        // Its name says that all records up to it were on disk.
+        // Recovery takes the snapshot's name as proof that all records it covers were durable.
         if self.durable < upto {
             self.sync_frames()?;
         }
@@ -64,7 +64,7 @@ impl<D: Disk> Wal<D> {
         self.compact()
     }
 
-    /// Releases the fallback if disk space is low.
+    /// Releases the older snapshot and its segments if disk space is low.
     pub(super) fn release_fallback_if_low(&mut self) -> Result<(), DiskError> {
         if self.space.is_low() { self.release_fallback() } else { Ok(()) }
     }
@@ -76,7 +76,8 @@ impl<D: Disk> Wal<D> {
             self.release_fallback()?;
         }
         self.space.allocate_reserve(&mut self.disk)?;
-        // Only sealed segments can be released, and a full node writes too little to fill one.
+        // Seal the segment early: only sealed segments can be released, and a node with a full disk
+        // writes too little to fill one.
         if self.space.is_low() && self.end - DATA_START > self.rest() && !self.space.takes_nothing() {
             self.sync_frames()?;
             self.begin_segment(self.last.next(), 0)?;

@@ -1,5 +1,5 @@
-//! How a log is opened: first it is read, which changes nothing, then settled. In between, those
-//! who know what the records mean say whether they can use them.
+//! Opens a WAL in two phases: a read-only recovery, then a repair of the log's tail. In between,
+//! the caller can check that it is able to decode the records.
 
 use super::{Wal, WalOptions};
 use crate::base::ids::Lsn;
@@ -12,15 +12,15 @@ use crate::storage::segment::{DATA_START, SECTOR, Segment};
 use crate::storage::snapshot;
 use crate::storage::space::{self, Space, Spare};
 
-/// The smallest segment; smaller wishes are raised to it.
+/// The minimum segment length. Smaller configured values are raised to it.
 const SEGMENT_BYTES_MIN: u64 = 4096;
-/// Zeros written by one call.
+/// The buffer for zeroing a segment; its length is the size of one write.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// A log that was read, and whose folder is as it was.
+/// A log that has been read but not yet modified.
 ///
-/// Dropping it leaves the folder so: that is for a program that finds something newer than itself
-/// in the records.
+/// Dropping it leaves the data directory untouched, for example when the records turn out to have a
+/// newer format.
 #[derive(Debug)]
 pub struct Found<D> {
     disk: D,
@@ -28,12 +28,12 @@ pub struct Found<D> {
     content: Content,
 }
 
-/// What the folder holds.
+/// The contents of the data directory.
 #[derive(Debug)]
 enum Content {
-    /// No log yet, but perhaps what a first start left that was cut short.
+    /// No log yet, but possibly files left by an interrupted first start.
     Nothing(Files),
-    /// A log.
+    /// An existing log.
     Log(Box<Survey>),
 }
 
@@ -50,16 +50,16 @@ impl<D: Disk> Found<D> {
         Ok((Found { disk, options, content: Content::Log(Box::new(survey)) }, recovered))
     }
 
-    /// The disk.
+    /// The underlying disk.
     pub fn disk_mut(&mut self) -> &mut D {
         &mut self.disk
     }
 
-    /// Makes durable what was handed out, discards what a crash left torn at the end, and gives the
-    /// log, to go on with.
+    /// Makes the recovered records durable, discards a torn tail, and returns the log, ready for
+    /// appends.
     ///
     /// # Errors
-    /// If a call to the disk fails.
+    /// If a disk operation fails.
     pub fn settle(self) -> Result<Wal<D>, WalError> {
         let Found { disk, options, content } = self;
         match content {
@@ -122,13 +122,13 @@ fn resume<D: Disk>(mut disk: D, options: WalOptions, survey: Survey) -> Result<W
 }
 
 impl<D: Disk> Wal<D> {
-    /// Makes what was read durable, and what was discarded impossible to come back.
+    /// Makes the recovered records durable, and ensures that discarded records cannot reappear.
     ///
-    /// A process that was killed leaves writes in the system's cache: they can be read, and yet be
-    /// lost with the next power loss. After a failed fsync the system may even count them as clean,
-    /// so that a sync alone would not write them. Hence the frames that are not proven to be on
-    /// disk are written again, and the rest of the segment is zeroed, always: whatever un-synced or
-    /// recycled bytes it holds must not follow a new record.
+    /// A killed process leaves writes in the page cache, where they are readable but can still be
+    /// lost in a power failure. After a failed fsync the kernel may even mark those pages clean, so
+    /// that a sync alone would not write them. Frames not proven durable are therefore rewritten.
+    /// The rest of the segment is always zeroed, so that unsynced or recycled bytes never follow a
+    /// new record.
     fn rewrite_tail(&mut self, at: usize, unproven: &[u8]) -> Result<(), DiskError> {
         let Segment { name, bytes, .. } = self.space.active();
         if !unproven.is_empty() {
@@ -146,7 +146,7 @@ impl<D: Disk> Wal<D> {
     }
 }
 
-/// Removes what a crash left unfinished, and finds the spares.
+/// Removes files that a crash left unfinished, and registers the spares.
 fn clean<D: Disk>(
     disk: &mut D,
     identity: Identity,

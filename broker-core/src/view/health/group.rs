@@ -9,26 +9,26 @@ use std::collections::BTreeSet;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum GroupState {
-    /// A leader serves.
+    /// The group has a serving leader.
     Led,
-    /// A majority of the voters is reachable, but no leader is. An election usually ends this.
+    /// A majority of the voters is reachable, but no leader is. An election usually resolves this.
     NoLeader,
     /// No majority of the voters is reachable.
     NoQuorum,
-    /// A majority of the voters is reachable, and the observer's version does not report leaders.
+    /// A majority of the voters is reachable, but the observer's version does not report leaders.
     #[default]
     #[serde(other)]
     Unknown,
 }
 
-/// A shard, or the meta group.
+/// The health of one Raft group: a shard or the meta group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct GroupHealth {
     /// The shard, or [`META`](crate::cluster::META).
     pub group: ShardId,
-    /// Whether it can commit entries.
+    /// Whether the group can commit entries.
     pub state: GroupState,
     /// The leader, if the state is [`GroupState::Led`].
     pub leader: Option<NodeId>,
@@ -36,7 +36,7 @@ pub struct GroupHealth {
     pub term: u64,
     /// The voters. Empty until the observer has joined its cluster.
     pub voters: Vec<NodeId>,
-    /// In a joint configuration, the old voters, of which a majority is needed too.
+    /// In a joint configuration, the old voters, of which a majority is also required.
     pub outgoing: Vec<NodeId>,
     /// The voters that the leader reaches; without a leader, those that the observer reaches.
     pub reachable: BTreeSet<NodeId>,
@@ -57,7 +57,7 @@ impl GroupHealth {
         health
     }
 
-    /// Sets the leader, and the state that follows.
+    /// Sets the leader and updates the state accordingly.
     pub(crate) fn set_leader(&mut self, leader: Option<NodeId>) {
         self.leader = leader;
         self.state = match leader {
@@ -67,7 +67,8 @@ impl GroupHealth {
         };
     }
 
-    /// The observer cannot reach `peer` after all.
+    /// Marks `peer` as unreachable from the observer. Has no effect if another node leads the
+    /// group.
     pub(super) fn lose(&mut self, peer: NodeId) {
         if self.leader.is_none_or(|leader| leader == peer) {
             self.reachable.remove(&peer);
@@ -85,12 +86,12 @@ impl GroupHealth {
         self.spare_voters(|voter| self.reachable.contains(&voter))
     }
 
-    /// How many working voters exceed a majority. `None` if they are no majority.
+    /// The number of working voters beyond a majority, or `None` if they are not a majority.
     pub(super) fn spare_voters(&self, works: impl Fn(NodeId) -> bool) -> Option<usize> {
         let spare = |voters: &[NodeId]| {
             voters.iter().filter(|voter| works(**voter)).count().checked_sub(voters.len() / 2 + 1)
         };
-        // `None` is the minimum.
+        // `None` orders before `Some`, so `min` requires a majority in both configurations.
         if self.outgoing.is_empty() {
             spare(&self.voters)
         } else {

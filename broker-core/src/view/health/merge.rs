@@ -4,11 +4,11 @@ use super::{GroupHealth, GroupState, Health, Problem};
 use crate::base::ids::NodeId;
 
 impl Health {
-    /// The health of the cluster, from the observations of all nodes that answered. The first
-    /// observation supplies the observer, its own state, and the list of members and groups.
+    /// Merges the observations of all nodes that responded into the health of the cluster. The
+    /// first observation supplies the observer, its own state, and the list of members and groups.
     ///
-    /// A member is reachable if another member has a link to it, whether or not it answered itself.
-    /// Nodes with a problem may hold a wrong picture of the cluster, so only their problems count.
+    /// A member is reachable if another member has a link to it, even if it did not respond itself.
+    /// Nodes with a problem may have a wrong view of the cluster, so only their problems are used.
     pub fn merge(observations: &[Health]) -> Health {
         let mut merged = observations.first().cloned().unwrap_or_default();
         merged.problems = problems(observations);
@@ -36,7 +36,7 @@ impl Health {
     }
 }
 
-/// Each kind of problem once for each node, preferably in the words of that node.
+/// Deduplicates problems by node and kind, preferring the affected node's own report.
 fn problems(observations: &[Health]) -> Vec<Problem> {
     let mut all: Vec<(&Problem, bool)> = observations
         .iter()
@@ -47,7 +47,8 @@ fn problems(observations: &[Health]) -> Vec<Problem> {
     all.into_iter().map(|(problem, _)| problem.clone()).collect()
 }
 
-/// The observation of a group by its latest leader, or else by the voter that reaches most others.
+/// The most reliable observation of a group: that of its latest leader, or else that of the voter
+/// that reaches the most other voters.
 fn best_informed<'h>(group: &GroupHealth, observations: &[&'h Health]) -> Option<&'h GroupHealth> {
     let seen: Vec<(NodeId, &GroupHealth)> = observations
         .iter()

@@ -1,4 +1,4 @@
-//! The part of a node's health that follows from events: problems, and dropped messages.
+//! The part of a node's health that is derived from events: problems and dropped messages.
 //!
 //! To add a kind of problem, add an arm to [`HealthLog::note`]. Every consumer of the health model
 //! handles all kinds alike.
@@ -18,7 +18,7 @@ use std::fmt;
 pub struct Problem {
     /// The node that cannot serve.
     pub node: NodeId,
-    /// A stable name for programs, such as `data_lost`.
+    /// A stable machine-readable name, such as `data_lost`.
     pub kind: String,
     /// The cause and the remedy, in one line.
     pub text: String,
@@ -30,14 +30,15 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Messages of clients that a node has dropped at full queues since its process started.
+/// Client messages that a node has dropped because a queue was full, since its process started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct QueueDrops {
-    /// Their number.
+    /// The number of dropped messages.
     pub count: u64,
-    /// The client identifier of the latest queue. `None` for the queue of a node's clean sessions.
+    /// The client whose queue overflowed most recently. `None` for the queue shared by a node's
+    /// clean sessions.
     pub last_client: Option<ByteString>,
 }
 
@@ -52,11 +53,11 @@ impl QueueDrops {
 /// The node that has a problem, which also determines how long the problem stays in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
-    /// This node, until its process ends.
+    /// This node. The problem stays until the process exits.
     Own,
-    /// This node, according to a peer that refuses it. The peer judges each new link again.
+    /// This node, according to a peer that refuses it. The peer re-evaluates this on each new link.
     RefusedBy(NodeId),
-    /// A peer that this node refuses, until the link ends.
+    /// A peer that this node refuses. The problem stays until the link closes.
     Peer(NodeId),
 }
 
@@ -75,8 +76,8 @@ impl HealthLog {
             "restore its current data directory, or replace it with `quorate members replace`";
         const UPGRADE: &str = "start the newer program that the other members run";
         let (subject, kind, text) = match event {
-            // The node's own reports and alerts were never acknowledged to a client. Counting them
-            // would let the end of an alert raise it again.
+            // Ignore the node's own `$SYS` reports and alerts, which no client published.
+            // Otherwise, dropping the message that clears an alert would raise that alert again.
             Event::Dropped { reason: DropReason::QueueFull, client_id, topic, .. }
                 if !topic.starts_with("$SYS/") =>
             {
@@ -96,7 +97,8 @@ impl HealthLog {
                 format!("its data directory is empty, but node {by} knows it with other data; {REPLACE}"),
             ),
             Event::ForeignCluster { peer, .. } => {
-                // This explains why each side refuses the other, and neither has lost its data.
+                // A cluster mismatch explains the mutual refusals, so clear any `data_lost`
+                // problems.
                 self.on_peer_down(*peer);
                 let text =
                     "it holds the data of another cluster; keep its data directory, and see docs/recovery.md";
@@ -129,13 +131,13 @@ impl HealthLog {
         self.problems.insert((subject, kind), text);
     }
 
-    /// Forgets the refusals on the link to `peer`, which has ended.
+    /// Clears the problems recorded for the link to `peer`, after that link has closed.
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.problems
             .retain(|(subject, _), _| ![Subject::Peer(peer), Subject::RefusedBy(peer)].contains(subject));
     }
 
-    /// The current problems, each kind once for each node. `own` is this node.
+    /// The current problems, deduplicated by node and kind. `own` is this node.
     pub(super) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
         let by_node = self.problems.iter().map(|((subject, kind), text)| match subject {
             Subject::Own | Subject::RefusedBy(_) => ((own, *kind), text),
@@ -157,7 +159,7 @@ impl HealthLog {
         })
     }
 
-    /// The messages dropped at full queues.
+    /// The messages dropped because a queue was full.
     pub(crate) fn queue_drops(&self) -> &QueueDrops {
         &self.queue_drops
     }

@@ -1,4 +1,4 @@
-//! Judgements of the health model, on observations built by hand.
+//! Tests of the health model on synthetic observations.
 
 use super::{GroupHealth, GroupState, Health, HealthLog};
 use crate::base::ids::{NodeId, ShardId};
@@ -10,7 +10,8 @@ fn nodes(numbers: &[u32]) -> Vec<NodeId> {
     numbers.iter().copied().map(NodeId).collect()
 }
 
-/// Node `own` of `count` members, with one shard and the meta group on all of them.
+/// The observation of node `own` in a cluster of `count` members, all of which replicate one shard
+/// and the meta group.
 fn observed(own: u32, count: u32, linked: &[u32], leader: Option<u32>) -> Health {
     let health =
         Health::unreplicated(NodeId(own), (1..=count).map(|peer| (NodeId(peer), linked.contains(&peer))));

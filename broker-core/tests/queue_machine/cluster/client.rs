@@ -1,30 +1,32 @@
-//! What clients do, one thing after the other, each until it is answered.
+//! The model of a client: it runs a script of actions, and waits for each to complete.
 
 use broker_core::ids::{PacketId, Position, ShardId};
 use broker_core::shard::{Attachment, SentUpto, ShardSet};
 use bytestring::ByteString;
 use std::collections::{BTreeMap, VecDeque};
 
-/// One thing to do.
+/// One action of a client's script.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Act {
-    /// CONNECT, also while another connection has the session.
+    /// CONNECT, possibly taking over the session from another connection.
     Connect { gateway: usize, clean_start: bool, will: bool },
     /// DISCONNECT.
     Disconnect { discard_will: bool },
-    /// SUBSCRIBE with QoS 2; of a clean session, with or without the retained messages.
+    /// SUBSCRIBE with QoS 2. `retained` selects whether a clean session requests retained messages.
     Subscribe { filter: usize, retained: bool },
     /// UNSUBSCRIBE.
     Unsubscribe { filter: usize },
-    /// PUBLISH. One that `moves` goes on at another gateway before it is answered.
+    /// PUBLISH. If `moves` is set, a durable client reconnects to that gateway before the
+    /// acknowledgement.
     Publish { topic: usize, exactly_once: bool, moves: Option<usize> },
     /// PUBLISH with QoS 1 and RETAIN to the client's own topic.
     Retain { moves: Option<usize> },
-    /// PUBLISH with QoS 1 and RETAIN to the topic of the client's will.
+    /// PUBLISH with QoS 1 and RETAIN to the client's will topic, announcing that it is online
+    /// again.
     SayBack,
 }
 
-/// What a client is at.
+/// A client's action in progress.
 #[derive(Debug)]
 pub(super) enum Doing {
     Connect {
@@ -35,7 +37,8 @@ pub(super) enum Doing {
     Disconnect {
         discard_will: bool,
     },
-    /// With the number of the subscription in the history, and of the answers that are to come.
+    /// `record` is the subscription's index in the history, and `left` counts the outstanding
+    /// responses.
     Subscribe {
         filter: usize,
         retained: bool,
@@ -51,24 +54,24 @@ pub(super) enum Doing {
 
 #[derive(Debug)]
 pub(super) struct Publishing {
-    /// Its number in the history.
+    /// The publish's index in the history.
     pub(super) record: usize,
     pub(super) id: PacketId,
     pub(super) moves: Option<usize>,
-    /// PUBREC has come.
+    /// Whether PUBREC has been received.
     pub(super) received: bool,
-    /// PUBRELs that are not answered.
+    /// The number of outstanding `Release` requests (PUBREL).
     pub(super) left: usize,
 }
 
-/// A connection with its session.
+/// A connection and the session that it is attached to.
 #[derive(Debug)]
 pub(super) struct Conn {
     pub(super) number: u64,
     pub(super) gateway: usize,
     pub(super) attachment: Attachment,
     pub(super) touched: ShardSet,
-    /// How far each queue was read.
+    /// The read position in each shard's queue.
     pub(super) read: BTreeMap<ShardId, Position>,
 }
 
@@ -84,14 +87,14 @@ pub(super) struct Client {
     pub(super) durable: bool,
     pub(super) script: VecDeque<Act>,
     pub(super) conn: Option<Conn>,
-    /// CONNECT is on its way: the number and the gateway.
+    /// The connection number and gateway of a CONNECT in flight.
     pub(super) connecting: Option<(u64, usize)>,
     pub(super) doing: Option<Doing>,
-    /// Something is asked for and not answered.
+    /// Whether the client is waiting for a response.
     pub(super) waits: bool,
     pub(super) conns: u64,
     pub(super) publishes: u64,
-    /// The number of the last message it published.
+    /// The number of the last message that the client published.
     pub(super) numbers: u64,
 }
 
@@ -111,22 +114,22 @@ impl Client {
         }
     }
 
-    /// The connection that hears answers.
+    /// The number of the current connection. Responses for other connections are ignored.
     pub(super) fn current(&self) -> Option<u64> {
         self.connecting.map(|(number, _)| number).or(self.conn.as_ref().map(|conn| conn.number))
     }
 
-    /// Whether it has something to do now.
+    /// Whether the client can take its next step.
     pub(super) fn is_ready(&self) -> bool {
         !self.waits && (self.doing.is_some() || !self.script.is_empty())
     }
 
-    /// The gateway at which it is, or will be when CONNACK comes.
+    /// The gateway that the client is connected or connecting to.
     pub(super) fn gateway(&self) -> Option<usize> {
         self.connecting.map(|(_, gateway)| gateway).or(self.conn.as_ref().map(|conn| conn.gateway))
     }
 
-    /// Few identifiers, so that they are used again.
+    /// Alternates between two packet identifiers, to exercise their reuse.
     pub(super) fn next_id(&mut self) -> PacketId {
         self.publishes += 1;
         PacketId::new(1 + u16::try_from(self.publishes % 2).expect("small")).expect("not 0")

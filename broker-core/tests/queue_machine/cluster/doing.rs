@@ -1,4 +1,4 @@
-//! What clients ask for, and what they make of the answers.
+//! Client behavior: issuing requests and handling their responses.
 
 use super::client::{Act, Conn, Doing, Publishing};
 use super::gateway::{Asker, Gateway};
@@ -70,7 +70,8 @@ impl World {
         moves: Option<usize>,
     ) -> Doing {
         let this = &mut self.clients[client];
-        // The number depends on the script only: endings are compared by it.
+        // The number depends only on the script, because final states of different runs are
+        // compared by it.
         this.numbers += 1;
         let topic = TopicName::parse(ByteString::from(topic)).expect("valid");
         let record = self.history.published.len();
@@ -87,8 +88,8 @@ impl World {
         Doing::Publish(Publishing { record, id: this.next_id(), moves, received: false, left: 0 })
     }
 
-    /// CONNECT. The connection that the client had is abandoned; its gateway may see that sooner or
-    /// later, or never.
+    /// Sends CONNECT. Any previous connection is abandoned; its gateway may notice that late, or
+    /// never.
     fn connect(&mut self, client: usize, slot: usize, clean_start: bool, will: bool) {
         self.abandon(client);
         if clean_start || !self.clients[client].durable {
@@ -171,7 +172,7 @@ impl World {
         }
     }
 
-    /// What may end all subscriptions of a client is on its way.
+    /// Records that a request is in flight that may end all of the client's subscriptions.
     fn end_subscriptions(&mut self, client: usize) {
         for subscribed in self.history.subscribed.iter_mut().filter(|subscribed| subscribed.client == client)
         {
@@ -179,14 +180,14 @@ impl World {
         }
     }
 
-    /// The client's connection is gone, and it knows.
+    /// Handles a connection loss that the client has noticed.
     fn disconnected(&mut self, client: usize) {
         let this = &mut self.clients[client];
         this.conn = None;
         this.connecting = None;
         this.waits = false;
         if !this.durable {
-            // What was not answered is forgotten with the session.
+            // A clean session does not retry unacknowledged requests.
             if !matches!(this.doing, Some(Doing::Connect { .. })) {
                 this.doing = None;
             }
@@ -222,7 +223,7 @@ impl World {
         }
     }
 
-    /// Asks for what the client is at; it is connected.
+    /// Sends the requests for the client's current action. The client must be connected.
     fn issue(&mut self, client: usize) {
         let (moment, home) = (self.moment, self.home(client));
         let this = &mut self.clients[client];
@@ -295,7 +296,8 @@ impl World {
                 let published = &mut self.history.published[publishing.record];
                 let shard = self.shards.placement.topic_shard(&published.topic);
                 if publishing.received {
-                    // A gateway that saw the PUBLISH knows its shard.
+                    // Only a gateway that saw the PUBLISH knows its shard. Otherwise release in all
+                    // touched shards.
                     let knows = self.rng.chance(1, 2) && conn.touched.contains(shard) && published.sends == 1;
                     let shards: Vec<ShardId> =
                         if knows { vec![shard] } else { conn.touched.iter().collect() };

@@ -1,4 +1,4 @@
-//! What is left at the end, and whether it is what was promised.
+//! Checks the invariants on the final state of a run.
 
 use super::shards::number;
 use super::world::{NUMBERS, World, filter};
@@ -8,12 +8,12 @@ use broker_core::shard::Op;
 use broker_core::time::Duration;
 use std::collections::BTreeMap;
 
-/// The sessions with their subscriptions, and the retained messages that have one writer.
+/// The durable sessions with their subscriptions, and the retained messages of single-writer
+/// topics.
 pub(super) type Ending = (BTreeMap<String, (u32, Vec<String>)>, BTreeMap<String, u64>);
 
 impl World {
-    /// What is left, which must not depend on the number of shards or on what became of the
-    /// streams.
+    /// The final state, which must not depend on the number of shards or on the injected faults.
     pub(super) fn ending(&self) -> Ending {
         let sessions = self.shards.machines.iter().flat_map(|machine| machine.sessions());
         let sessions = sessions.filter(|record| record.durable).map(|record| {
@@ -48,7 +48,7 @@ impl World {
         self.judge_inbound();
         self.judge_wills();
         self.judge_own();
-        // What is kept for a time goes.
+        // Advance the clock, so that temporary state expires.
         self.shards.clock = self.shards.clock + Duration::from_secs(100);
         let all: Vec<ShardId> = self.shards.all().collect();
         for shard in all {
@@ -57,7 +57,7 @@ impl World {
         self.shards.check_replicas();
     }
 
-    /// Nothing is held for a gateway that is dead.
+    /// Checks that no shard keeps state for a crashed gateway.
     fn judge_gateways(&self) {
         let alive = |id| self.gateways.iter().any(|gateway| gateway.id == id && gateway.alive);
         for machine in &self.shards.machines {
@@ -71,7 +71,8 @@ impl World {
         }
     }
 
-    /// No identifier stays behind to swallow the next message that uses it.
+    /// Checks that no QoS 2 packet identifier is leaked, which would make the next message that
+    /// uses it look like a duplicate.
     fn judge_inbound(&self) {
         for machine in &self.shards.machines {
             for (_, held) in machine.participants() {
@@ -86,8 +87,9 @@ impl World {
         }
     }
 
-    /// Each will was sent exactly once, or not if it was deleted or its connection lives; a client
-    /// that said it is back has not died afterwards, as far as anybody can see.
+    /// Checks that each will was published exactly once, or never if it was discarded or its
+    /// connection is still open. Also checks that an older will never overwrites a client's
+    /// retained "online" message.
     fn judge_wills(&self) {
         let seen = &self.shards.seen;
         let watcher = self.clients[WATCHER].conn.as_ref().expect("it watches").attachment.incarnation;
@@ -111,7 +113,7 @@ impl World {
         }
     }
 
-    /// What a client with a session retained last is what is kept.
+    /// Checks that each durable client's own topic retains the last message published to it.
     fn judge_own(&self) {
         for client in &self.clients[..DURABLE] {
             let topic = format!("own/{}", client.name);

@@ -1,10 +1,10 @@
-//! The gateways: numbered streams of requests, sent again until they are answered.
+//! The model of a gateway: one stream of numbered requests per shard, retransmitted until answered.
 
 use broker_core::ids::ShardId;
 use broker_core::shard::{GatewayId, Op, Producer, Stamp, Verdict};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Whom an answer is for: a connection of a client, by its number.
+/// The recipient of a response: a client and its connection number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Asker {
     pub(super) client: usize,
@@ -21,11 +21,11 @@ struct Request {
 struct Stream {
     last: u64,
     unanswered: VecDeque<Request>,
-    /// On their way.
+    /// Requests in flight to the shard.
     link: VecDeque<(Stamp, Op)>,
 }
 
-/// One life of a gateway.
+/// A gateway during one boot epoch.
 pub(super) struct Gateway {
     pub(super) id: GatewayId,
     pub(super) alive: bool,
@@ -45,7 +45,7 @@ impl Gateway {
         stream.link.push_back((stamp, op));
     }
 
-    /// The shards to which something is on its way.
+    /// The shards that have requests in flight.
     pub(super) fn sending(&self) -> impl Iterator<Item = ShardId> {
         self.streams.iter().filter(|(_, stream)| !stream.link.is_empty()).map(|(shard, _)| *shard)
     }
@@ -54,8 +54,8 @@ impl Gateway {
         self.streams.get_mut(&shard)?.link.pop_front()
     }
 
-    /// The link is lost with what is on its way, or only seems to be; everything unanswered is sent
-    /// again.
+    /// Retransmits all unanswered requests. If `link_is_lost`, the requests in flight are dropped
+    /// first; otherwise they arrive too, as duplicates.
     pub(super) fn send_again(&mut self, shard: ShardId, link_is_lost: bool) {
         let Some(stream) = self.streams.get_mut(&shard) else { return };
         if link_is_lost {
@@ -69,8 +69,9 @@ impl Gateway {
         stream.link.extend(again);
     }
 
-    /// The process is dead. What it sent may still arrive, but not a CONNECT that discards a
-    /// session: its client has gone on, and could lose what it was promised since.
+    /// Crashes the gateway. Requests in flight may still arrive, but only up to a CONNECT with
+    /// clean start: its client has reconnected elsewhere and could lose state acknowledged since
+    /// then.
     pub(super) fn crash(&mut self, letters_arrive: bool) {
         self.alive = false;
         for stream in self.streams.values_mut() {
@@ -82,7 +83,8 @@ impl Gateway {
         }
     }
 
-    /// The answer to a request comes: who asked, for what. `None` if it came before.
+    /// Completes a request, and returns its operation and requester. `None` for a duplicate
+    /// response.
     pub(super) fn answered(&mut self, shard: ShardId, sequence: u64) -> Option<(Op, Option<Asker>)> {
         let stream = self.streams.get_mut(&shard)?;
         let at = stream.unanswered.iter().position(|request| request.sequence == sequence)?;
@@ -102,7 +104,7 @@ impl Stream {
     }
 }
 
-/// Whether a request of a gateway that is alive may be answered like this.
+/// Whether `verdict` is a valid response to a request of a running gateway.
 pub(super) fn is_answer(verdict: &Verdict) -> bool {
     !matches!(verdict, Verdict::OutOfTurn { .. } | Verdict::UnknownProducer)
 }

@@ -1,4 +1,4 @@
-//! What clients were told, and whether the queues bear it out.
+//! The history of client operations, and checks that the shards' queues are consistent with it.
 
 use super::shards::Seen;
 use broker_core::cluster::Placement;
@@ -19,7 +19,7 @@ pub(super) struct Published {
     pub(super) sends: u64,
 }
 
-/// A subscription, by the moments at which it was asked for and answered, and its end.
+/// A subscription, with the logical times of its request, its acknowledgement and its end.
 #[derive(Debug)]
 pub(super) struct Subscribed {
     pub(super) client: usize,
@@ -27,18 +27,19 @@ pub(super) struct Subscribed {
     pub(super) with_retained: bool,
     pub(super) asked: u64,
     pub(super) answered: Option<u64>,
-    /// UNSUBSCRIBE, or something else that may end it, was sent.
+    /// When UNSUBSCRIBE, or another request that may end the subscription, was sent.
     pub(super) end_asked: Option<u64>,
-    /// UNSUBACK came.
+    /// When UNSUBACK was received.
     pub(super) ended: Option<u64>,
     pub(super) holder: Holder,
 }
 
-/// Whose queues the messages of a subscription are in.
+/// The owner of the queues that receive a subscription's messages.
 #[derive(Debug)]
 pub(super) enum Holder {
     Session(Incarnation),
-    /// A gateway's hub: from which position on in each shard, and the tag of the retained messages.
+    /// A gateway's queue for clean sessions (its hub), with the start position in each shard and
+    /// the tag of the subscription's retained messages.
     Hub(GatewayId, BTreeMap<ShardId, Position>, u64),
 }
 
@@ -49,7 +50,7 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Judges everything, at the end.
+    /// Checks the whole history at the end of a run.
     pub(super) fn judge(&self, seen: &Seen, placement: &Placement) {
         for message in &self.published {
             for subscribed in &self.subscribed {
@@ -97,7 +98,8 @@ impl History {
         }
     }
 
-    /// The retained message that was the last one all the while comes with the subscription, once.
+    /// Checks that a subscription received each retained message that was current throughout its
+    /// SUBSCRIBE.
     fn judge_retained(&self, subscribed: &Subscribed, seen: &Seen, placement: &Placement) {
         let Some(answered) = subscribed.answered.filter(|_| subscribed.with_retained) else { return };
         let mut topics: BTreeMap<&TopicName, Vec<&Published>> = BTreeMap::new();
@@ -111,7 +113,7 @@ impl History {
             else {
                 continue;
             };
-            // The wills' topics have more than one writer.
+            // Skip will topics, which have more than one writer.
             if !subscribed.filter.matches(topic) || topic.as_str().starts_with("will/") {
                 continue;
             }
@@ -131,7 +133,8 @@ impl History {
     }
 }
 
-/// A QoS 2 message is in no queue twice, whoever sent it again and where.
+/// Checks that a QoS 2 message is in no queue twice, even if it was retransmitted through another
+/// gateway.
 fn judge_once(message: &Published, seen: &Seen) {
     let sessions =
         seen.queued.values().map(|queue| queue.iter().filter(|number| **number == message.number).count());

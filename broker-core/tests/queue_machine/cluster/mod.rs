@@ -1,6 +1,6 @@
-//! A little cluster without consensus: each shard is one machine, and everything that travels does
-//! so late, twice, or not at all until it is sent again. What was acknowledged must hold all the
-//! same, with four shards as with one.
+//! A model cluster without consensus: each shard is a single state machine, and messages may be
+//! delayed, duplicated, or lost and retransmitted. Acknowledged operations must still take effect,
+//! with the same result for four shards as for one.
 
 mod client;
 mod doing;
@@ -14,10 +14,10 @@ use client::Act;
 use proptest::prelude::*;
 use world::World;
 
-/// Clients with a session that outlives its connection, and clients with none.
+/// The number of clients with durable sessions, and with clean sessions.
 const DURABLE: usize = 3;
 const CLEAN: usize = 2;
-/// One more client, which sees all wills.
+/// The index of an extra client that subscribes to all wills.
 const WATCHER: usize = DURABLE + CLEAN;
 const GATEWAYS: usize = 3;
 
@@ -39,7 +39,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// What each client does, and the seed of everything else.
+/// Generates a script for each client, and the seed for all other random choices.
 fn run() -> impl Strategy<Value = (Vec<Vec<Act>>, u64)> {
     let script = proptest::collection::vec(act(), 1..14);
     (proptest::collection::vec(script, DURABLE + CLEAN), any::<u64>())

@@ -1,4 +1,4 @@
-//! The machines of the shards, and what was ever seen in their queues.
+//! The state machines of the shards, and a record of every message that they queued.
 
 use broker_core::cluster::{FilterShards, Placement};
 use broker_core::face::Durability;
@@ -16,17 +16,17 @@ use broker_core::topic::TopicFilter;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of a message in a hub, and its tag.
+/// A message in a gateway's queue for clean sessions: its number, and its retained-message tag.
 pub(super) type Heard = (u64, Option<u64>);
 
-/// Everything that was ever queued, by position, and what was seen of attaches.
+/// Every message that was ever queued, by position, and the wills of all attachments.
 #[derive(Default)]
 pub(super) struct Seen {
     pub(super) queued: BTreeMap<(Incarnation, ShardId), Vec<u64>>,
     pub(super) hubs: BTreeMap<(GatewayId, ShardId), Vec<Heard>>,
-    /// The will of each attach.
+    /// The message number of each attachment's will.
     pub(super) wills: BTreeMap<Attachment, u64>,
-    /// Attaches whose DISCONNECT has deleted the will.
+    /// Attachments whose DISCONNECT discarded the will.
     pub(super) discarded: BTreeSet<Attachment>,
 }
 
@@ -37,11 +37,11 @@ pub(super) struct Shards {
     pub(super) clock: WallTime,
     logs: Vec<LocalGroup<()>>,
     entries: Vec<Vec<Entry>>,
-    /// The last copy of each machine, and what it has to hold.
+    /// The latest frozen copy of each shard's state, and the snapshot that it must encode to.
     frozen: BTreeMap<ShardId, (FrozenMachine, Vec<Bytes>)>,
 }
 
-/// What a message says: its number.
+/// The message's number, which is stored in its payload.
 pub(super) fn number(message: &Message) -> u64 {
     u64::from_be_bytes(message.payload.as_ref().try_into().expect("eight bytes"))
 }
@@ -78,7 +78,7 @@ impl Shards {
         &self.machines[usize::from(shard.0)]
     }
 
-    /// Writes an entry to the shard's log, and applies what is read from there.
+    /// Appends an entry to the shard's log, decodes it again and applies it.
     pub(super) fn apply(&mut self, shard: ShardId, stamp: Option<Stamp>, op: Op) -> (Verdict, Vec<Effect>) {
         let at = usize::from(shard.0);
         self.clock = self.clock + Duration::from_millis(3);
@@ -95,7 +95,7 @@ impl Shards {
         (verdict, effects)
     }
 
-    /// A new leader: a replica that got its state by a snapshot.
+    /// Simulates a leader change: the new leader restores its state from a snapshot.
     pub(super) fn change_leader(&mut self, shard: ShardId) {
         let old = self.machine(shard);
         let new = Machine::restore(&old.snapshot(), self.placement).expect("a snapshot can be read");
@@ -111,14 +111,14 @@ impl Shards {
         self.apply(shard, None, Op::Lead(QueueLimits::from(&Limits::default())));
     }
 
-    /// Whether `to` has something of `from` still to apply.
+    /// Whether the outbox of `from` holds an operation that `to` has not applied.
     pub(super) fn may_forward(&self, from: ShardId, to: ShardId) -> bool {
         let applied = self.machine(to).last_of(Producer::Shard(from));
         self.machine(from).outbox(to, applied + 1).next().is_some()
     }
 
-    /// Brings one thing from an outbox to where it belongs: mostly the next one, also one that was
-    /// brought before or is too early.
+    /// Delivers one operation from the outbox of `from` to `to`: usually the next one, but
+    /// sometimes a duplicate or one out of order.
     pub(super) fn forward(&mut self, from: ShardId, to: ShardId, rng: &mut Rng) -> Vec<Effect> {
         let producer = Producer::Shard(from);
         let applied = self.machine(to).last_of(producer);
@@ -141,7 +141,7 @@ impl Shards {
         effects
     }
 
-    /// Whether something in the outbox of `from` was applied and is not confirmed.
+    /// Whether the outbox of `from` holds an operation that `to` has applied but not confirmed.
     pub(super) fn may_confirm(&self, from: ShardId, to: ShardId) -> bool {
         let applied = self.machine(to).last_of(Producer::Shard(from));
         self.machine(from).outbox(to, 0).next().is_some_and(|(first, _)| first <= applied)
@@ -152,7 +152,7 @@ impl Shards {
         self.apply(from, None, Op::StreamConfirmed { shard: to, upto });
     }
 
-    /// Every replica that applies the log has the same state.
+    /// Checks that replaying each shard's log reproduces its state.
     pub(super) fn check_replicas(&self) {
         for (machine, entries) in self.machines.iter().zip(&self.entries) {
             let mut replica = Machine::new(machine.shard(), self.placement);
@@ -163,7 +163,7 @@ impl Shards {
         }
     }
 
-    /// Notes what an entry has put into queues.
+    /// Records the messages that an entry added to queues, and its effect on wills.
     fn note(&mut self, shard: ShardId, entry: &Entry, verdict: &Verdict) {
         let machine = &self.machines[usize::from(shard.0)];
         for (session, held) in machine.participants() {

@@ -1,4 +1,4 @@
-//! Everything together: what happens next is drawn from a seed.
+//! The simulation loop, which picks each step with a seeded RNG.
 
 use super::client::{Act, Client, Conn};
 use super::gateway::{Gateway, is_answer};
@@ -16,16 +16,16 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 
-/// Until then everything may happen, afterwards only what brings things to their end.
+/// The step at which fault injection stops. After it, only steps that make progress are chosen.
 const TROUBLE_UNTIL: u64 = 900;
 
-/// A run that takes longer is stuck.
+/// The maximum number of steps. A longer run counts as stuck.
 const MOMENTS_MAX: u64 = 60_000;
 
-/// Each client has so many numbers for its messages; its wills have the second half.
+/// The size of each client's range of message numbers. Its wills use the upper half.
 pub(super) const NUMBERS: u64 = 1_000_000;
 
-/// What may happen next.
+/// A possible step of the simulation.
 #[derive(Clone, Copy, Debug)]
 enum Move {
     Arrive(usize, ShardId),
@@ -35,7 +35,7 @@ enum Move {
     Act(usize),
     Notice(usize),
     Lose(usize),
-    // Trouble.
+    // Faults and background activity, chosen only before `TROUBLE_UNTIL`.
     SendAgain(usize, ShardId),
     ChangeLeader(ShardId),
     Crash(usize),
@@ -48,27 +48,27 @@ pub(super) struct World {
     pub(super) moment: u64,
     pub(super) shards: Shards,
     pub(super) gateways: Vec<Gateway>,
-    /// The life of each node's gateway.
+    /// For each node, the index in `gateways` of its running gateway.
     pub(super) slots: Vec<usize>,
-    /// Answers that leaders owe: whose request, and which.
+    /// Responses that leaders have yet to send: shard, gateway and request sequence number.
     pub(super) owed: Vec<(ShardId, GatewayId, u64)>,
-    /// Evictions that are not told yet.
+    /// Evictions that have not been reported to their gateway yet.
     pub(super) notices: Vec<Attachment>,
-    /// Gateways that are not dropped yet where they were.
+    /// Crashed gateways that a shard has not dropped yet.
     pub(super) lost: Vec<(ShardId, GatewayId)>,
     pub(super) clients: Vec<Client>,
     pub(super) history: History,
-    /// The message that each client last said to be back with, and its epoch then.
+    /// For each client, the attachment and message number of its last retained "online" message.
     pub(super) back: BTreeMap<usize, (Attachment, u64)>,
     pub(super) crashes_left: u32,
-    /// What this node sends is late.
+    /// The node whose requests are delayed.
     pub(super) slow: NodeId,
-    /// What other shards tell this one is late.
+    /// The shard whose incoming operations from other shards are delayed.
     pub(super) slow_towards: ShardId,
 }
 
 impl World {
-    /// Runs the scripts to their end and judges what came of them.
+    /// Runs the scripts to completion and checks the invariants.
     pub(super) fn run(scripts: &[Vec<Act>], shards: u16, seed: u64) -> World {
         let client = |(index, script): (usize, &Vec<Act>)| {
             let durable = index < DURABLE;
@@ -111,7 +111,7 @@ impl World {
         world
     }
 
-    /// The watcher's session is there before anything else.
+    /// Sets up the watcher's session and its subscription to all wills, before the run starts.
     fn watch_wills(&mut self) {
         let home = self.home(WATCHER);
         let attach = self.attach_of(WATCHER, false, None);
@@ -219,7 +219,7 @@ impl World {
         }
     }
 
-    // What arrives at shards.
+    // Requests that arrive at shards.
 
     pub(super) fn arrive(&mut self, gateway: usize, shard: ShardId) {
         let Some((stamp, op)) = self.gateways[gateway].arrives(shard) else { return };
@@ -261,9 +261,10 @@ impl World {
         }
     }
 
-    // What gateways do by themselves.
+    // Background work of gateways.
 
-    /// The gateway sends what is next in a queue, and reports progress.
+    /// Delivers the next message from one of the client's queues, and reports the progress to the
+    /// shard.
     fn read(&mut self, client: usize) {
         let all: Vec<ShardId> = self.shards.all().collect();
         let shard = all[self.draw(all.len())];
