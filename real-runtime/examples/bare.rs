@@ -1,7 +1,8 @@
-//! The least that any broker on tokio does for a connection: `ci/measure connect` measures it beside real ones.
+//! A baseline for the cost of a connection on tokio. `ci/measure connect` compares real brokers
+//! with it.
 //!
-//! `bare ADDRESS` answers whatever comes first with a CONNACK of MQTT 3.1.1, and closes the connection
-//! when more comes. It reads no packet, and keeps no session.
+//! `bare ADDRESS` answers the first bytes of a connection with an MQTT 3.1.1 CONNACK, and closes
+//! the connection when more bytes arrive. It parses no packets and keeps no sessions.
 
 use std::error::Error;
 use std::io;
@@ -21,7 +22,7 @@ async fn serve(address: String) -> io::Result<()> {
     let listener = TcpListener::bind(address).await?;
     loop {
         let (stream, _) = listener.accept().await?;
-        // The benchmark counts the connections that fail.
+        // Errors are ignored here, because the benchmark counts failed connections.
         tokio::task::spawn_local(answer(stream));
     }
 }

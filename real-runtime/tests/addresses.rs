@@ -1,4 +1,4 @@
-//! Names as addresses, and addresses that are not there.
+//! Tests host names as addresses, and listen addresses that the host does not have yet.
 
 mod support;
 
@@ -15,7 +15,7 @@ fn serve(folder: &Path, config: &Path) -> Command {
     command
 }
 
-/// A port that is free at this moment, on `localhost` as on 127.0.0.1.
+/// A port that is currently free on the loopback interface.
 fn free_port() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     listener.local_addr().expect("bound").port()
@@ -43,7 +43,7 @@ fn a_name_is_listened_on_at_all_its_addresses() {
 #[test]
 fn an_address_that_is_not_there_yet_is_waited_for() {
     let folder = tempdir().expect("a temporary folder");
-    // An address for examples, which no machine has. [RFC 5737]
+    // An address reserved for documentation by RFC 5737, so no host has it.
     let listen = format!("192.0.2.77:{}", free_port());
     let config = folder.path().join("q.toml");
     fs::write(&config, format!("listen = [\"{listen}\"]\nallow_anonymous = true\n")).expect("writable");
@@ -89,7 +89,8 @@ fn members_know_each_other_by_names_and_their_certificates_have_them() {
     let third = member(folder, 3, ports[2], &founders[..1]);
     let mut joiner = Running::start(&mut serve(folder, &third));
     joiner.address();
-    // Until then members of the first version could be among them, which know no names.
+    // Wait for the feature level to rise. Until then the cluster may include first-version members,
+    // which do not support host names.
     running[0].log_line("the cluster uses this level now");
     let operate = |arguments: &[&str]| {
         run(quorate().args(["members", "--config", "node-1.toml"]).args(arguments).current_dir(folder))

@@ -1,5 +1,5 @@
-//! `quorate check` agrees with `quorate serve` and leaves no trace. Both find the files of a
-//! configuration from any working directory.
+//! Tests that `quorate check` agrees with `quorate serve` and modifies no files, and that the paths
+//! in a configuration resolve from any working directory.
 
 mod support;
 
@@ -12,7 +12,7 @@ use std::process::Command;
 use support::{Client, Ended, Running, quorate, run};
 use tempfile::{TempDir, tempdir};
 
-/// Any port, and a log that is quickly created.
+/// The base configuration: an ephemeral port, and small log segments that are quick to create.
 const BASE: &str = "listen = ['127.0.0.1:0']\nstorage.segment_bytes = 65536\n";
 
 fn folder_with(config: &str) -> TempDir {
@@ -35,7 +35,7 @@ fn serve(folder: &Path) -> Command {
     command(folder, &["serve", "--config", "q.toml"])
 }
 
-/// Runs `quorate check`, which must change nothing.
+/// Runs `quorate check` and asserts that it modified no files.
 fn check(folder: &Path) -> Ended {
     let before = contents(folder);
     let ended = run(&mut command(folder, &["check", "q.toml"]));
@@ -54,7 +54,8 @@ fn contents(folder: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     found
 }
 
-/// Both commands fail with the same sentence, which has `expected` in it, and change nothing.
+/// Asserts that `check` and `serve` fail with the same message, containing `expected`, and modify
+/// no files.
 fn both_refuse(folder: &Path, expected: &str) {
     let before = contents(folder);
     let (checked, served) = (check(folder), run(&mut serve(folder)));
@@ -72,7 +73,7 @@ fn store_a_message(serve: &mut Command) {
     assert!(node.end().status.success());
 }
 
-/// `[cluster]` for a single member, at a port that was free a moment ago.
+/// A `[cluster]` table for a single member, on a port that was free a moment ago.
 fn cluster() -> String {
     let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
     format!(
@@ -106,7 +107,7 @@ fn check_fails_where_a_start_does() {
 
 #[test]
 fn check_reads_the_data() {
-    // The audit file is in a folder that only the start creates.
+    // The audit file is in the data directory, which does not exist until the node first starts.
     let folder = folder_with(&format!("{BASE}audit_file = 'quorate-data/audit'"));
     let folder = folder.path();
     assert!(check(folder).status.success());
@@ -208,7 +209,8 @@ fn a_node_finds_its_files_and_its_data_from_any_working_directory() {
     let (own, elsewhere) = (own.path(), tempdir().expect("a temporary folder"));
     write(own, "passwords", "");
     store_a_message(&mut serve(own));
-    // Also through a symbolic link to the configuration.
+    // Start from another working directory, both directly and through a symbolic link to the
+    // configuration.
     let links = tempdir().expect("a temporary folder");
     std::os::unix::fs::symlink(own.join("q.toml"), links.path().join("q.toml")).expect("writable");
     for folder in [own, links.path()] {

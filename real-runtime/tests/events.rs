@@ -1,11 +1,11 @@
-//! `docs/events.md` has an entry for every line that the code can log, in the right place.
+//! Tests that `docs/events.md` lists every log event of the code, with the right area and level.
 
 use real_runtime::config::LOG_AREAS;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// A line of the log: area, level and name.
+/// A log event: its area (the tracing target), level and name.
 type Entry = (String, String, String);
 
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
@@ -40,7 +40,7 @@ fn the_page_of_events_has_every_alert() {
     }
 }
 
-/// The rows of the page, each below the heading of its area.
+/// Parses the table rows of the page. The heading above a row gives its area.
 fn entries(page: &str) -> BTreeSet<Entry> {
     let mut area = "";
     let mut entries = BTreeSet::new();
@@ -69,7 +69,7 @@ fn read_folder(folder: &Path, logged: &mut BTreeSet<Entry>) {
     }
 }
 
-/// The lines of `level` in `code`. Each must begin with its name and its area.
+/// Finds the log macro calls of `level` in `code`. Each must start with `name:` and `target:`.
 fn lines_of(path: &Path, code: &str, level: &str) -> Vec<Entry> {
     let begins = format!("{level}!(");
     let calls = code.split(&begins).skip(1);

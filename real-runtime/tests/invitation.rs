@@ -1,4 +1,4 @@
-//! A new machine joins a cluster with one command and a token.
+//! Tests that a new host joins a cluster with one command and an invitation token.
 
 mod support;
 
@@ -16,7 +16,7 @@ fn in_folder(folder: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// A port that is free at all addresses at this moment.
+/// A port that is currently free on all IPv4 interfaces.
 fn free_port() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a port");
     listener.local_addr().expect("bound").port()
@@ -30,7 +30,8 @@ fn a_new_machine_joins_with_a_token() {
     let made =
         run(Command::new("sh").args(["-c", passwd, env!("CARGO_BIN_EXE_quorate")]).current_dir(folder));
     assert!(made.status.success(), "{made:?}");
-    // Each run has addresses of its own, and ports that nobody else uses.
+    // Use per-process loopback addresses and free ports, so that concurrent test runs do not
+    // collide.
     let pid = std::process::id();
     let host = |number: u32| format!("127.{}.{}.{number}", 64 + pid / 250 % 64, pid % 250);
     let made = run(&mut in_folder(folder, &["prepare", "lab", &host(1), &host(2), &host(3)]));
@@ -42,14 +43,16 @@ fn a_new_machine_joins_with_a_token() {
         let changed = ports
             .iter()
             .fold(text, |text, (usual, port)| text.replace(&format!(":{usual}\""), &format!(":{port}\"")));
-        // Clients need no certificate authority here, and have to name themselves after their user.
+        // Change settings that the new node must inherit: no client CA, a client identifier prefix,
+        // and a limit.
         let changed = changed.replace("client_ca = \"./ca.crt\"\n", "");
         let changed = format!("client_id_prefixes = [\"%u:\"]\n{changed}\n[limits]\nsubscriptions_max = 7\n");
         fs::write(&path, changed).expect("it was made");
     }
     let mut members: Vec<Running> = (1..=3)
         .map(|node| {
-            // Not from the node's own folder, and beside another file called `passwords`.
+            // Start outside the node's directory, in one that has a different file named
+            // `passwords`.
             Running::start(&mut in_folder(
                 folder,
                 &["serve", "--config", &format!("lab/node-{node}/quorate.toml")],
@@ -95,7 +98,7 @@ fn a_new_machine_joins_with_a_token() {
     assert_eq!(again.status.code(), Some(1));
     assert!(again.stderr.contains("already has a node"), "{again:?}");
 
-    // The token adds no second member, whether the first one runs or not.
+    // The token cannot add a second member, whether or not the first one is running.
     let twice = || run(&mut in_folder(folder, &["join", "--folder", "again", token]));
     assert!(twice().sentence(1).starts_with("node 4 is already a member at"));
     let busy = run(&mut in_folder(folder, &["join", "--folder", "again", "--replace", "4", token]));
@@ -106,11 +109,11 @@ fn a_new_machine_joins_with_a_token() {
     let checked = run(&mut in_folder(folder, &["check", "quorate-node/quorate.toml"])).stdout;
     assert!(checked.contains("4 members") && !checked.contains("running"), "{checked}");
 
-    // From now on it is a member like any other.
+    // From now on the node starts like any other member.
     let mut joined = Running::start(&mut in_folder(&own, &["serve", "--config", "quorate.toml"]));
     joined.line("cluster ready");
 
-    // A founder that has lost its data comes back at its address under a new number.
+    // A founder that has lost its data rejoins at its old address with a new node ID.
     members.remove(2).kill();
     let token = run(&mut in_folder(folder, &["invite", "lab", &host(3)])).stdout;
     let mut successor =

@@ -1,10 +1,10 @@
-//! The program `bench` starts its nodes, and fills its tables. No test judges how fast they are.
+//! Smoke tests for the `bench` binary. They check its output tables, but not performance.
 
 #![cfg(all(target_os = "linux", not(madsim)))]
 
 use std::process::Command;
 
-/// Runs one round, and returns the rows of the table without its head.
+/// Runs one round, and returns the rows of the table without its header.
 fn rows(arguments: &[&str]) -> Vec<Vec<String>> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
     let output = command.args(["--rounds", "1"]).args(arguments).output().expect("it is built");

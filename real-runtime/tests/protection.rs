@@ -1,4 +1,4 @@
-//! Clients that take more than their share, on real sockets.
+//! Tests resource limits and the audit log, on real sockets.
 
 mod support;
 
@@ -7,7 +7,7 @@ use std::process::Command;
 use support::{Client, Running, quorate};
 use tempfile::{TempDir, tempdir};
 
-/// A folder with a configuration that has this section.
+/// Creates a directory with a configuration that includes `section`.
 fn protected(section: &str) -> TempDir {
     let folder = tempdir().expect("a temporary folder");
     let text = format!("listen = [\"127.0.0.1:0\"]\n{section}\n");
@@ -31,7 +31,7 @@ fn an_address_has_no_more_connections_than_it_may() {
     assert!(!Client::is_let_in(address, "3"));
     node.log_line("connections_per_address_max");
     drop(first);
-    // Its place is free when the node has noticed that it is gone.
+    // The connection slot is freed once the node notices the disconnect.
     while !Client::is_let_in(address, "3") {}
     node.terminate();
     node.end();
@@ -49,7 +49,7 @@ fn memory_that_is_full_is_not_filled_further() {
     let payload = "x".repeat(1 << 19);
     let kept = (0..1_000).take_while(|number| {
         greedy.publish_only(&format!("large/{number}"), &payload, true);
-        // A client of 3.1.1 cannot be told: its connection is closed.
+        // MQTT 3.1.1 has no negative PUBACK, so the broker closes the connection instead.
         greedy.is_acknowledged()
     });
     let kept = kept.count();

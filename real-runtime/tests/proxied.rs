@@ -1,4 +1,4 @@
-//! Clients behind a load balancer that speaks the PROXY protocol.
+//! Tests clients behind a load balancer that uses the PROXY protocol.
 
 mod support;
 
@@ -10,7 +10,7 @@ use std::path::Path;
 use support::{Client, LONG, Running, dial, quorate};
 use tempfile::tempdir;
 
-/// Where the load balancer of these tests connects from.
+/// The source address of the simulated load balancer.
 const PROXY: Ipv4Addr = Ipv4Addr::new(127, 53, 7, 2);
 
 fn start(folder: &Path) -> Running {
@@ -22,7 +22,7 @@ fn start(folder: &Path) -> Running {
     Running::start(command.arg("serve").arg("--config").arg(&config).current_dir(folder))
 }
 
-/// A connection of the load balancer, on which it has said `header`.
+/// Connects from the load balancer's address and sends `header`.
 fn forward(address: SocketAddr, header: &[u8]) -> TcpStream {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.bind(&SocketAddr::from((PROXY, 0)).into()).expect("a loopback address");
@@ -33,7 +33,7 @@ fn forward(address: SocketAddr, header: &[u8]) -> TcpStream {
     stream
 }
 
-/// Version 2, for a client at 192.0.2.`host`, with a note that is to be skipped.
+/// A PROXY v2 header for a client at 192.0.2.`host`, with a TLV that the broker must skip.
 fn header(host: u8) -> Vec<u8> {
     let mut header = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x10".to_vec();
     header.extend([192, 0, 2, host, 192, 0, 2, 1, 0xC7, 0x38, 0x07, 0x5B, 0x04, 0, 1, 0]);
@@ -51,7 +51,7 @@ fn the_client_behind_a_proxy_counts_and_not_the_proxy() {
     let second = Client::over(forward(address, line), "second", true, None);
     assert_eq!(second.1, [0, 0], "another client of the same proxy has its own connection");
     assert_eq!(Client::over(dial(address), "direct", true, None).1, [0, 0], "others speak for themselves");
-    // The same client once more.
+    // A second connection of the first client exceeds the per-address limit.
     let refused = forward(address, &header(7));
     node.log_line("192.0.2.7:51000");
     drop(refused);
@@ -69,9 +69,10 @@ fn a_proxy_that_names_no_client_is_refused_and_told_in_the_log() {
     let folder = tempdir().expect("a temporary folder");
     let mut node = start(folder.path());
     let address = node.address();
-    // A silent one holds up nobody.
+    // A connection with an incomplete header does not block others.
     let _silent = forward(address, b"PROXY ");
-    // It only looks whether this node is there, in three ways.
+    // Three kinds of health check: a LOCAL header, an empty connection, and a LOCAL header followed
+    // by CONNECT.
     drop(forward(address, b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0"));
     drop(forward(address, b""));
     let own = forward(address, b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0");
@@ -79,7 +80,7 @@ fn a_proxy_that_names_no_client_is_refused_and_told_in_the_log() {
     let mqtt = b"\x10\x0d\0\x04MQTT\x04\x02\0\x3c\0\x01a";
     let _plain = forward(address, mqtt);
     node.log_line("does not begin with the address of its client");
-    // Who is no proxy has no other address than its own.
+    // A peer that is not a trusted proxy cannot spoof its address with a PROXY header.
     let mut liar = dial(address);
     liar.write_all(&header(9)).expect("it reads");
     assert_eq!(Client::over(forward(address, &header(7)), "honest", true, None).1, [0, 0]);

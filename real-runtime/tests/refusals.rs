@@ -1,5 +1,5 @@
-//! A command that cannot work ends with one sentence and a status other than 0. Nothing is lost or
-//! overwritten.
+//! Tests that a failing command prints one error message, exits with a non-zero status, and neither
+//! loses nor overwrites data.
 
 mod support;
 
@@ -18,21 +18,21 @@ fn folder() -> TempDir {
     tempdir().expect("a temporary folder")
 }
 
-/// A configuration file in `folder`.
+/// Writes a configuration file in `folder`.
 fn config(folder: &TempDir, text: &str) -> PathBuf {
     let path = folder.path().join("q.toml");
     fs::write(&path, text).expect("writable");
     path
 }
 
-/// Every file of the data folder.
+/// The contents of every file in the data directory.
 fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let files = fs::read_dir(data).expect("a folder").map(|entry| entry.expect("readable").path());
     files.map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
 }
 
-/// A data folder with a session and a message for it. The broker that stored them was stopped in
-/// order.
+/// Creates a data directory with a session and a queued message, by running a broker and shutting
+/// it down gracefully.
 fn used_data(folder: &TempDir) -> PathBuf {
     let data = folder.path().join("data");
     let mut broker = Running::start(&mut serve(&data));
@@ -166,7 +166,8 @@ fn a_newer_format_is_named_and_left_as_it_is() {
     let data = used_data(&folder);
     let path = segment(&data);
     let mut bytes = fs::read(&path).expect("a file");
-    // The header of docs/wal-format.md: the version at 8, the checksum of 64 bytes at 12.
+    // The header per docs/wal-format.md: the version is at offset 8, and the checksum of the first
+    // 64 bytes at offset 12.
     bytes[8..12].copy_from_slice(&99_u32.to_le_bytes());
     bytes[12..16].fill(0);
     let checksum = crc32c::crc32c(&bytes[..64]);
@@ -179,7 +180,8 @@ fn a_newer_format_is_named_and_left_as_it_is() {
     assert!(contents(&data) == before, "something was changed");
 }
 
-/// Adds a record as a newer program might have written it before it was killed.
+/// Appends a record in an unknown format, as a newer version might have written before it was
+/// killed.
 fn add_newer_record(data: &Path) {
     let options =
         WalOptions { node: NodeId(1), data_id: DataId(0), segment_bytes: WalOptions::SEGMENT_BYTES };

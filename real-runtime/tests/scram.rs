@@ -48,8 +48,8 @@ fn sign(key: &[u8], text: &[u8]) -> [u8; 32] {
     mac.chain_update(text).finalize().into_bytes().into()
 }
 
-/// Logs in. Returns the code of CONNACK, and whether the broker has proved that it knows the
-/// password too.
+/// Authenticates with SCRAM. Returns the CONNACK reason code, and whether the server signature is
+/// valid.
 fn log_in(address: SocketAddr, user: &str, password: &str) -> (ReasonCode, bool) {
     let mut device = Device { stream: dial(address), framer: Framer::new(10_000) };
     let bare = format!("n={user},r=fyko+d2lbbFgONRv9qkxdawL");
@@ -121,7 +121,7 @@ fn a_device_logs_in_without_sending_its_password() {
     assert_eq!(log_in(address, "alice", "pen"), (ReasonCode::NotAuthorized, false));
     assert_eq!(log_in(address, "nobody", "pencil"), (ReasonCode::NotAuthorized, false));
     assert_eq!(log_in(address, "bob", "pencil"), (ReasonCode::NotAuthorized, false));
-    // Clients that know nothing of SCRAM go on as before.
+    // Clients without SCRAM support can still log in with a plain password.
     for user in ["alice", "bob"] {
         assert_eq!(Client::connect(address, user, true, Some((user, "pencil"))).1, [0, 0]);
     }

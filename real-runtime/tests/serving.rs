@@ -1,4 +1,4 @@
-//! The binary from its start to its stop.
+//! End-to-end tests of `quorate serve`, from startup to shutdown.
 
 mod support;
 
@@ -37,7 +37,7 @@ fn it_serves_both_families_and_stops_in_order() {
     assert!(ended.status.success(), "{ended:?}");
 }
 
-/// `quorate serve` with this configuration, as a process that may open `count` files.
+/// A `quorate serve` command with this configuration and a limit of `count` open files.
 fn serve_with_files(count: u32, config: &Path, data: &Path) -> Command {
     let mut command = Command::new("sh");
     let script = "ulimit -n \"$1\" && exec \"$0\" serve --listen 127.0.0.1:0 --config \"$2\" --data \"$3\"";
@@ -62,10 +62,11 @@ fn clients_are_refused_before_the_log_has_no_files_left() {
     };
     assert_eq!((refused, clients.len()), ([0, 3], 120), "in MQTT's words");
     broker.log_line("limit=\"connections_max\"");
-    // A connection that sends nothing is held for a while, or closed at once.
+    // Silent connections are held briefly or closed at once, and must not use up the log's file
+    // descriptors.
     let silent: Vec<_> = (0..100).map(|_| TcpStream::connect(address).expect("it is accepted")).collect();
     for number in 0..50 {
-        // Each message needs a new file, or most of one.
+        // Each message fills most of a log segment, so the log keeps opening new files.
         clients[0].publish(&format!("kept/{number}"), &"x".repeat(40_000), true);
     }
     drop(silent);
@@ -188,7 +189,8 @@ fn a_disk_that_takes_no_more_ends_it_and_what_was_acknowledged_is_kept() {
     let config = folder.path().join("q.toml");
     std::fs::write(&config, "[storage]\nsegment_bytes = 65536\n").expect("writable");
     let data = folder.path().join("data");
-    // No file may be longer than this. A message that is longer gets a file of its own.
+    // Limit the file size. The large message gets a log segment of its own, which exceeds the
+    // limit.
     let script = "trap '' XFSZ; ulimit -f 512 && exec \"$0\" \"$@\"";
     let mut command = Command::new("sh");
     command.args([

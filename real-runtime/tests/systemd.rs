@@ -1,4 +1,4 @@
-//! What the binary tells systemd, with a socket of ours in the place of systemd's.
+//! Tests the binary's systemd notifications, with a test socket as `NOTIFY_SOCKET`.
 
 mod support;
 
@@ -6,7 +6,8 @@ use std::os::unix::net::UnixDatagram;
 use support::{LONG, Running, serve};
 use tempfile::tempdir;
 
-/// Waits for a message that has all of `lines` in this order, next to others.
+/// Waits for a notification with lines that start with each of `lines`, in order. Only watchdog
+/// pings may precede it.
 fn wait_for(socket: &UnixDatagram, lines: &[&str]) {
     let mut bytes = [0; 4096];
     loop {

@@ -1,4 +1,4 @@
-//! Which alerts are active, and which of them are news.
+//! Tracks active alerts, and decides which state changes this node reports.
 
 use super::rules::Condition;
 use broker_core::ids::NodeId;
@@ -6,36 +6,36 @@ use broker_core::time::{Duration, Instant};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What has gone away must stay away for this long. Otherwise something that comes and goes would
-/// be told again and again.
+/// How long a condition must be absent before its alert is resolved. This prevents repeated
+/// notifications for a flapping condition.
 const OVER_AFTER: Duration = Duration::from_secs(10);
 
-/// What an administrator is told.
+/// An alert notification for the administrator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Notice {
     /// The name of the alert.
     pub(crate) alert: &'static str,
-    /// The node that it is about; empty if it is about the whole cluster.
+    /// The affected node, or empty if the alert concerns the whole cluster.
     pub(crate) about: String,
-    /// Whether it has begun, or is over.
+    /// Whether the alert is active or resolved.
     pub(crate) state: State,
-    /// What is wrong, and what to do.
+    /// The problem and its remedy.
     pub(crate) text: String,
-    /// When it began, in milliseconds since 1970.
+    /// When the condition was first seen, in milliseconds since the Unix epoch.
     pub(crate) since_ms: u64,
 }
 
-/// The two things to tell of an alert.
+/// The state of an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum State {
-    /// It has begun.
+    /// The alert is firing.
     Active,
-    /// It is over.
+    /// The alert is resolved.
     Over,
 }
 
-/// Everything that is wrong, or was until a moment ago.
+/// The conditions that currently hold or have only just cleared, by alert name and subject.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger(BTreeMap<(&'static str, String), Entry>);
 
@@ -44,20 +44,21 @@ struct Entry {
     condition: Condition,
     since: Instant,
     since_ms: u64,
-    /// Who tells of it, once it is active.
+    /// The node that reports this alert. `None` until the alert is active.
     teller: Option<NodeId>,
-    /// When it went away.
+    /// When the condition cleared.
     gone_at: Option<Instant>,
 }
 
 impl Ledger {
-    /// The alerts that are active.
+    /// The active alerts.
     pub(crate) fn active(&self) -> impl Iterator<Item = Notice> {
         self.0.values().filter(|entry| entry.teller.is_some()).map(|entry| entry.notice(State::Active))
     }
 
-    /// Compares what is wrong now with what was. Returns what this node is to tell. Of what all
-    /// members see, the first of those that are `up` tells; if that one fails, the next one goes on.
+    /// Updates the ledger with the current conditions, and returns the notifications that this node
+    /// must send. A condition that all members observe is reported by the lowest node ID in `up`.
+    /// If that node fails, the next one takes over.
     pub(super) fn judge(
         &mut self,
         wrong: Vec<Condition>,
@@ -147,10 +148,10 @@ mod tests {
         assert!(at(18, &[], [4, 5]).is_empty() && at(20, &[down(2)], [4, 5]).is_empty(), "it comes and goes");
         assert!(at(21, &[down(3)], [4, 5]).is_empty());
         assert_eq!(at(31, &[down(3)], [4, 5]), [news(3, State::Active), news(2, State::Over)].concat());
-        // Node 1 comes back, and knows nothing of the alert.
+        // Node 1 comes back unaware of the alert, so node 4 remains the reporter.
         assert!(at(32, &[], [1, 4]).is_empty());
         assert_eq!(at(45, &[], [1, 4]), news(3, State::Over));
-        // Node 1 tells of the next one, and fails.
+        // Node 1 reports the next alert and then fails, so node 4 takes over.
         assert!(at(50, &[down(3)], [1, 4]).is_empty() && at(60, &[down(3)], [1, 4]).is_empty());
         assert!(at(61, &[down(3)], [4, 5]).is_empty() && at(62, &[], [4, 5]).is_empty());
         assert_eq!(at(72, &[], [1, 4]), news(3, State::Over));

@@ -1,10 +1,11 @@
-//! Tells an administrator what needs attention: once when it begins, and once when it is over.
+//! Alerts for the administrator. Each alert is reported once when it fires and once when it is
+//! resolved.
 //!
 //! ```text
-//!   node, disk, certificate ─► rules: what is wrong now? ─► ledger: is that news? ─► log, MQTT, webhook
+//!   node, disk, certificate ─► rules: conditions ─► ledger: state changes ─► log, MQTT, webhook
 //! ```
-//! Each node judges for itself. What all members see, such as a node that is down, is told by the
-//! one with the lowest number among those that are up.
+//! Each node evaluates the rules independently. A condition that all members observe, such as a
+//! node being down, is reported by the reachable node with the lowest ID.
 
 mod ledger;
 mod rules;

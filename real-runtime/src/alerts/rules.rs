@@ -1,4 +1,4 @@
-//! What is wrong at the moment.
+//! The alert rules: derives the current alert conditions from a node's state.
 
 use crate::config::AlertOptions;
 use crate::monitoring::machine::Machine;
@@ -9,22 +9,22 @@ use broker_core::view::NodeView;
 use broker_core::view::health::{GroupHealth, Health};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Something that is wrong.
+/// An alert condition that currently holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Condition {
     /// The name of the alert.
     pub(super) alert: &'static str,
-    /// The node that it is about; empty if it is about the whole cluster.
+    /// The affected node, or empty if the condition concerns the whole cluster.
     pub(super) about: String,
-    /// What is wrong, and what to do.
+    /// The problem and its remedy.
     pub(super) text: String,
-    /// For how long it must last before anybody is told.
+    /// How long the condition must hold before the alert fires.
     pub(super) patience: Duration,
-    /// Whether all members see it.
+    /// Whether all members observe the condition, so that only one of them should report it.
     pub(super) is_shared: bool,
 }
 
-/// What a node knows.
+/// The input of the alert rules.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
     pub(super) health: Health,
@@ -32,21 +32,22 @@ pub(super) struct Facts {
     pub(super) queue_drops: u64,
     pub(super) view: NodeView,
     pub(super) machine: Machine,
-    /// For how long the certificate is still valid.
+    /// The time until the certificate expires.
     pub(super) certificate: Option<Duration>,
-    /// Clients with a wrong password in the last minute.
+    /// Connections refused for bad credentials or missing authorization in the last minute.
     pub(super) failed_logins: u64,
 }
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// A restart takes less.
+/// How long an outage must last before its alert fires. A normal restart is shorter.
 const OUTAGE: Duration = Duration::from_secs(10);
-/// What a burst of messages explains is no reason to tell anybody.
+/// How long replica lag must last before its alert fires, so that message bursts are ignored.
 const LASTING: Duration = Duration::from_secs(30);
-/// How much of a client identifier an alert shows, in characters.
+/// Maximum number of characters of a client identifier that an alert shows.
 const CLIENT_CHARACTERS_MAX: usize = 64;
 
-/// Everything that is wrong at this node `own`, or that it sees of others.
+/// Evaluates all rules on node `own`, and returns the conditions that hold for it or for other
+/// nodes.
 pub(super) fn judge(own: NodeId, facts: &Facts, options: &AlertOptions) -> Vec<Condition> {
     let mut wrong = Vec::new();
     let here = || format!("node {own}");
@@ -59,7 +60,7 @@ pub(super) fn judge(own: NodeId, facts: &Facts, options: &AlertOptions) -> Vec<C
         let problems: Vec<String> = health.problems_of(*node).map(ToString::to_string).collect();
         add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, false);
     }
-    // A node that has not joined yet, or has left, misses nobody.
+    // A node that has not joined yet, or has left, does not report outages.
     if health.is_member() {
         for node in health.unreachable().filter(|node| !broken.contains(node) && !broken.contains(&own)) {
             let text = format!("node {node} cannot be reached; see to its machine and its network");
@@ -89,7 +90,8 @@ pub(super) fn judge(own: NodeId, facts: &Facts, options: &AlertOptions) -> Vec<C
         let most = behind.entry(*node).or_default();
         *most = entries.unwrap_or_default().max(*most);
     }
-    // Each on its own: otherwise two that take turns at being the slowest would hide each other.
+    // One alert per replica. With a single alert, two replicas that alternate as the slowest would
+    // mask each other.
     for (node, entries) in
         behind.into_iter().filter(|(_, most)| *most > u64::from(options.replica_behind_max))
     {
@@ -162,8 +164,8 @@ fn queue_owner(client: &str) -> String {
     node_of(client).map_or_else(|| format!("client {}", quoted(client)), |node| format!("node {node}"))
 }
 
-/// A client identifier in quotes. Chat programs make links and calls for attention of what they
-/// find in a text, and refuse long ones, so only plain characters stay as they are.
+/// Quotes, escapes and truncates a client identifier. Chat services turn special characters into
+/// links and mentions and reject long messages, so only harmless characters stay unescaped.
 fn quoted(client: &str) -> String {
     let is_plain =
         |character: &char| character.is_alphanumeric() || matches!(character, ' ' | '-' | '_' | '.' | ':');
@@ -185,7 +187,8 @@ mod tests {
     use broker_core::view::{FullestQueue, ShardHeld, ShardView};
     use serde_json::{Value, json};
 
-    /// The health of node 1 of two, with these fields changed.
+    /// The health observed by node 1 of a two-node cluster, with the fields in `changes`
+    /// overridden.
     fn health(changes: &Value) -> Health {
         let mut health = json!({ "node": 1, "members": [1, 2], "reachable": [1, 2] });
         for (name, value) in changes.as_object().expect("an object") {

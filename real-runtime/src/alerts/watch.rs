@@ -1,4 +1,4 @@
-//! Looks again and again whether something is wrong.
+//! Evaluates the alert rules periodically and sends the notifications.
 
 use super::Notice;
 use super::ledger::State;
@@ -17,14 +17,14 @@ use serde_json::json;
 use std::collections::VecDeque;
 use tokio::time::sleep;
 
-/// How often to look. It takes a little time for each queue.
+/// The evaluation interval. An evaluation visits every queue, so it is not free.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Returns a function that watches a node, for ever.
+/// Returns an async function that monitors a node for alerts and never returns.
 ///
 /// # Errors
-/// If alerts cannot be posted where the configuration says.
+/// If the configured webhook is unusable.
 pub(crate) fn watch<S: Stream>(
     config: &Config,
     keys: Keys,
@@ -73,7 +73,7 @@ fn tell(notice: &Notice) {
     }
 }
 
-/// The values of a counter during the last minute.
+/// Samples of a counter over the last minute.
 #[derive(Debug)]
 struct RecentCount(VecDeque<(Instant, u64)>);
 
@@ -85,7 +85,7 @@ impl RecentCount {
 
     fn in_last_minute(&mut self, total: u64, now: Instant) -> u64 {
         self.0.push_back((now, total));
-        // The last one that is older is where the minute begins.
+        // Keep the newest sample that is at least a minute old, as the baseline.
         while self.0.get(1).is_some_and(|(at, _)| now.saturating_since(*at) >= MINUTE) {
             self.0.pop_front();
         }

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::{Instant, timeout_at};
 
-/// The webhook and the alerts that wait for it.
+/// The webhook and its queue of undelivered alerts.
 pub(super) struct Webhook {
     url: WebhookUrl,
     /// The cluster and node that report the alerts.
@@ -27,10 +27,11 @@ pub(super) struct Webhook {
 }
 
 impl Webhook {
-    /// Posts to `url`, in the name of `sender`. Starts no task and opens no connection.
+    /// Creates a webhook that posts to `url` on behalf of `sender`. Starts no task and opens no
+    /// connection.
     ///
     /// # Errors
-    /// If `url` is invalid, or needs TLS on a machine that trusts no certificate authority.
+    /// If `url` is invalid, or needs TLS on a host without trusted root certificates.
     pub(super) fn new(url: &str, sender: String) -> Result<Rc<Self>, String> {
         let url = WebhookUrl::from_option(url)?;
         if url.is_encrypted() {
@@ -39,10 +40,10 @@ impl Webhook {
         Ok(Rc::new(Webhook { url, sender, queue: RefCell::default(), enqueued: Notify::new() }))
     }
 
-    /// Posts an alert as soon as possible.
+    /// Queues an alert for delivery.
     pub(super) fn post(self: &Rc<Self>, notice: &Notice) {
         let mut body = json!(notice);
-        // Chat programs show a field of this name.
+        // Chat services display the `text` field.
         body["text"] = json!(format!("{}: {}", self.sender, notice.text));
         body["sender"] = json!(self.sender);
         let mut queue = self.queue.borrow_mut();
@@ -65,7 +66,7 @@ impl Webhook {
             if delivery.due <= Instant::now() {
                 self.attempt(&delivery).await;
             } else {
-                // Either outcome changes the next delivery.
+                // After either a timeout or a new alert, the loop selects the next delivery again.
                 let _ = timeout_at(delivery.due, self.enqueued.notified()).await;
             }
         }

@@ -1,5 +1,5 @@
-//! Measures what a message costs three nodes in each architecture. Publishers connect to one node,
-//! subscribers to another.
+//! Measures the cost per message of a three-node cluster in each architecture. Publishers connect
+//! to one node and subscribers to another.
 
 use crate::load::{Load, Shape, Workload};
 use crate::report::{row, spread};
@@ -16,9 +16,9 @@ use tokio::runtime::LocalRuntime;
 use tokio::time::timeout;
 
 const NODES: usize = 3;
-/// How long the nodes may take until they serve and know each other's subscribers.
+/// Timeout for the nodes to accept clients, and for subscriptions to propagate between them.
 const READY_MAX: Duration = Duration::from_secs(30);
-/// The pause between two attempts.
+/// The delay between retries.
 const AGAIN: Duration = Duration::from_millis(20);
 
 const WORKLOADS: [Workload; 4] = [
@@ -28,7 +28,7 @@ const WORKLOADS: [Workload; 4] = [
     Workload { shape: Shape::FanOut, qos: QoS::AtLeastOnce },
 ];
 
-/// What an architecture cost, with one figure per round.
+/// The resource usage of one architecture, with one sample per round.
 #[derive(Default)]
 struct ArchitectureCost {
     /// CPU time of all nodes per delivery, in microseconds, by workload.
@@ -37,7 +37,7 @@ struct ArchitectureCost {
     resident: Vec<f64>,
 }
 
-/// Measures all architectures in turn, and returns the table.
+/// Measures all architectures in turn, and returns a Markdown table.
 pub(crate) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, Failure> {
     let wanted = |name: &str| options.only.as_deref().is_none_or(|only| name.contains(only));
     let all = ArchitectureOption::ALL.into_iter().filter(|(name, _)| wanted(name));
@@ -79,7 +79,7 @@ async fn measure(nodes: &[Running], workload: Workload, deliveries: u64) -> Resu
     Ok((used.as_secs_f64() * 1e6 / delivered as f64, resident as f64))
 }
 
-/// Connects a client as soon as the node accepts one.
+/// Connects a client, retrying until the node accepts it.
 pub(crate) async fn until_let_in(door: &Door) -> io::Result<BenchClient> {
     let attempts = async {
         loop {
@@ -92,8 +92,8 @@ pub(crate) async fn until_let_in(door: &Door) -> io::Result<BenchClient> {
     timeout(READY_MAX, attempts).await.map_err(|_| io::Error::other("no client is let in"))
 }
 
-/// Waits until a message published at `first` reaches the newest subscriber at `last`. Messages
-/// then reach all subscribers.
+/// Waits until a message published at `first` reaches a new subscriber at `last`. By then, the
+/// earlier subscriptions have propagated too.
 pub(crate) async fn until_heard(first: &Door, last: &Door) -> io::Result<()> {
     let mut subscriber = BenchClient::connect(last, "hears".to_owned(), true).await?;
     subscriber.subscribe("ready", QoS::AtMostOnce).await?;

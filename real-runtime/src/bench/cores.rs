@@ -1,8 +1,9 @@
-//! Measures what a second thread for sockets brings, also on a machine with only two cores.
+//! Measures the benefit of a second thread for socket I/O, even on a host with only two cores.
 //!
-//! Ordinary clients need as much processor time as the broker, and would take the second core. So these
-//! subscribe with QoS 0, and most of them read hundreds of messages in one call. The broker still
-//! sends each message on its own, because a publisher has only one under way.
+//! Ordinary clients need as much CPU time as the broker and would occupy the second core. These
+//! clients therefore subscribe with QoS 0, and most of them read hundreds of messages per system
+//! call. The broker still writes each message separately, because each publisher has only one
+//! message in flight.
 
 use crate::report::{row, spread};
 use crate::subject::{Running, free_addresses, new_folder};
@@ -18,21 +19,22 @@ use std::time::{Duration, Instant};
 use std::{panic, thread};
 
 const PUBLISHERS: usize = 4;
-/// The subscribers of each publisher.
+/// The number of subscribers per publisher.
 const SUBSCRIBERS: usize = 250;
 const PAYLOAD_BYTES: usize = 64;
-/// How long the node gets to share its sockets out.
+/// The warm-up time, in which the node distributes its sockets over its threads.
 const WARM_UP: Duration = Duration::from_secs(5);
 const MEASURED: Duration = Duration::from_secs(3);
-/// A message that takes longer is lost.
+/// The read timeout, after which a message counts as lost.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The answers of MQTT 3.1.1 that let a client in, and grant QoS 0 to SUBSCRIBE number 1.
+/// The expected MQTT 3.1.1 replies: a successful CONNACK, and a SUBACK that grants QoS 0 for packet
+/// identifier 1.
 const CONNACK: &[u8] = &[0x20, 2, 0, 0];
 const SUBACK: &[u8] = &[0x90, 3, 0, 1, 0];
 const TITLES: [&str; 4] =
     ["thousand deliveries a second", "CPU a delivery, µs", "broker, % of a core", "clients, % of a core"];
 
-/// Measures nodes without and with a thread for sockets, in turn, and returns the table.
+/// Alternately measures a node without and with an I/O thread, and returns a Markdown table.
 pub(crate) fn run(options: &Options) -> Result<String, Failure> {
     let mut nodes = [("one thread", 0, Vec::new()), ("two threads", 1, Vec::new())];
     for round in 1..=options.rounds {
@@ -67,7 +69,7 @@ fn start(io_threads: u8) -> Result<Running, Failure> {
     Ok(node)
 }
 
-/// One round. Returns the figures of [`TITLES`].
+/// Runs one round. Returns one value per column of [`TITLES`].
 fn measure(node: &Running) -> Result<[f64; 4], Failure> {
     let topics = (0..PUBLISHERS).map(|number| Audience::connect(node.door().address(), number));
     let mut topics = topics.collect::<io::Result<Vec<_>>>().map_err(|error| failed("connect", error))?;
@@ -81,7 +83,7 @@ fn measure(node: &Running) -> Result<[f64; 4], Failure> {
     Ok([delivered / time / 1e3, broker * 1e6 / delivered, broker / time * 100.0, clients / time * 100.0])
 }
 
-/// Lets all publishers publish for a time. Returns how many messages have arrived.
+/// Runs all publishers for `time`. Returns the number of deliveries.
 fn deliver(topics: &mut [Audience], time: Duration) -> Result<usize, Failure> {
     let end = Instant::now() + time;
     let delivered: io::Result<usize> = thread::scope(|scope| {
@@ -115,8 +117,9 @@ impl Audience {
         Ok(Audience { topic, publisher: connect(address, format!("publisher-{number}"))?, subscribers })
     }
 
-    /// Publishes one message after the other. The next one waits for the first subscriber, the last
-    /// one, and one more in turn. Returns the number of deliveries, once each has all messages in order.
+    /// Publishes messages one at a time until `end`. After each message, waits for the first
+    /// subscriber, the last one, and one chosen round-robin. Finally checks that every subscriber
+    /// received all messages in order, and returns the number of deliveries.
     fn publish_until(&mut self, end: Instant) -> io::Result<usize> {
         let (mut messages, mut sent, mut read) = (0, Vec::new(), [0; SUBSCRIBERS]);
         let mut catch_up = |index: usize, sent: &[u8]| {
@@ -137,7 +140,7 @@ impl Audience {
     }
 }
 
-/// A client with a blocking socket: a runtime that watched it would be woken by every message.
+/// Connects a client over a blocking socket. An async runtime would be woken by every message.
 fn connect(address: SocketAddr, id: String) -> io::Result<TcpStream> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_nodelay(true)?;

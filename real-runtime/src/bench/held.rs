@@ -1,6 +1,6 @@
-//! Measures what much held state does to a broker: retained messages, queues of clients that are
-//! away, and subscriptions with wildcards. How long does a publish take, how much memory and disk is
-//! needed, who waits while a snapshot is written, and how long does a restart take?
+//! Measures a broker with a large state: retained messages, queues of offline clients, and wildcard
+//! subscriptions. Reports the CPU time per publish, memory and disk usage, client latency during a
+//! snapshot, and restart time.
 
 mod fill;
 mod nodes;
@@ -19,33 +19,33 @@ use std::time::{Duration, Instant};
 use tokio::runtime::LocalRuntime;
 use tokio::time::sleep;
 
-/// Messages by which the costs of a publish are measured.
+/// The number of messages published to measure the CPU time per publish.
 const MATCHED: usize = 50_000;
-/// How long the bystander pauses between two messages.
+/// The delay between messages of the bystander, the client that measures acknowledgement latency.
 const PAUSE: Duration = Duration::from_millis(1);
-/// What fills the log until a snapshot is due.
+/// The size of the filler messages that grow the log until a snapshot is due.
 const FEED_BYTES: usize = 60_000;
 const FEED_AT_ONCE: usize = 8;
-/// How often the nodes are asked about their snapshots.
+/// The interval at which the nodes' logs and data directories are checked for snapshots.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// A snapshot is noticed at most so much too late.
+/// Upper bound on the delay in detecting that a snapshot has started.
 const NOTICED_AFTER: Duration = Duration::from_millis(20);
-/// How long the bystander is watched while there is no snapshot, nor anything else.
+/// How long the bystander's baseline latency is measured, without snapshots or other load.
 const CALM: Duration = Duration::from_secs(3);
 
-/// What was seen of brokers that hold so much.
+/// The results for one cluster size and message count.
 struct Seen {
     match_us: f64,
     resident: u64,
     disk: u64,
     snapshot: Duration,
-    /// How long the bystander waited while snapshots were taken, and before.
+    /// The bystander's latency during snapshots. `waited_before` is the baseline.
     waited: Waited,
     waited_before: Waited,
     restart: Duration,
 }
 
-/// How long a client waited for its acknowledgements.
+/// A client's acknowledgement latency.
 struct Waited {
     p99: Duration,
     longest: Duration,
@@ -59,7 +59,8 @@ impl Waited {
     }
 }
 
-/// Measures one node and three with each of these numbers of messages, and returns the table.
+/// Measures one node and three nodes for each message count of `--held`, and returns a Markdown
+/// table.
 pub(crate) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, Failure> {
     let mut out = format!(
         "Made by `bench --held {}`, {}.\n\n",
@@ -132,8 +133,8 @@ fn measure(runtime: &LocalRuntime, count: usize, messages: usize) -> Result<Seen
     Ok(Seen { match_us, resident, disk, snapshot, waited, waited_before, restart })
 }
 
-/// Publishes until each node has taken a snapshot and stored it. Returns how long that took for the
-/// slowest, and how long a bystander waited meanwhile, and before.
+/// Publishes until every node has taken and persisted a snapshot. Returns the duration of the
+/// slowest snapshot, and the bystander's latency during and before the snapshots.
 async fn stand_by(nodes: &Nodes) -> io::Result<(Duration, Waited, Waited)> {
     let (waits, is_over) = (Rc::new(Cell::new(Vec::new())), Rc::new(Cell::new(false)));
     let bystander = tokio::task::spawn_local({
@@ -142,7 +143,7 @@ async fn stand_by(nodes: &Nodes) -> io::Result<(Duration, Waited, Waited)> {
         async move {
             while !is_over.get() {
                 let sent = Instant::now();
-                // It is retained, and so it has to reach the disk.
+                // Retain the message, so that it must be persisted before it is acknowledged.
                 client.publish(QoS::AtLeastOnce, true, [("bystander".to_owned(), 8)]).await?;
                 let mut seen = waits.take();
                 seen.push((sent, Instant::now()));
@@ -171,7 +172,8 @@ async fn stand_by(nodes: &Nodes) -> io::Result<(Duration, Waited, Waited)> {
             if now.taken > before.taken {
                 begun.get_or_insert_with(Instant::now);
             }
-            // The last snapshot may still have been on its way to the disk.
+            // Compare with the previous snapshot taken, which may not have been persisted yet at
+            // that time.
             if now.stored_upto > before.taken_upto {
                 stored.get_or_insert_with(Instant::now);
             }

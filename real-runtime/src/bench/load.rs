@@ -1,7 +1,7 @@
-//! The workloads: who publishes to whom, as fast as the broker delivers.
+//! The benchmark workloads. Clients publish as fast as the broker delivers.
 //!
-//! The load is closed: only a limited number of deliveries may be outstanding. So no broker has a
-//! reason to drop anything, and every broker gets the same work.
+//! The load is a closed loop with a bounded number of outstanding deliveries. No broker therefore
+//! needs to drop messages, and every broker does the same work.
 
 use broker_core::codec::packet::{Ack, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode};
@@ -18,17 +18,17 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// Deliveries that may be outstanding, per subscriber.
+/// Maximum number of outstanding deliveries per subscriber.
 const OUTSTANDING_MAX: u64 = 400;
-/// Messages a publisher sends in one call.
+/// The number of messages that a publisher sends per write.
 pub(crate) const BATCH: u64 = 4;
-/// Messages that one publisher may have unacknowledged.
+/// Maximum number of unacknowledged messages per publisher.
 const UNACKNOWLEDGED_MAX: u64 = 64;
 const PAYLOAD_BYTES: usize = 64;
-/// A broker that needs longer than this for one workload has lost something.
+/// The timeout for one workload. A broker that exceeds it is assumed to have lost messages.
 const LONG: Duration = Duration::from_secs(120);
 
-/// Who publishes to whom.
+/// The traffic pattern of a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// 50 publishers, one subscriber.
@@ -37,13 +37,13 @@ pub(crate) enum Shape {
     FanOut,
     /// 25 publishers with a subscriber each.
     Pairs,
-    /// The same as `Pairs`, but the subscribers' sessions outlive their connections.
+    /// 25 publishers with a subscriber each, where the subscribers have persistent sessions.
     DurablePairs,
-    /// One publisher, which sends a message only when the last one has arrived.
+    /// One publisher and one subscriber, with a single message in flight.
     OneByOne,
 }
 
-/// One workload.
+/// A traffic pattern and its QoS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Workload {
     pub(crate) shape: Shape,
@@ -90,12 +90,12 @@ impl Workload {
         }
     }
 
-    /// Messages sent in one call.
+    /// The number of messages per write.
     fn batch(self) -> u64 {
         if self.shape == Shape::OneByOne { 1 } else { BATCH }
     }
 
-    /// Deliveries that may be outstanding.
+    /// Maximum total number of outstanding deliveries.
     fn outstanding_max(self) -> u64 {
         if self.shape == Shape::OneByOne { 1 } else { OUTSTANDING_MAX * self.subscribers() }
     }
@@ -113,7 +113,7 @@ pub(crate) struct Load {
     subscribers: Vec<BenchClient>,
 }
 
-/// Deliveries of one workload, counted by its tasks.
+/// The delivery counters shared by the tasks of one workload.
 #[derive(Default)]
 struct Count {
     sent: Cell<u64>,
@@ -140,7 +140,7 @@ impl Count {
 }
 
 impl Load {
-    /// Connects the clients of `workload`: publishers to one node, subscribers to another or the
+    /// Connects the publishers and subscribers of `workload` to their endpoints, which may be the
     /// same.
     pub(crate) async fn prepare(
         publishers_at: &Door,
@@ -166,13 +166,13 @@ impl Load {
         Ok(load)
     }
 
-    /// Has the messages carry this.
+    /// Sets the payload of the messages.
     pub(crate) fn carrying(self, payload: Bytes) -> Self {
         Load { payload, ..self }
     }
 
-    /// Publishes until `deliveries` have arrived, rounded up to whole batches. Returns how many
-    /// arrived.
+    /// Publishes until about `deliveries` messages are delivered, rounded to whole batches. Returns
+    /// the actual number of deliveries.
     pub(crate) async fn run(self, deliveries: u64) -> io::Result<u64> {
         let workload = self.workload;
         let messages = deliveries / workload.deliveries_a_message() / workload.publishers();
@@ -253,8 +253,8 @@ async fn publish(
             client.queue(&Packet::Publish(publish));
         }
         client.send().await?;
-        // Let the other tasks run. A publisher that sends everything it may at once makes it too
-        // easy for a broker that reads much at a time.
+        // Let the other tasks run. Sending the whole window in one burst would favour brokers that
+        // read in large batches.
         tokio::task::yield_now().await;
         while unacknowledged + BATCH > UNACKNOWLEDGED_MAX {
             client.receive(&mut packets).await?;

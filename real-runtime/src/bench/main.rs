@@ -1,9 +1,9 @@
-//! `bench`: measures what a message and an idle connection cost a broker, and compares it with
-//! other brokers on the same machine.
+//! `bench`: measures a broker's resource usage per message and per idle connection, and compares
+//! Quorate with other brokers on the same host.
 //!
-//! Every figure describes the broker's process and is read from `/proc`. The load comes from this
-//! process. The brokers take turns, round by round, so that other work on the machine affects all
-//! of them.
+//! The results describe the broker's process and are read from `/proc`. This process generates the
+//! load. The brokers alternate within each round, so that background load on the host affects them
+//! equally.
 
 mod architectures;
 mod cores;
@@ -22,28 +22,28 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio::runtime::{Builder, LocalOptions};
 
-/// What the command line asks for.
+/// The command-line options.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
-    /// Rounds of all brokers and workloads.
+    /// The number of rounds. Each round runs every workload on every broker.
     pub(crate) rounds: usize,
-    /// Deliveries of one workload in one round.
+    /// The number of deliveries per workload and round.
     pub(crate) deliveries: u64,
-    /// Idle connections.
+    /// The number of idle connections.
     pub(crate) idle: usize,
-    /// Whether to measure Quorate's own architectures instead.
+    /// Whether to compare Quorate's architectures instead of comparing brokers.
     pub(crate) architectures: bool,
-    /// Whether to measure the effects of misbehaving clients instead.
+    /// Whether to run the benchmark of misbehaving clients.
     pub(crate) misuse: bool,
-    /// Whether to measure the memory and disk of a cluster's members instead.
+    /// Whether to run the benchmark of the memory and disk usage of cluster members.
     pub(crate) members: bool,
-    /// Whether to measure what a second processor core brings instead.
+    /// Whether to run the benchmark of a second I/O thread.
     pub(crate) cores: bool,
-    /// Measure instead what so many held messages do to a node and to a cluster.
+    /// The message counts for the large-state benchmark, which runs if the list is not empty.
     pub(crate) held: Vec<u32>,
-    /// Measure only brokers or architectures whose name contains this.
+    /// Measure only the brokers, architectures or scenarios whose name contains this string.
     pub(crate) only: Option<String>,
-    /// The page whose section is replaced.
+    /// The Markdown file whose benchmark section is replaced with the results.
     pub(crate) write: Option<PathBuf>,
 }
 
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// The figures as a section of a page.
+/// Runs the selected benchmark and returns its results as Markdown.
 fn measure(options: &Options) -> Result<String, Failure> {
     real_runtime::process::raise_open_files()
         .map_err(|error| failed("raise the limit of open files", error))?;
@@ -158,7 +158,7 @@ fn options() -> Options {
     }
 }
 
-/// A failure of the benchmark itself.
+/// Builds a "cannot ..." error for a failure of the benchmark itself.
 pub(crate) fn failed(doing: &str, error: impl std::fmt::Display) -> Failure {
     Failure::run(format!("cannot {doing}: {error}"))
 }

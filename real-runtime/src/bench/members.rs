@@ -1,5 +1,5 @@
-//! Measures how much memory and disk the members of a cluster need for messages that only pass
-//! through them: many publishers, one subscriber with a clean session, and nothing that stays.
+//! Measures the memory and disk usage of cluster members under transient traffic: many publishers,
+//! one subscriber with a clean session, and no retained messages or persistent sessions.
 
 use crate::architectures::{start, until_heard, until_let_in};
 use crate::load::{Load, Shape, Workload};
@@ -19,16 +19,17 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::runtime::LocalRuntime;
 
-/// Larger than in the other measurements: logs fill up sooner.
+/// The payload is larger than in the other benchmarks, so that the logs grow faster.
 const PAYLOAD_BYTES: usize = 2_000;
 const WORKLOAD: Workload = Workload { shape: Shape::FanIn, qos: QoS::AtLeastOnce };
-/// How often to look at the disk: what a snapshot frees is soon taken again.
+/// The sampling interval for disk usage. It is short, because space freed by a snapshot soon fills
+/// again.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// The unit in which the system counts what a file takes.
+/// The unit of `st_blocks`, in bytes.
 const BLOCK_BYTES: u64 = 512;
 
-/// Starts three nodes, loads them again and again, and returns the table. Each figure is that of
-/// the member which needs most.
+/// Starts three nodes, runs the workload repeatedly, and returns a Markdown table. Each value is
+/// the maximum over the members.
 pub(crate) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, Failure> {
     let Options { rounds, deliveries, .. } = options;
     let mut out = format!(
@@ -58,8 +59,8 @@ pub(crate) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
     Ok(out)
 }
 
-/// Publishes at the first node and subscribes at the last. Returns how many messages arrived, and
-/// the most that any data folder took meanwhile, in bytes.
+/// Publishes at the first node and subscribes at the last. Returns the number of deliveries, and
+/// the peak disk usage of any data directory, in bytes.
 async fn load(nodes: &[Running], deliveries: u64) -> io::Result<(u64, u64)> {
     let (first, last) = (nodes[0].door(), nodes[nodes.len() - 1].door());
     drop(until_let_in(first).await?);
@@ -78,7 +79,7 @@ async fn load(nodes: &[Running], deliveries: u64) -> io::Result<(u64, u64)> {
     }
 }
 
-/// Notes the most that one of `folders` takes, until it is aborted.
+/// Records the peak disk usage of any of `folders` in `most`, until the task is aborted.
 async fn watch(folders: Vec<PathBuf>, most: Rc<Cell<u64>>) -> io::Result<Infallible> {
     loop {
         for folder in &folders {
@@ -88,13 +89,13 @@ async fn watch(folders: Vec<PathBuf>, most: Rc<Cell<u64>>) -> io::Result<Infalli
     }
 }
 
-/// What the files in `folder` take on the disk, in bytes.
+/// The disk space allocated to the files in `folder`, in bytes.
 pub(crate) fn taken(folder: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for file in fs::read_dir(folder)? {
         match file?.metadata() {
             Ok(metadata) => bytes += metadata.blocks() * BLOCK_BYTES,
-            // The node has removed it meanwhile.
+            // The node deleted the file after it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }

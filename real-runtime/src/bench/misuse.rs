@@ -1,5 +1,5 @@
-//! Measures what misbehaving clients do to a broker: how long a well-behaved client, the bystander,
-//! waits for its messages, and how much memory the broker takes.
+//! Measures the impact of misbehaving clients on a broker: the latency of a well-behaved client
+//! (the bystander), and the broker's memory usage.
 
 mod clients;
 
@@ -21,26 +21,25 @@ use std::time::{Duration, Instant};
 use tokio::runtime::LocalRuntime;
 use tokio::time::{sleep, timeout};
 
-/// How long each misuse lasts.
+/// The duration of each misuse scenario.
 const TIME: Duration = Duration::from_secs(5);
-/// How long the bystander pauses between two messages.
+/// The delay between the bystander's messages.
 const PAUSE: Duration = Duration::from_millis(5);
-/// The longest that a message may take. After that it is lost, and the broker has failed.
+/// The timeout for a message. After it, the message counts as lost and the benchmark fails.
 const LONG: Duration = Duration::from_secs(30);
 
 /// The effects of one kind of misuse.
 struct Seen {
-    /// How often clients misbehaved.
+    /// The number of abusive operations that the clients performed.
     times: u64,
-    /// How many milliseconds the bystander waited for its own message: the median, and the 99th
-    /// percentile.
+    /// The median round-trip time of the bystander's messages, in milliseconds.
     median_ms: f64,
     p99_ms: f64,
-    /// The most memory that the broker used, in bytes.
+    /// The broker's peak resident memory, in bytes.
     peak_bytes: u64,
 }
 
-/// Measures all kinds of misuse in turn, and returns the table.
+/// Measures a baseline and then each kind of misuse, and returns a Markdown table.
 pub(crate) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, Failure> {
     let mut out = format!(
         "Made by `ci/misuse`, {}. Each lasts {} s, against one node with `sync`. The bystander publishes with QoS 1\n\
@@ -67,7 +66,8 @@ pub(crate) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
 fn measure(runtime: &LocalRuntime, misuse: Option<Misuse>) -> Result<Seen, Failure> {
     let target = Target::start()?;
     let (plain, tls) = (target.broker.door().address(), target.tls);
-    // Misbehave on other threads, so that the bystander waits for the broker and not for them.
+    // Run the misbehaving clients on another thread, so that they do not delay the bystander's
+    // task.
     let misbehaving = misuse.map(|misuse| thread::spawn(move || misuse.run(plain, tls, TIME)));
     let waited = runtime.block_on(stand_by(target.broker.door()));
     let mut waited = waited.map_err(|error| failed("stand by", error))?;
@@ -88,7 +88,8 @@ fn measure(runtime: &LocalRuntime, misuse: Option<Misuse>) -> Result<Seen, Failu
     Ok(Seen { times, median_ms: part(50), p99_ms: part(99), peak_bytes })
 }
 
-/// Runs the bystander, which publishes to itself. Returns how long each message took.
+/// Runs the bystander, which publishes to its own subscription. Returns each message's round-trip
+/// time.
 async fn stand_by(door: &Door) -> io::Result<Vec<Duration>> {
     let begun = Instant::now();
     let mut client = BenchClient::connect(door, "bystander".to_owned(), true).await?;
@@ -122,7 +123,7 @@ async fn stand_by(door: &Door) -> io::Result<Vec<Duration>> {
     Ok(waited)
 }
 
-/// A node that has a user and TLS, and also accepts clients without a user name.
+/// A node with a password file and a TLS listener, which also accepts anonymous clients.
 struct Target {
     broker: Running,
     tls: std::net::SocketAddr,

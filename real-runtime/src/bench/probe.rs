@@ -1,4 +1,4 @@
-//! What a process used, as the system counts it.
+//! Measures a process's resource usage and system calls, using `/proc` and `strace`.
 
 use crate::failed;
 use real_runtime::failure::Failure;
@@ -7,7 +7,7 @@ use std::fs;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// What this machine is, for a reader who compares figures.
+/// Describes the host's core count and CPU model, to give context to the results.
 pub(crate) fn machine() -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
@@ -15,7 +15,7 @@ pub(crate) fn machine() -> String {
     format!("{cores} cores, {}", model.map_or(std::env::consts::ARCH, |(_, name)| name.trim()))
 }
 
-/// `strace -c` on a process.
+/// A running `strace -c` that counts the system calls of a process.
 pub(crate) struct Trace {
     strace: Child,
     output: tempfile::NamedTempFile,
@@ -40,7 +40,7 @@ impl Trace {
             if strace.try_wait().is_ok_and(|ended| ended.is_some())
                 || begun.elapsed() > Duration::from_secs(5)
             {
-                // It may have ended already.
+                // strace may have exited already.
                 let _ = strace.kill();
                 let _ = strace.wait();
                 return Ok(None);

@@ -1,4 +1,4 @@
-//! The figures as a section of a page.
+//! Renders benchmark results as a section of a Markdown file.
 
 use crate::load::Workload;
 use crate::rounds::{Cost, Results};
@@ -10,7 +10,7 @@ use std::path::Path;
 const BEGIN: &str = "<!-- bench: begin -->";
 const END: &str = "<!-- bench: end -->";
 
-/// The section, without its marks.
+/// Renders the section, without its `BEGIN` and `END` markers.
 pub(crate) fn markdown(results: &Results) -> String {
     let Options { rounds, deliveries, idle, .. } = results.options;
     let mut out = format!(
@@ -41,8 +41,8 @@ pub(crate) fn markdown(results: &Results) -> String {
     out
 }
 
-/// Replaces the section of the page at `path` with `text`. A page without the section gets one at
-/// its end.
+/// Replaces the marked section of the file at `path` with `text`. Appends the section if the file
+/// has none.
 pub(crate) fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let old = match fs::read_to_string(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => "# Performance\n".to_owned(),
@@ -77,7 +77,7 @@ pub(crate) fn row(title: &str, cells: impl Iterator<Item = String>) -> String {
     format!("| {title} | {} |\n", cells.join(" | "))
 }
 
-/// Median, least and most of sorted figures.
+/// Formats the median, minimum and maximum of the sorted `figures`, each divided by `unit`.
 pub(crate) fn spread(figures: &[f64], unit: f64) -> String {
     match (figures.first(), figures.get(figures.len() / 2), figures.last()) {
         (Some(least), Some(median), Some(most)) => {

@@ -8,13 +8,14 @@ use real_runtime::failure::Failure;
 use real_runtime::measure::{BenchClient, Door};
 use tokio::runtime::LocalRuntime;
 
-/// Deliveries under strace, which slows everything down. The count of calls is divided by them.
+/// The number of deliveries in a run under strace. It is small because strace slows the broker
+/// down.
 const TRACED_DELIVERIES: u64 = 5_000;
 
-/// Messages that wait for each other take longer, so one delivery in this many is enough.
+/// The one-by-one workload is slow, so its number of deliveries is divided by this.
 const ONE_BY_ONE_SHARE: u64 = 10;
 
-/// All figures.
+/// The results of the broker comparison.
 pub(crate) struct Results {
     pub(crate) options: Options,
     pub(crate) costs: Vec<Cost>,
@@ -23,26 +24,26 @@ pub(crate) struct Results {
     pub(crate) missing: Vec<&'static str>,
 }
 
-/// What one workload cost one broker.
+/// One broker's resource usage for one workload.
 pub(crate) struct Cost {
     pub(crate) subject: Subject,
     pub(crate) workload: Workload,
-    /// CPU time per delivery in microseconds, one figure per round, sorted.
+    /// CPU time per delivery in microseconds, one sample per round, sorted.
     pub(crate) cpu_us: Vec<f64>,
     /// System calls per delivery, if strace could count them.
     pub(crate) calls: Option<f64>,
 }
 
-/// What an idle connection costs one broker.
+/// One broker's resource usage per idle connection.
 pub(crate) struct Idle {
     pub(crate) subject: Subject,
-    /// CPU time until the connection is established, in microseconds, one figure per round, sorted.
+    /// CPU time to establish a connection, in microseconds, one sample per round, sorted.
     pub(crate) cpu_us: Vec<f64>,
-    /// Bytes of resident memory per connection, one figure per round, sorted.
+    /// Bytes of resident memory per connection, one sample per round, sorted.
     pub(crate) bytes: Vec<f64>,
 }
 
-/// Measures everything that `options` ask for.
+/// Runs the broker comparison as configured in `options`.
 pub(crate) fn run(options: &Options, runtime: &LocalRuntime) -> Result<Results, Failure> {
     let (mut subjects, mut missing) = (Vec::new(), Vec::new());
     for subject in Subject::ALL {
@@ -120,7 +121,7 @@ fn connection(runtime: &LocalRuntime, subject: Subject, connections: usize) -> R
     let broker = subject.start()?;
     runtime.block_on(async {
         let mut clients = Vec::with_capacity(connections + 1);
-        // The first client also pays for what the broker makes only once, so it is not counted.
+        // The first client triggers one-time initialization in the broker, so it is not counted.
         let mut before = None;
         for index in 0..=connections {
             let connecting = BenchClient::connect(broker.door(), format!("idle-{index}"), true);

@@ -1,4 +1,4 @@
-//! The brokers that are measured, each a process of its own with a folder of its own.
+//! The brokers under test. Each runs as a separate process in its own temporary directory.
 
 use crate::failed;
 use real_runtime::failure::Failure;
@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long a broker may take until it accepts connections.
+/// Timeout for a broker to start accepting connections.
 const START_MAX: Duration = Duration::from_secs(30);
 
-/// A broker.
+/// A broker and configuration to benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
     QuorateAsync,
@@ -42,7 +42,7 @@ impl Subject {
         }
     }
 
-    /// Where its program is, if it is installed.
+    /// The path of the broker's executable, if it is installed.
     pub(crate) fn program(self) -> Option<PathBuf> {
         match self {
             Subject::QuorateAsync | Subject::QuorateSync | Subject::QuorateTls => quorate().ok(),
@@ -51,7 +51,7 @@ impl Subject {
         }
     }
 
-    /// Starts it and waits until it accepts connections.
+    /// Starts the broker and waits until it accepts connections.
     pub(crate) fn start(self) -> Result<Running, Failure> {
         let program = self.program().ok_or_else(|| failed("start", self.name()))?;
         let folder = new_folder()?;
@@ -128,7 +128,7 @@ impl Subject {
     }
 }
 
-/// A broker that accepts connections; killed when dropped.
+/// A broker process, which is killed on drop.
 pub(crate) struct Running {
     name: &'static str,
     child: Child,
@@ -137,8 +137,8 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Starts a node that serves clients at `address`, and logs only errors. `options` are further
-    /// lines of its configuration.
+    /// Starts a Quorate node that serves clients at `address` and logs only errors. `options` is
+    /// appended to its configuration file.
     pub(crate) fn node(
         name: &'static str,
         address: SocketAddr,
@@ -153,7 +153,7 @@ impl Running {
         Running::begin(name, command, Door::from(address), folder)
     }
 
-    /// Starts a process of a broker, which keeps its files in `folder`.
+    /// Spawns a broker process that keeps its files in `folder`.
     fn begin(
         name: &'static str,
         mut command: Command,
@@ -173,12 +173,12 @@ impl Running {
         self.child.id()
     }
 
-    /// The folder with its files.
+    /// The directory that holds the broker's configuration and data.
     pub(crate) fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Where clients connect.
+    /// The broker's client endpoint.
     pub(crate) fn door(&self) -> &Door {
         &self.door
     }
@@ -201,20 +201,20 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Where our own program is.
+/// The path of the `quorate` executable, which must be next to this one.
 pub(crate) fn quorate() -> Result<PathBuf, Failure> {
     let ours = std::env::current_exe().map_err(|error| failed("find quorate", error))?;
     let program = Some(ours.with_file_name("quorate")).filter(|path| path.is_file());
     program.ok_or_else(|| failed("find quorate", "build it first: cargo build --release"))
 }
 
-/// The table `[cluster]` of the member that listens on `members[index]`.
+/// The `[cluster]` TOML table for the member that listens on `members[index]`.
 pub(crate) fn cluster_table(members: &[SocketAddr], index: usize) -> String {
     let member = |(node, address)| format!("{{ node = {node}, address = \"{address}\" }}");
     let list = (1..).zip(members).map(member).collect::<Vec<_>>().join(", ");
@@ -222,14 +222,14 @@ pub(crate) fn cluster_table(members: &[SocketAddr], index: usize) -> String {
     format!("[cluster]\nname = \"bench\"\nnode = {node}\nlisten = \"{listen}\"\nmembers = [{list}]\n")
 }
 
-/// A folder that is removed when it is dropped.
+/// Creates a temporary directory that is removed on drop.
 pub(crate) fn new_folder() -> Result<tempfile::TempDir, Failure> {
     tempfile::tempdir().map_err(|error| failed("make a temporary folder", error))
 }
 
-/// As many unused addresses on this machine as `count` says.
+/// Finds `count` loopback addresses with unused ports.
 pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>, Failure> {
-    // Hold each address until all are found, so that no two are the same.
+    // Keep every listener open until all are bound, so that the ports are distinct.
     let held: io::Result<Vec<TcpListener>> =
         (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect();
     let addresses = held.and_then(|held| held.iter().map(TcpListener::local_addr).collect());

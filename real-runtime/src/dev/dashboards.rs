@@ -5,10 +5,10 @@ use crate::address::Address;
 use crate::cli::DevArgs;
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// The loopback addresses at which the nodes of `quorate dev` may answer: first those in the
-/// configurations below `args.data`, then those that follow from `args.port`.
+/// The loopback addresses at which the nodes of `quorate dev` may serve monitoring: first the
+/// addresses in the configurations under `args.data`, then those derived from `args.port`.
 pub(crate) fn dashboards(args: &DevArgs) -> Vec<SocketAddr> {
-    // A directory that cannot be read holds no cluster of this user.
+    // Treat an unreadable directory as containing no cluster of this user.
     let configs = (1..=u16::MAX).map_while(|number| written(&args.data, number).ok().flatten());
     let listed = configs.filter_map(|config| config.monitoring).flat_map(|monitoring| monitoring.listen);
     let listed = listed.filter(Address::is_loopback).filter_map(|address| address.number());

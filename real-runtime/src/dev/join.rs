@@ -1,4 +1,4 @@
-//! Makes the cluster take in the nodes that were added to it, and sets its replica count.
+//! Joins newly added nodes to the cluster, and sets the cluster's replica count.
 
 use super::layout::DevNode;
 use super::say;
@@ -9,11 +9,11 @@ use broker_core::cluster::{Change, Directory, Member};
 use broker_core::ids::NodeId;
 use std::io::{self, Write as _};
 
-/// Asks the cluster to take in those of `nodes` that are to join but have not joined yet, and for
-/// the replica count. Waits until all replicas are in place, and prints the fault tolerance.
+/// Adds the joining `nodes` that are not members yet, and sets the replica count. Waits until all
+/// replicas are in place, then prints the fault tolerance.
 pub(super) async fn reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) {
     if let Err(failure) = try_reconcile(nodes, replicas).await {
-        // The other nodes go on, and the operator can ask again.
+        // Not fatal: the other nodes keep running, and the operator can retry.
         let _ = writeln!(io::stderr(), "cannot set up the members and replicas of the cluster: {failure}");
     }
 }

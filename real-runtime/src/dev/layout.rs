@@ -1,15 +1,15 @@
-//! The folder of a cluster on this machine:
+//! The directory layout of a local development cluster:
 //!
 //! ```text
-//! DIR/lock                   held by the `quorate dev` that runs there
-//! DIR/secret                 random, made at the first start, readable by its owner only
+//! DIR/lock                   held by the running `quorate dev`
+//! DIR/secret                 random, generated at the first start, readable by its owner only
 //! DIR/node-1/quorate.toml    written at each start
 //! DIR/node-1/data/           the node's log
 //! DIR/node-2/...
 //! ```
 //!
-//! The cluster begins with the nodes of the first start. If a later start asks for more nodes, the
-//! new ones join the cluster.
+//! The nodes of the first start are the cluster's founders. If a later start requests more nodes,
+//! the additional nodes join the existing cluster.
 
 use super::leftover;
 use crate::cli::DevArgs;
@@ -28,34 +28,34 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use toml::{Table, Value};
 
-/// The distance from a node's port for clients to its port for members.
+/// The offset from a node's MQTT port to its peer port.
 const MEMBER_PORTS_ABOVE: u16 = 100;
-/// The distance from a node's port for clients to that of its dashboard.
+/// The offset from a node's MQTT port to its dashboard port.
 pub(super) const DASHBOARD_PORTS_ABOVE: u16 = 200;
-/// A node that is asked to stop closes its clients within this time, in milliseconds.
+/// How long a node may take to disconnect its clients at shutdown, in milliseconds.
 const SHUTDOWN_TIMEOUT_MS: i64 = 3_000;
-/// The most clients of one node. A process can open this many connections even on a machine that is
-/// not set up for a broker.
+/// Maximum number of client connections per node. It fits within the default limit on open files,
+/// so the host needs no tuning.
 const CONNECTIONS_MAX: i64 = 900;
-/// How long the nodes of the previous run may take to end.
+/// How long to wait for the nodes of the previous run to exit.
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
 const SECRET: &str = "secret";
 const CONFIGURATION: &str = "quorate.toml";
 const NODE_PREFIX: &str = "node-";
 const DATA: &str = "data";
 
-/// A node that is to be run.
+/// A node to launch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DevNode {
     pub(super) number: u16,
     pub(super) config: PathBuf,
-    /// The address at which other members reach the node, if it joins the cluster later.
+    /// The node's peer address if it joins the cluster later; `None` for a founder.
     pub(super) joins_at: Option<SocketAddr>,
-    /// Whether the node stands alone, in no cluster.
+    /// Whether the node is a standalone broker.
     pub(super) is_alone: bool,
 }
 
-/// A folder that is ready for its nodes.
+/// A cluster directory that is locked and holds the configuration of each node.
 #[derive(Debug)]
 pub(super) struct Prepared {
     pub(super) nodes: Vec<DevNode>,
@@ -68,7 +68,8 @@ pub(super) fn is_replicated(args: &DevArgs) -> bool {
     matches!(args.architecture, ArchitectureOption::Ownership | ArchitectureOption::SingleLog)
 }
 
-/// Prepares the folder for what `args` and `--replicas` ask for, if that is possible.
+/// Validates `args` and `--replicas`, locks the cluster directory, and writes the node
+/// configurations.
 pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, Failure> {
     if replicas.is_some() && !is_replicated(args) {
         return Err(Failure::usage(format!(
@@ -99,7 +100,8 @@ pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, 
         return Err(Failure::usage("a centralized broker is one node; leave out --nodes"));
     }
     let founders = founders(args, &folder)?;
-    // All founders must begin with the same count, so an existing folder keeps its founding count.
+    // All founders must start with the same replica count, so an existing directory keeps its
+    // original count.
     let replicas =
         written(&folder, 1)?.and_then(|config| config.cluster).map_or(replicas, |old| old.replicas);
     check_joined(args, &folder, found.iter().filter(|node| !founders.contains(node)))?;
@@ -137,10 +139,10 @@ pub(super) fn written(folder: &Path, number: u16) -> Result<Option<Config>, Fail
     }
 }
 
-/// The nodes that the cluster began with, or is about to begin with.
+/// The founding members of the existing cluster, or all nodes if the cluster is new.
 fn founders(args: &DevArgs, folder: &Path) -> Result<BTreeSet<u16>, Failure> {
     if args.architecture.federation(Forward::default(), WhileApart::default()).is_some() {
-        // In a federation, no node has to be taken in by another.
+        // A federation has no join procedure, so every node counts as a founder.
         return Ok((1..=args.nodes).collect());
     }
     let cluster = written(folder, 1)?.and_then(|config| config.cluster);
@@ -150,8 +152,8 @@ fn founders(args: &DevArgs, folder: &Path) -> Result<BTreeSet<u16>, Failure> {
     Ok(if founders.is_empty() { (1..=args.nodes).collect() } else { founders })
 }
 
-/// Refuses ports that would move a node that has joined, because the others know it at its old
-/// port.
+/// Rejects a `--port` that would change the peer address of a joined node, because the other
+/// members have recorded its old address.
 fn check_joined<'a>(
     args: &DevArgs,
     folder: &Path,
@@ -179,13 +181,13 @@ fn members_address(args: &DevArgs, number: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, args.port + MEMBER_PORTS_ABOVE + number - 1).into()
 }
 
-/// Where a node shows its dashboard, if that port is free: a cluster does not need one.
+/// The dashboard address of a node, or `None` if the port is taken. The dashboard is optional.
 fn dashboard_address(args: &DevArgs, number: u16) -> Option<SocketAddr> {
     let address = (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORTS_ABOVE + number - 1).into();
     TcpListener::bind(address).is_ok().then_some(address)
 }
 
-/// The numbers of the nodes that have a folder in `folder`.
+/// The numbers of the nodes that have a subdirectory in `folder`.
 fn nodes_in(folder: &Path) -> io::Result<BTreeSet<u16>> {
     let mut nodes = BTreeSet::new();
     let entries = match fs::read_dir(folder) {
@@ -200,8 +202,8 @@ fn nodes_in(folder: &Path) -> io::Result<BTreeSet<u16>> {
     Ok(nodes)
 }
 
-/// Checks that all ports are free. A node would find out too, but only after the others were
-/// started.
+/// Checks that all MQTT and peer ports are free. A node would detect a conflict too, but only after
+/// the other nodes had started.
 fn check_ports(args: &DevArgs) -> Result<(), Failure> {
     for number in 1..=args.nodes {
         for address in [clients_address(args, number), members_address(args, number)] {
@@ -219,7 +221,7 @@ fn check_ports(args: &DevArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes the secret if there is none. The file is written whole, or not at all.
+/// Generates the cluster secret if it does not exist. The file is written atomically.
 fn make_secret(folder: &Path) -> io::Result<()> {
     let path = folder.join(SECRET);
     if path.try_exists()? {

@@ -1,5 +1,5 @@
-//! Waits for the nodes of the previous run. When `quorate dev` is killed, its nodes see the end of
-//! their standard input, and end a moment later.
+//! Waits for the nodes of the previous run to exit. When `quorate dev` is killed, its nodes see EOF
+//! on stdin and exit shortly afterwards.
 
 use crate::failure::Failure;
 use crate::lock::{FolderError, FolderLock};
@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How often to try a folder's lock. The system does not tell anybody when a lock is released.
+/// The polling interval for a directory lock. The OS sends no notification when a lock is released.
 const TRIED_EVERY: Duration = Duration::from_millis(20);
 
-/// Waits until no process uses any of the data folders. A folder that does not exist is not in use.
+/// Waits until none of the data directories is locked. Missing directories are skipped.
 pub(super) fn await_end(
     mut folders: impl Iterator<Item = PathBuf>,
     timeout: Duration,
@@ -28,7 +28,7 @@ fn await_unused(folder: &Path, end: Instant) -> Result<(), Failure> {
             Err(FolderError::InUse { process, .. }) if Instant::now() < end => {
                 if !is_told {
                     let who = process.map_or("a process".to_owned(), |process| format!("process {process}"));
-                    // Wait even if nobody reads this line.
+                    // Keep waiting even if stderr is closed.
                     let _ =
                         writeln!(io::stderr(), "waiting for {who} to end, which uses {}", folder.display());
                     is_told = true;

@@ -1,5 +1,5 @@
-//! `quorate dev`: runs a whole cluster on this machine, with a process for each node. Use it to try
-//! the cluster, to kill parts of it, and to add to it.
+//! `quorate dev`: runs a whole cluster on the local host, with one process per node. It is meant
+//! for experiments such as killing nodes and adding nodes.
 
 mod dashboards;
 mod join;
@@ -17,12 +17,12 @@ use std::path::PathBuf;
 use supervise::{Supervisor, Task};
 use tokio::runtime::Builder;
 
-/// Runs the nodes until SIGINT or SIGTERM, then stops them in order. If this process is killed, the
-/// nodes see the end of their standard input, and end too.
+/// Runs the nodes until SIGINT or SIGTERM, then shuts them down gracefully. If this process is
+/// killed, the nodes see EOF on stdin and exit too.
 ///
 /// # Errors
-/// Says in one sentence what is wrong and what to do: a port in use, data of another cluster, a
-/// node that cannot start.
+/// Returns a one-sentence message with a remedy, for example if a port is in use, the data belongs
+/// to another cluster, or a node fails to start.
 pub fn run(args: &DevArgs) -> Result<(), Failure> {
     run_with_replicas(args, None)
 }
@@ -42,7 +42,7 @@ pub(crate) fn run_with_replicas(args: &DevArgs, replicas: Option<u8>) -> Result<
     })
 }
 
-/// Prints a line for whoever started this process.
+/// Prints a line to stdout and flushes it.
 fn say(line: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     writeln!(stdout, "{line}")
@@ -50,7 +50,7 @@ fn say(line: &str) -> Result<(), Failure> {
         .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
 }
 
-/// The path of this program.
+/// The path of the current executable.
 fn program() -> Result<PathBuf, Failure> {
     std::env::current_exe().map_err(|error| {
         Failure::run(format!("cannot tell where this program is: {error}; start it by its path"))

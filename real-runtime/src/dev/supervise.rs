@@ -14,15 +14,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
-/// How long a node that has ended waits before it is started again.
+/// The delay before a node that has exited is restarted.
 const RESTART_AFTER: Duration = Duration::from_secs(2);
-/// How long the nodes may take to stop. Those that are still running then are killed.
+/// The shutdown timeout. Nodes that are still running after it are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Work that runs beside the nodes.
+/// A task that runs concurrently with the nodes.
 pub(super) type Task = Pin<Box<dyn Future<Output = ()>>>;
 
-/// All nodes, as a future that completes when they have ended.
+/// A future that supervises the node processes and completes when all have exited.
 pub(super) struct Supervisor {
     program: PathBuf,
     nodes: Vec<Supervised>,
@@ -31,14 +31,14 @@ pub(super) struct Supervisor {
     joining: Joining,
     /// The task to start when the founders are ready.
     when_founded: Option<Task>,
-    /// Where a node shows the dashboard, until that is told.
+    /// The output line with the dashboard URL, held back until the cluster is ready.
     dashboard: Option<String>,
     stopping: Option<Stopping>,
 }
 
-/// How far the cluster is with taking in the nodes that join it later.
+/// The progress of the task that adds the joining nodes to the cluster.
 enum Joining {
-    /// The nodes that the cluster began with are not ready yet.
+    /// The founders are not ready yet.
     Waiting,
     Asking(Task),
     Done,
@@ -48,7 +48,7 @@ enum Joining {
 struct Supervised {
     node: DevNode,
     state: ChildState,
-    /// The node has served at least once.
+    /// Whether the node has ever reported its MQTT listener.
     has_served: bool,
     ready: bool,
 }
@@ -61,7 +61,7 @@ enum ChildState {
 
 struct Stopping {
     time_is_up: Pin<Box<Sleep>>,
-    /// Why the nodes stop, if nobody asked for it.
+    /// The error that caused the shutdown. `None` if a signal requested it.
     failure: Option<Failure>,
     killed: bool,
 }
@@ -99,7 +99,7 @@ impl Supervisor {
         Ok(ChildState::Running(Box::new(child)))
     }
 
-    /// Handles everything that the node at `index` reports.
+    /// Handles the output and exit of the node at `index`, and restarts it when that is due.
     fn hear(&mut self, index: usize, context: &mut Context<'_>) -> Result<(), Failure> {
         loop {
             let supervised = &mut self.nodes[index];
@@ -118,7 +118,7 @@ impl Supervisor {
                     let Poll::Ready(news) = child.poll_news(context) else { return Ok(()) };
                     match news {
                         News::Logged(line) => {
-                            // A log that nobody reads any more is no reason to end.
+                            // A closed stderr is no reason to exit.
                             let _ = writeln!(io::stderr(), "node {number}: {line}");
                         }
                         News::Said(line) => self.said(index, pid, &line)?,
@@ -151,7 +151,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Notes that this node can serve everything in the cluster.
+    /// Records that the node at `index` is ready. Starts the join task once all founders are ready.
     fn is_ready(&mut self, index: usize) -> Result<(), Failure> {
         self.nodes[index].ready = true;
         let is_founder = |supervised: &&Supervised| supervised.node.joins_at.is_none();
@@ -201,7 +201,7 @@ impl Supervisor {
         self.stopping = Some(Stopping { time_is_up, failure, killed: false });
     }
 
-    /// Kills the nodes that have not stopped when their time is up or a second signal comes.
+    /// Kills the remaining nodes when the shutdown timeout expires or a second signal arrives.
     fn hurry(&mut self, context: &mut Context<'_>) {
         let signal = self.signals.poll_next(context).is_ready();
         let Some(stopping) = self.stopping.as_mut().filter(|stopping| !stopping.killed) else { return };
@@ -239,7 +239,8 @@ impl Future for Supervisor {
                 && supervisor.stopping.is_none()
             {
                 supervisor.stop(Some(failure));
-                // Poll again, to hear what the nodes before this one do now.
+                // Poll again, because `stop` also affects the nodes that this loop has already
+                // visited.
                 context.waker().wake_by_ref();
             }
         }
@@ -259,8 +260,8 @@ impl Future for Supervisor {
     }
 }
 
-/// Warns if a node cannot be told to end. The node still ends after this process, because it sees
-/// the end of its standard input.
+/// Warns if signalling a node failed. The node still exits after this process does, because it sees
+/// EOF on stdin.
 fn warn_unless_done(result: io::Result<()>) {
     if let Err(error) = result {
         let _ = writeln!(io::stderr(), "a node cannot be told to end: {error}");

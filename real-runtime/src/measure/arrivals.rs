@@ -1,34 +1,34 @@
-//! Which messages of one publisher have arrived: what is lost, and what came twice.
+//! Tracks the sequence numbers received from one publisher, to detect lost and duplicate messages.
 
 use std::collections::BTreeMap;
 
-/// Gaps that are remembered. With more, the oldest one counts as lost for good.
+/// Maximum number of tracked gaps. Beyond it, the oldest gap counts as permanently lost.
 const GAPS_MAX: usize = 1_000;
 
-/// Messages that have arrived at one subscriber, or at one of a group, by their sequence numbers.
+/// The sequence numbers that one subscriber, or one shared subscription group, has received.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Arrivals {
-    /// The number after the highest one that has arrived.
+    /// The highest received sequence number plus one.
     next: u64,
-    /// Below `next`, what has not arrived: the first number of each gap, and the number behind it.
+    /// The missing ranges below `next`, as a map from start (inclusive) to end (exclusive).
     gaps: BTreeMap<u64, u64>,
-    /// Messages in gaps that were forgotten.
+    /// The number of messages in gaps that were evicted from `gaps`.
     forgotten: u64,
 }
 
-/// What a message is to those that have arrived before.
+/// How a message relates to the messages received before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Arrival {
-    /// None with a higher number has arrived. So many are now passed: it, and those left out.
+    /// The highest sequence number so far. The value counts this message and those it skipped.
     Next(u64),
-    /// One with a higher number has arrived before.
+    /// Out of order: the message fills a gap.
     Late,
-    /// It has arrived before.
+    /// A duplicate.
     Again,
 }
 
 impl Arrivals {
-    /// Takes a message.
+    /// Records a received sequence number.
     pub(super) fn take(&mut self, sequence: u64) -> Arrival {
         if sequence >= self.next {
             let passed = sequence + 1 - self.next;

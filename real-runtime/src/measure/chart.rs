@@ -1,12 +1,12 @@
-//! Charts as SVG: lines over two axes, and a legend. Names are escaped.
+//! Renders line charts with a legend as SVG. Names are HTML-escaped.
 
 use std::fmt::Write as _;
 
 const WIDTH: f64 = 720.0;
 const HEIGHT: f64 = 300.0;
-/// The room for labels: left, right, top and bottom.
+/// The margins for labels: left, right, top and bottom.
 const MARGINS: [f64; 4] = [70.0, 30.0, 12.0, 44.0];
-/// Lines of different brokers can be told apart without colours too.
+/// The colour and dash pattern of each broker's lines. The dashes distinguish them without colour.
 const STYLES: [(&str, &str); 6] = [
     ("#2f6fb2", ""),
     ("#c4591b", "7 3"),
@@ -16,16 +16,16 @@ const STYLES: [(&str, &str); 6] = [
     ("#b03050", "1 2"),
 ];
 
-/// A chart.
+/// A line chart.
 pub(super) struct Chart<'a> {
-    /// What somebody hears who cannot see it.
+    /// The accessible name, for screen readers.
     pub(super) title: &'a str,
     pub(super) x: Axis,
     pub(super) y: Axis,
     pub(super) lines: Vec<Line<'a>>,
 }
 
-/// From where to where an axis goes, and what is written beside it.
+/// The label, range and tick marks of an axis.
 pub(super) struct Axis {
     pub(super) label: &'static str,
     pub(super) from: f64,
@@ -33,7 +33,7 @@ pub(super) struct Axis {
     pub(super) marks: Vec<(f64, String)>,
 }
 
-/// What is shown of a broker. A broker can have several lines.
+/// A data series. A broker can have several.
 pub(super) struct Line<'a> {
     pub(super) broker: usize,
     pub(super) name: &'a str,
@@ -41,7 +41,7 @@ pub(super) struct Line<'a> {
 }
 
 impl Axis {
-    /// From 0 to a round number that is not below `most`, with marks at round numbers.
+    /// An axis from 0 to a round number of at least `most`, with ticks at round numbers.
     pub(super) fn up_to(label: &'static str, most: f64, show: impl Fn(f64) -> String) -> Self {
         let most = most.max(1.0);
         let rough = most / 5.0;
@@ -53,7 +53,7 @@ impl Axis {
         Axis { label, from: 0.0, to: f64::from(count) * step, marks }
     }
 
-    /// Where `value` is, from 0 to 1.
+    /// The relative position of `value` on the axis, clamped to the range 0 to 1.
     fn place(&self, value: f64) -> f64 {
         let length = self.to - self.from;
         if length > 0.0 { ((value - self.from) / length).clamp(0.0, 1.0) } else { 0.0 }
@@ -61,7 +61,7 @@ impl Axis {
 }
 
 impl Chart<'_> {
-    /// The chart, with its legend above it.
+    /// Renders the chart, preceded by its legend.
     pub(super) fn svg(&self) -> String {
         let [left, right, top, bottom] = MARGINS;
         let x = |value| left + self.x.place(value) * (WIDTH - left - right);
@@ -117,7 +117,7 @@ fn style(broker: usize) -> String {
     format!("class=\"line\" stroke=\"{colour}\" stroke-dasharray=\"{dashes}\"")
 }
 
-/// `text` as it stands in HTML.
+/// Escapes `text` for HTML.
 pub(super) fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for char in text.chars() {
@@ -154,7 +154,7 @@ mod tests {
             vec![line(0, vec![(0.0, 0.0), (10.0, 10.0)]), line(0, vec![(5.0, 99.0)]), line(1, vec![])];
         let svg = Chart { title: "<i>", x: axis(), y: axis(), lines }.svg();
         assert!(svg.contains("points=\"70.0,256.0 690.0,12.0\""), "{svg}");
-        // What is beyond the axis is at its end.
+        // A point outside the range of an axis is clamped.
         assert!(svg.contains("points=\"380.0,12.0\""), "{svg}");
         assert_eq!(svg.matches(&escape("<b>&\"'")).count(), 2, "once a broker: {svg}");
         assert!(!svg.contains("<b>") && !svg.contains("<i>"), "{svg}");

@@ -1,4 +1,4 @@
-//! A client that produces load: the core's codec over a socket, with many packets per call.
+//! A load-generating MQTT client: the core's codec over a socket, with batched reads and writes.
 
 use super::door::Door;
 use crate::tls::SecureStream;
@@ -16,16 +16,16 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// What a client reads at once, in bytes. A client that gets much reads more at once, so that many
-/// idle ones take little memory.
+/// The initial read size, in bytes. It grows up to `READ_BYTES_MAX` for busy clients, so that idle
+/// clients use little memory.
 const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 64 << 10;
-/// How long a broker may take to let a client in.
+/// Timeout for connecting and receiving CONNACK.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
-/// How long a broker may take to close the connection of a client that leaves.
+/// How long to wait for the broker to close the connection after DISCONNECT.
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 
-/// A connected client of MQTT 3.1.1.
+/// A connected MQTT 3.1.1 client.
 #[derive(Debug)]
 pub struct BenchClient {
     stream: SecureStream<TcpStream>,
@@ -34,18 +34,19 @@ pub struct BenchClient {
     out: BytesMut,
     read_bytes: usize,
     had_session: bool,
-    /// Packets that came together with an answer. The messages of a session that goes on do.
+    /// Packets that were read together with a CONNACK or SUBACK, such as the messages of a resumed
+    /// session.
     ahead: Vec<Packet>,
 }
 
-/// What a broker does not let a client do.
+/// A request that the broker refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// To connect.
+    /// CONNECT was refused with this reason code.
     Connect(ReasonCode),
-    /// To subscribe.
+    /// SUBSCRIBE was refused.
     Subscribe,
-    /// To subscribe with the quality that it wants.
+    /// The broker granted a lower QoS than this requested one.
     Quality(QoS),
 }
 
@@ -53,7 +54,7 @@ impl BenchClient {
     /// Connects and waits for CONNACK. If `clean`, the session ends with the connection.
     ///
     /// # Errors
-    /// If the broker cannot be reached, or refuses.
+    /// If the broker is unreachable or refuses the connection.
     pub async fn connect(door: &Door, id: String, clean: bool) -> io::Result<Self> {
         timeout(CONNECT_MAX, BenchClient::enter(door, id, clean)).await?
     }
@@ -79,7 +80,7 @@ impl BenchClient {
         }
     }
 
-    /// Whether the broker had a session of this client when it connected.
+    /// The Session Present flag of the CONNACK.
     pub(crate) fn had_session(&self) -> bool {
         self.had_session
     }
@@ -87,7 +88,7 @@ impl BenchClient {
     /// Subscribes and waits for SUBACK.
     ///
     /// # Errors
-    /// If the broker refuses, or is gone.
+    /// If the broker refuses the subscription or grants a lower QoS, or the connection is lost.
     pub async fn subscribe(&mut self, filter: &str, qos: QoS) -> io::Result<()> {
         let filter = SubscribeFilter {
             filter: ByteString::from(filter),
@@ -109,7 +110,7 @@ impl BenchClient {
         }
     }
 
-    /// Adds a packet to those that [`BenchClient::send`] sends.
+    /// Encodes a packet into the buffer that [`BenchClient::send`] writes.
     pub fn queue(&mut self, packet: &Packet) {
         encode(Version::V3, packet, &mut self.out);
     }
@@ -119,10 +120,10 @@ impl BenchClient {
         self.out.len()
     }
 
-    /// Sends what was queued, in one call if the socket takes it.
+    /// Writes the queued packets, in a single write if the socket accepts them all.
     ///
     /// # Errors
-    /// If the connection is gone.
+    /// If the connection is lost.
     pub async fn send(&mut self) -> io::Result<()> {
         self.stream.write_all(&self.out).await?;
         self.stream.flush().await?;
@@ -130,11 +131,10 @@ impl BenchClient {
         Ok(())
     }
 
-    /// Reads once, and adds every complete packet to `into`. Nothing is lost if the future is
-    /// dropped before it is ready.
+    /// Reads once, and appends every complete packet to `into`. This method is cancel safe.
     ///
     /// # Errors
-    /// If the connection is gone, or the broker sends what is not MQTT.
+    /// If the connection is lost, or the broker sends malformed MQTT.
     pub async fn receive(&mut self, into: &mut Vec<Packet>) -> io::Result<()> {
         if !self.ahead.is_empty() {
             into.append(&mut self.ahead);
@@ -155,22 +155,22 @@ impl BenchClient {
         Ok(())
     }
 
-    /// Says farewell, and waits until the broker has closed the connection.
+    /// Sends DISCONNECT and waits briefly for the broker to close the connection.
     ///
     /// # Errors
-    /// If the connection is gone already.
+    /// If the connection is already lost.
     pub(crate) async fn leave(mut self) -> io::Result<()> {
         self.queue(&Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
         self.send().await?;
-        // Whoever closes first keeps the port occupied for a minute, and only this side would run
-        // out of ports.
+        // Let the broker close first. The side that closes first holds the port in TIME_WAIT for a
+        // minute, and only the client would run out of ports.
         let closed = async {
             let mut packets = Vec::new();
             while self.receive(&mut packets).await.is_ok() {
                 packets.clear();
             }
         };
-        // A broker that does not close the connection has still been told.
+        // Ignore a timeout: DISCONNECT was sent even if the broker keeps the connection open.
         let _ = timeout(FAREWELL_MAX, closed).await;
         Ok(())
     }

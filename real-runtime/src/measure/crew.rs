@@ -1,4 +1,4 @@
-//! The clients of a run: connects them, and has them work.
+//! Connects the clients of a run and spawns their tasks.
 
 use super::client::BenchClient;
 use super::plan::Workload;
@@ -9,10 +9,10 @@ use std::io;
 use std::rc::Rc;
 use tokio::task::JoinSet;
 
-/// Clients that connect at the same time.
+/// Maximum number of clients that connect concurrently.
 const AT_ONCE: u32 = 32;
 
-/// The tasks of all clients. They end when this is dropped.
+/// The tasks of all clients. Dropping this aborts them.
 #[derive(Debug, Default)]
 pub(super) struct Crew {
     pub(super) publishers: JoinSet<io::Result<()>>,
@@ -20,7 +20,7 @@ pub(super) struct Crew {
 }
 
 impl Crew {
-    /// Connects all clients, first those that hear.
+    /// Connects all clients, subscribers first, and spawns their tasks.
     pub(super) async fn connect(run: &Rc<Run>) -> io::Result<Self> {
         let mut crew = Crew::default();
         let plan = &run.plan;
@@ -61,8 +61,10 @@ impl Crew {
         Ok(crew)
     }
 
+    /// Reaps the client tasks that have finished.
+    ///
     /// # Errors
-    /// Why a client has ended, if one has, and not in order.
+    /// If a task failed or panicked.
     pub(super) fn check(&mut self) -> io::Result<()> {
         for clients in [&mut self.publishers, &mut self.subscribers] {
             while let Some(ended) = clients.try_join_next() {
@@ -73,7 +75,7 @@ impl Crew {
     }
 }
 
-/// Removes the sessions that outlive their connections.
+/// Deletes the run's persistent sessions, by connecting to every node with a clean session.
 pub(super) async fn forget_sessions(run: &Rc<Run>) -> io::Result<()> {
     if run.plan.workload != Workload::Persistent {
         return Ok(());
@@ -87,7 +89,8 @@ pub(super) async fn forget_sessions(run: &Rc<Run>) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes something for each number below `count`, many at once.
+/// Runs `make` for each index below `count` in concurrent batches, and returns the results in
+/// order.
 async fn gather<T: 'static>(
     run: &Rc<Run>,
     count: u32,
@@ -100,7 +103,7 @@ async fn gather<T: 'static>(
             let run = run.clone();
             making.spawn_local(async move { (index, make(run, index).await) });
         }
-        // Wait for all of them even if one fails, so that none connects later.
+        // Wait for the whole batch even if one task fails, so that no client connects afterwards.
         let mut made = Vec::with_capacity(making.len());
         while let Some(one) = making.join_next().await {
             made.push(one.map_err(io::Error::other)?);

@@ -1,4 +1,4 @@
-//! Where clients connect to a broker, whether they encrypt, and who they say they are.
+//! A broker endpoint: its address, TLS settings and credentials.
 
 use crate::address::{Address, Host};
 use crate::failure::Failure;
@@ -17,27 +17,27 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// How long a client may be silent, in seconds. rumqttd refuses 0.
+/// The default keep-alive, in seconds. It is not 0, because rumqttd rejects that.
 const KEEP_ALIVE_S: u16 = 600;
-/// How long a broker may take to answer the first time.
+/// Timeout for resolving the broker's address and making the first TCP connection.
 const FIND_MAX: Duration = Duration::from_secs(10);
 
-/// A broker's address, with all that clients need to be let in.
+/// A broker endpoint: an address, with the TLS settings and credentials needed to connect.
 #[derive(Clone)]
 pub struct Door {
     address: SocketAddr,
-    /// What the broker's certificate has to say.
+    /// The name that the broker's certificate must match.
     name: ServerName<'static>,
     tls: Option<TlsConnector>,
     login: Login,
 }
 
-/// What every client says about itself.
+/// The credentials and keep-alive that every client sends in CONNECT.
 #[derive(Clone, Debug)]
 pub(crate) struct Login {
     pub(crate) user: Option<ByteString>,
     pub(crate) password: Option<Password>,
-    /// How long a client may be silent, in seconds.
+    /// The MQTT keep-alive, in seconds.
     pub(crate) keep_alive_s: u16,
 }
 
@@ -54,21 +54,21 @@ impl From<SocketAddr> for Door {
 }
 
 impl Door {
-    /// A door with TLS. The broker's certificate must be signed by the authority in the file
-    /// `authority`. Every connection makes a full handshake, as after a restart of the broker.
+    /// Creates a TLS endpoint. The broker's certificate must be signed by the CA in the file
+    /// `authority`. Every connection performs a full handshake, as after a restart of the broker.
     ///
     /// # Errors
-    /// If the file has no authority.
+    /// If the file contains no usable CA certificate.
     pub fn encrypted(address: SocketAddr, authority: &Path) -> Result<Self, Failure> {
         let tls = trust::only(authority).map_err(Failure::run)?;
         Ok(Door { tls: Some(tls), ..Door::from(address) })
     }
 
-    /// The door at `address`. A name is looked up once, and the first of its numbers that answers is
-    /// used from then on.
+    /// Creates the endpoint for `address`. A host name is resolved once, and the first IP address
+    /// that accepts a connection is used from then on.
     ///
     /// # Errors
-    /// If the name is unknown, or nobody answers.
+    /// If the name does not resolve, or no address accepts a connection in time.
     pub(crate) async fn find(address: &Address, tls: Option<TlsConnector>, login: Login) -> io::Result<Self> {
         timeout(FIND_MAX, Door::find_it(address, tls, login)).await?
     }
@@ -87,12 +87,12 @@ impl Door {
         Ok(Door { address: found?.peer_addr()?, name, tls, login })
     }
 
-    /// The address.
+    /// The broker's socket address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Connects.
+    /// Opens a TCP connection, and performs the TLS handshake if configured.
     pub(super) async fn enter(&self) -> io::Result<SecureStream<TcpStream>> {
         let stream = TcpStream::connect(self.address).await?;
         stream.set_nodelay(true)?;
@@ -105,7 +105,7 @@ impl Door {
         }
     }
 
-    /// The CONNECT of the client `id`.
+    /// Builds the CONNECT packet for the client identifier `id`.
     pub(super) fn greeting(&self, id: String, clean: bool) -> Connect {
         let mut connect = Connect::new(Version::V3, id);
         connect.clean_start = clean;

@@ -1,4 +1,4 @@
-//! What one run has shown.
+//! The results of one benchmark run.
 
 use super::meter::Used;
 use super::plan::{Plan, Workload};
@@ -8,40 +8,41 @@ use broker_core::codec::QoS;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// The figures of one run.
+/// The results of one run.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Figures {
-    /// How long it was measured.
+    /// The length of the measurement window.
     pub(super) seconds: f64,
-    /// Messages that arrived a second, each once for each subscriber; or connections.
+    /// Deliveries per second, counted per subscriber. For the `connect` workload, connections per
+    /// second.
     pub(super) per_second: f64,
-    /// From when a message was due until it arrived.
+    /// The time from a message's scheduled send time to its delivery.
     pub(super) latency: Spread,
-    /// From when it was due until the broker acknowledged it.
+    /// The time from a message's scheduled send time to the broker's acknowledgement.
     pub(super) acknowledged: Option<Spread>,
-    /// Everything that was published, in the warm-up too.
+    /// The number of published messages, including the warm-up.
     pub(super) sent: u64,
     pub(super) lost: u64,
     pub(super) doubled: u64,
     pub(super) reordered: u64,
-    /// Messages that were due, and could not be sent in time.
+    /// The number of scheduled messages that could not be sent in time.
     pub(super) unsent: u64,
-    /// How often subscribers came back.
+    /// The number of subscriber reconnections.
     pub(super) returns: u64,
-    /// Connections that failed, and why the first one did.
+    /// The number of failed connections. `failure` holds the first error.
     pub(super) failed: u64,
     pub(super) failure: Option<String>,
     pub(super) broker: Option<Used>,
-    /// What the benchmark itself used. 100 is a whole core, and it has no more than that.
+    /// The CPU usage of the benchmark itself. 100 is one core, which is its maximum.
     pub(super) own_cpu_percent: f64,
-    /// How it went over time.
+    /// Throughput and latency over time.
     pub(super) slices: Vec<Slice>,
-    /// All latencies, in microseconds.
+    /// The histogram of delivery latencies, in microseconds.
     #[serde(skip)]
     pub(super) latencies: Histogram<u64>,
 }
 
-/// How times are spread, in microseconds.
+/// Latency percentiles, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Spread {
     pub(super) p50_us: u64,
@@ -53,14 +54,14 @@ pub(super) struct Spread {
 
 impl Spread {
     pub(super) fn of(times: &Histogram<u64>) -> Self {
-        // The histogram gives the upper end of a range, which may be above the longest time.
+        // The histogram returns the upper bound of a bucket, which may exceed the maximum.
         let at = |quantile| times.value_at_quantile(quantile).min(times.max());
         Spread { p50_us: at(0.5), p90_us: at(0.9), p99_us: at(0.99), p999_us: at(0.999), max_us: times.max() }
     }
 }
 
 impl Figures {
-    /// The figures of a run that is over.
+    /// Collects the results of a finished run.
     pub(super) fn of(run: &Run, broker: Option<Used>, own_cpu_percent: f64) -> Self {
         let Plan { workload, qos, .. } = run.plan;
         let tally = run.tally.borrow();
@@ -92,7 +93,7 @@ pub(super) mod tests {
     use super::{Figures, Spread};
     use crate::measure::tally::{Slice, histogram};
 
-    /// A round in which the latencies were `us`.
+    /// The results of a round with the latencies `us`, in microseconds.
     pub(in crate::measure) fn figures(us: &[u64]) -> Figures {
         let mut latencies = histogram();
         us.iter().for_each(|us| latencies.saturating_record(*us));

@@ -1,11 +1,11 @@
-//! The figures as JSON, for scripts.
+//! Renders benchmark results as JSON, for scripts.
 
 use super::Comparison;
 use super::figures::Figures;
 use super::plan::Speed;
 use serde::Serialize;
 
-/// One workload.
+/// The parameters and results of one workload.
 #[derive(Serialize)]
 struct Measured<'a> {
     workload: &'static str,
@@ -24,7 +24,7 @@ struct Broker<'a> {
     rounds: &'a [Figures],
 }
 
-/// A list of workloads, each with its brokers and their rounds.
+/// Renders a JSON array of workloads, each with the results per broker and round.
 pub(super) fn text(comparisons: &[Comparison]) -> serde_json::Result<String> {
     let measured: Vec<Measured<'_>> = comparisons.iter().map(Measured::from).collect();
     serde_json::to_string_pretty(&measured).map(|text| text + "\n")

@@ -1,4 +1,4 @@
-//! What the broker's processes, and this one, use while messages are measured.
+//! Measures the CPU and memory usage of the broker and the benchmark during the measurement window.
 
 use super::used::{cpu, resident};
 use crate::failure::Failure;
@@ -6,7 +6,7 @@ use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
-/// What processes have used since it was started.
+/// Tracks the resource usage of a set of processes from `start` to `stop`.
 #[derive(Debug)]
 pub(super) struct Meter<'a> {
     processes: &'a [u32],
@@ -16,21 +16,21 @@ pub(super) struct Meter<'a> {
     memory_bytes: u64,
 }
 
-/// What all processes of a broker used.
+/// The combined resource usage of a broker's processes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(super) struct Used {
-    /// 100 is a whole core.
+    /// CPU usage, where 100 is one core.
     pub(super) cpu_percent: f64,
     pub(super) cpu_us_per_message: Option<f64>,
-    /// The most resident memory that was seen.
+    /// The highest sampled resident memory.
     pub(super) memory_bytes: u64,
 }
 
 impl<'a> Meter<'a> {
-    /// Begins to measure.
+    /// Starts measuring.
     ///
     /// # Errors
-    /// If a process is not there.
+    /// If one of the processes does not exist.
     pub(super) fn start(processes: &'a [u32]) -> Result<Self, Failure> {
         let mut meter =
             Meter { processes, begun: Instant::now(), cpu: sum(processes)?, own: own(), memory_bytes: 0 };
@@ -38,21 +38,21 @@ impl<'a> Meter<'a> {
         Ok(meter)
     }
 
-    /// Looks how much memory is in use.
+    /// Samples the resident memory and updates the peak.
     ///
     /// # Errors
-    /// If a process is gone.
+    /// If one of the processes has exited.
     pub(super) fn look(&mut self) -> Result<(), Failure> {
         let now = self.processes.iter().map(|process| resident(*process)).sum::<Result<u64, Failure>>()?;
         self.memory_bytes = self.memory_bytes.max(now);
         Ok(())
     }
 
-    /// What the broker has used, if its processes are known, for `messages`; and the percentage of a
-    /// core that this process has used.
+    /// Returns the broker's usage for `messages` deliveries (`None` if no process IDs were given),
+    /// and the CPU usage of this process as a percentage of one core.
     ///
     /// # Errors
-    /// If a process is gone.
+    /// If one of the processes has exited.
     pub(super) fn stop(mut self, messages: u64) -> Result<(Option<Used>, f64), Failure> {
         self.look()?;
         let time = self.begun.elapsed().as_secs_f64().max(f64::MIN_POSITIVE);
@@ -89,7 +89,7 @@ mod tests {
         let used = used.expect("a process was named");
         assert!(used.memory_bytes > 100_000 && used.cpu_us_per_message.is_some());
         assert!(Meter::start(&[]).expect("nothing to read").stop(0).expect("the same").0.is_none());
-        // Linux gives no process a number above 2^22.
+        // Linux never assigns a PID above 2^22.
         let missing = Meter::start(&[1 << 30]).expect_err("there is none").to_string();
         assert!(missing.contains("/proc/1073741824/") && missing.contains("name a process"), "{missing}");
     }

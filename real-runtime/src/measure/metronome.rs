@@ -1,5 +1,5 @@
-//! Wakes publishers when messages are due. The timer of the runtime has steps of a millisecond, so a
-//! thread does it.
+//! A timer that fires when scheduled messages are due. It uses a dedicated thread, because tokio's
+//! timer has a resolution of only one millisecond.
 
 use super::schedule::Schedule;
 use std::io::{self, Write as _};
@@ -16,15 +16,15 @@ pub(super) struct Metronome {
 }
 
 impl Metronome {
-    /// Begins to tick. The first messages are due at `begin`.
+    /// Starts the timer thread. The first messages are due at `begin`.
     ///
     /// # Errors
-    /// If the system has no pipe or no thread left.
+    /// If the pipe or the thread cannot be created.
     pub(super) fn start(schedule: Schedule, begin: Instant) -> io::Result<Self> {
         let (reader, mut writer) = io::pipe()?;
         thread::Builder::new().name("metronome".to_owned()).spawn(move || {
             let mut total = 0;
-            // The write fails when nobody listens any more.
+            // The write fails, and ends the thread, once the receiver is dropped.
             loop {
                 let due = begin + Duration::from_nanos(schedule.due_of(total));
                 thread::sleep(due.saturating_duration_since(Instant::now()));
@@ -50,7 +50,7 @@ impl Metronome {
     }
 }
 
-/// `time` in nanoseconds.
+/// Converts `time` to nanoseconds, saturating at `u64::MAX`.
 pub(super) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -1,9 +1,10 @@
-//! `quorate bench`: measures how much an MQTT broker takes, and how long messages take.
+//! `quorate bench`: measures the throughput and latency of an MQTT broker.
 //!
-//! All clients run in one thread of this process, so no clocks have to agree. A [plan] says who
-//! publishes to whom. In each [round] a [crew] of clients carries it out on one [target].
-//! [publisher]s send what their [pace] allows: by a [schedule], or as fast as messages arrive.
-//! [subscriber]s read the [stamp] of each message, and count what is lost, doubled and late.
+//! All clients run on one thread of this process, so no clock synchronization is needed. A [plan]
+//! defines the workload. Each [round] runs it against one [target] with a set of clients, the
+//! [crew]. [publisher]s send as their credit ([pace]) allows: on a fixed [schedule], or as fast as
+//! messages are delivered. [subscriber]s read the [stamp] in each payload, and count lost,
+//! duplicate and reordered messages.
 
 mod arrivals;
 mod chart;
@@ -50,39 +51,39 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio_rustls::TlsConnector;
 use watcher::Watcher;
 
-/// Files that this process needs besides its connections.
+/// File descriptors that this process needs in addition to its connections.
 const OTHER_FILES: u64 = 32;
 
-/// What the command line asks for.
+/// The benchmark options from the command line.
 pub(crate) struct Order {
     pub(crate) brokers: Vec<Named>,
     pub(crate) plans: Vec<Plan>,
     pub(crate) rounds: u32,
     pub(crate) tls: Option<TlsConnector>,
     pub(crate) login: Login,
-    /// Below which topics are made.
+    /// The topic prefix.
     pub(crate) prefix: String,
     pub(crate) json: bool,
-    /// Where a page for a browser is written.
+    /// The output path of the HTML report.
     pub(crate) html: Option<PathBuf>,
 }
 
-/// The figures of one workload: for each broker, those of all rounds.
+/// The results of one workload, per broker and round.
 #[derive(Debug)]
 struct Comparison {
     plan: Plan,
     brokers: Vec<(String, Vec<Figures>)>,
 }
 
-/// Measures, and prints the figures.
+/// Runs the benchmark and prints the results.
 ///
 /// # Errors
-/// Says in one sentence why that is impossible, and what to do.
+/// Returns a one-sentence message with the cause and a remedy.
 pub(crate) fn run(order: &Order) -> Result<(), Failure> {
     let files = raise_open_files()
         .map_err(|error| Failure::run(format!("cannot raise the limit of open files: {error}")))?;
     check_files(&order.plans, files)?;
-    // A long measurement must not be lost because there is no such folder.
+    // Create the report file first, so that a bad path does not waste a long measurement.
     let open = |path: &PathBuf| File::create(path).map_err(|error| cannot_write(path, &error));
     let mut file = order.html.as_ref().map(open).transpose()?;
     let runtime = Builder::new_current_thread()
@@ -121,8 +122,8 @@ fn check_files(plans: &[Plan], files: Option<u64>) -> Result<(), Failure> {
     }
 }
 
-/// Measures each workload on all brokers in turn, round by round, so that other work on the machine
-/// affects all of them.
+/// Runs each workload on all brokers. The brokers alternate within each round, so that background
+/// load on the host affects them equally.
 async fn measure(order: &Order) -> Result<Vec<Comparison>, Failure> {
     let mut watcher =
         Watcher::new().map_err(|error| Failure::run(format!("cannot catch signals: {error}")))?;
@@ -151,7 +152,7 @@ async fn measure(order: &Order) -> Result<Vec<Comparison>, Failure> {
             }
         }
     }
-    // What was stopped early has the figures until then.
+    // After an interruption, keep only the workloads that have results.
     comparisons.retain(|comparison| comparison.brokers.iter().any(|(_, figures)| !figures.is_empty()));
     match comparisons.is_empty() {
         true => Err(Failure::run("stopped before anything was measured; see --warm-up")),
@@ -213,7 +214,7 @@ mod tests {
         let html = page::html(&comparisons);
         assert!(html.contains("&lt;ours&gt;") && !html.contains("<ours>"), "{html}");
         assert!(!html.contains("<script") && !html.contains("http"), "{html}");
-        // A line for each broker, and one for each round.
+        // One line per broker in the latency chart, and one per round in the throughput chart.
         assert_eq!(html.matches("<polyline").count(), 2 + 4);
 
         let json = json::text(&comparisons).expect("it can be written");

@@ -1,43 +1,43 @@
-//! How many messages a publisher may have sent by now.
+//! Credit-based flow control for a publisher: how many messages it may have sent so far.
 
 use std::cell::Cell;
 use tokio::sync::Notify;
 
-/// What one publisher may do. Those that allow it more wake it.
+/// The send credit of one publisher. Granting credit wakes the publisher's task.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     sent: Cell<u64>,
     allowed: Cell<u64>,
-    /// What was allowed when somebody last looked whether the publisher gets on.
+    /// The value of `allowed` at the previous stall check, in `revive`.
     seen: Cell<u64>,
-    /// Copies of messages that have arrived since the last whole message.
+    /// Settled deliveries that do not yet add up to the credit for one message.
     copies: Cell<u64>,
     greets: Cell<bool>,
     changed: Notify,
 }
 
 impl Pace {
-    /// How many messages it has sent.
+    /// The number of messages sent.
     pub(super) fn sent(&self) -> u64 {
         self.sent.get()
     }
 
-    /// Whether it has sent all that it may.
+    /// Whether the publisher has used all its credit.
     pub(super) fn is_done(&self) -> bool {
         self.sent.get() >= self.allowed.get()
     }
 
-    /// The sequence number of the message that it may send now.
+    /// Consumes one credit and returns the next sequence number, or `None` if there is no credit.
     pub(super) fn next(&self) -> Option<u64> {
         (self.sent.get() < self.allowed.get()).then(|| self.sent.replace(self.sent.get() + 1))
     }
 
-    /// Allows `more` messages.
+    /// Grants credit for `more` messages.
     pub(super) fn allow(&self, more: u64) {
         self.allow_until(self.allowed.get().saturating_add(more));
     }
 
-    /// Allows `total` messages in all, if that is more than before.
+    /// Raises the cumulative credit to `total` messages. Never lowers it.
     pub(super) fn allow_until(&self, total: u64) {
         if total > self.allowed.get() {
             self.allowed.set(total);
@@ -45,15 +45,15 @@ impl Pace {
         }
     }
 
-    /// Allows a message for each `a_message` copies that need not be waited for any more.
+    /// Records `copies` settled deliveries, and grants one credit for every `a_message` of them.
     pub(super) fn settle(&self, copies: u64, a_message: u64) {
         let copies = self.copies.get() + copies;
         self.copies.set(copies % a_message);
         self.allow(copies / a_message);
     }
 
-    /// Allows `window` more messages if none were allowed since this was asked last, and all were
-    /// sent. Otherwise messages that a broker has lost would stop the publisher for good.
+    /// Grants `window` more credits if all credit is used and none was granted since the previous
+    /// call. Otherwise messages that the broker loses would stall the publisher forever.
     pub(super) fn revive(&self, window: u64) {
         let allowed = self.allowed.get();
         if self.seen.replace(allowed) == allowed && self.sent.get() == allowed {
@@ -61,23 +61,23 @@ impl Pace {
         }
     }
 
-    /// Asks for a message that is not counted.
+    /// Requests a probe message (a greeting), which is not counted in the results.
     pub(super) fn ask_for_greeting(&self) {
         self.greets.set(true);
         self.changed.notify_one();
     }
 
-    /// Whether one was asked for since this was called last.
+    /// Returns whether a probe message was requested, and clears the request.
     pub(super) fn greets(&self) -> bool {
         self.greets.take()
     }
 
-    /// Wakes the publisher, because something else has changed.
+    /// Wakes the publisher without granting credit, for example when the stage changes.
     pub(super) fn wake(&self) {
         self.changed.notify_one();
     }
 
-    /// Waits until something has changed.
+    /// Waits for new credit, a probe request or a call of `wake`.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
@@ -93,7 +93,7 @@ mod tests {
         assert_eq!(pace.next(), None);
         pace.allow(2);
         assert_eq!([pace.next(), pace.next(), pace.next()], [Some(0), Some(1), None]);
-        // The first look cannot tell yet.
+        // The first check only records the baseline.
         pace.revive(2);
         assert_eq!(pace.next(), None);
         pace.revive(2);

@@ -1,4 +1,4 @@
-//! The figures as a page for a browser. It needs nothing else, and runs no script.
+//! Renders benchmark results as a self-contained HTML page without scripts.
 
 use super::Comparison;
 use super::chart::{Axis, Chart, Line, escape};
@@ -6,9 +6,9 @@ use super::plan::Workload;
 use super::table::{self, grouped};
 use super::tally::histogram;
 
-/// How far the chart of latencies goes: so many nines.
+/// The highest percentile in the latency chart, as a number of nines (4 is 99.99%).
 const NINES: u32 = 4;
-/// Points of a line for each of them.
+/// The number of plotted points per nine.
 const POINTS: u32 = 20;
 
 const STYLE: &str = "\
@@ -57,7 +57,7 @@ fn rows(comparison: &Comparison) -> String {
     out
 }
 
-/// How many messages took longer than a time: each mark is a tenth of those of the mark before.
+/// The chart of latency by percentile. Both axes are logarithmic.
 fn latencies(comparison: &Comparison) -> Chart<'_> {
     let lines = comparison.brokers.iter().enumerate().map(|(broker, (name, rounds))| {
         let mut all = histogram();
@@ -83,7 +83,7 @@ fn latencies(comparison: &Comparison) -> Chart<'_> {
     Chart { title: "distribution of latencies", x, y, lines }
 }
 
-/// Ten to the power of `power` microseconds.
+/// The tick label for 10 to the power of `power` microseconds.
 fn mark(power: i32) -> String {
     let (unit, less) = match power {
         ..3 => ("µs", 0),
@@ -96,7 +96,7 @@ fn mark(power: i32) -> String {
 fn throughput(comparison: &Comparison) -> Chart<'_> {
     let lines = comparison.brokers.iter().enumerate().flat_map(|(broker, (name, rounds))| {
         rounds.iter().map(move |figures| {
-            // The first part began at 0.
+            // Extend the first interval back to time 0.
             let first = figures.slices.first().map(|slice| (0.0, slice.per_second));
             let rest = figures.slices.iter().map(|slice| (slice.at_s, slice.per_second));
             Line { broker, name, points: first.into_iter().chain(rest).collect() }

@@ -1,4 +1,4 @@
-//! What one run does: who publishes to whom, how fast, and for how long.
+//! The parameters of a run: workload, client counts, speed and duration.
 
 use super::schedule::Schedule;
 use super::stamp::STAMP_BYTES;
@@ -6,23 +6,24 @@ use broker_core::codec::QoS;
 use std::fmt;
 use std::time::Duration;
 
-/// Every pair of a publisher and a subscriber takes memory, which counts what is lost between them.
+/// Maximum number of publisher-subscriber pairs. Each pair needs memory to track lost messages.
 const PAIRS_MAX: u64 = 1_000_000;
 
-/// Who publishes to whom.
+/// The traffic pattern of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Workload {
-    /// Many publishers, and few subscribers that get everything.
+    /// Many publishers, and a few subscribers that each receive every message.
     FanIn,
-    /// Few publishers, and many subscribers that get everything.
+    /// A few publishers, and many subscribers that each receive every message.
     FanOut,
     /// Each publisher has a subscriber of its own.
     Pairs,
     /// One shared subscription: each message goes to one of its members.
     Shared,
-    /// Pairs whose subscribers leave and come back, and must get what they have missed.
+    /// Pairs whose subscribers disconnect, resume their sessions, and must receive the queued
+    /// messages.
     Persistent,
-    /// Clients that connect, and leave.
+    /// Clients that repeatedly connect and disconnect.
     Connect,
 }
 
@@ -47,7 +48,7 @@ impl Workload {
         }
     }
 
-    /// How many publishers and subscribers there are if nobody says how many.
+    /// The default numbers of publishers and subscribers.
     fn usual(self) -> (u32, u32) {
         match self {
             Workload::FanIn => (25, 1),
@@ -67,13 +68,14 @@ impl Workload {
 /// How fast messages are published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Speed {
-    /// So many a second in all, however fast the broker is.
+    /// Open loop: this many messages per second in total, regardless of the broker's speed.
     Rate(u32),
-    /// As fast as the broker delivers them. Each publisher has so many under way.
+    /// Closed loop: as fast as the broker delivers, with this many messages in flight per
+    /// publisher.
     Window(u32),
 }
 
-/// What the command line says about the load.
+/// The load options from the command line, before defaults and validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wishes {
     pub(crate) publishers: Option<u32>,
@@ -85,27 +87,27 @@ pub(crate) struct Wishes {
     pub(crate) time: Duration,
 }
 
-/// One run.
+/// The validated parameters of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) workload: Workload,
     pub(crate) publishers: u32,
     pub(crate) subscribers: u32,
     pub(crate) qos: QoS,
-    /// The bytes of a message.
+    /// The payload size, in bytes.
     pub(crate) size: usize,
     pub(crate) speed: Speed,
-    /// How long messages are not measured yet.
+    /// The duration of the warm-up, which is not measured.
     pub(crate) warm_up: Duration,
-    /// How long they are measured after that.
+    /// The duration of the measurement, after the warm-up.
     pub(crate) time: Duration,
 }
 
 impl Plan {
-    /// The run of `workload` that somebody wishes for.
+    /// Builds the plan for `workload` from the command-line options.
     ///
     /// # Errors
-    /// Says in one sentence which wishes cannot be, and what to do.
+    /// Returns a one-sentence message with a remedy if the options conflict or exceed a limit.
     pub(crate) fn new(workload: Workload, wishes: &Wishes) -> Result<Self, String> {
         let name = workload.name();
         let (publishers, subscribers) = match (workload, wishes.publishers, wishes.subscribers) {
@@ -161,7 +163,7 @@ impl Plan {
         self.publishers + self.subscribers
     }
 
-    /// How many deliveries a message makes.
+    /// The number of deliveries per published message.
     pub(crate) fn copies(&self) -> u64 {
         match self.workload {
             Workload::FanIn | Workload::FanOut => u64::from(self.subscribers),
@@ -169,7 +171,7 @@ impl Plan {
         }
     }
 
-    /// From how many publishers each subscriber gets messages, summed up. A group counts as one.
+    /// The number of publisher-subscriber pairs. A shared subscription counts as one subscriber.
     pub(crate) fn streams(&self) -> u64 {
         match self.workload {
             Workload::Connect => 0,
@@ -177,7 +179,7 @@ impl Plan {
         }
     }
 
-    /// When messages are due; `None` if that depends on the broker.
+    /// The send schedule for a fixed rate. `None` in a closed loop, where the broker sets the pace.
     pub(super) fn schedule(&self) -> Option<Schedule> {
         match self.speed {
             Speed::Rate(rate) => Some(Schedule { rate, publishers: self.publishers }),

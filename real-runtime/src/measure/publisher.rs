@@ -1,4 +1,4 @@
-//! A client that publishes what it may, and hears the acknowledgements.
+//! The publisher task: sends messages as its credit allows, and handles the acknowledgements.
 
 use super::client::BenchClient;
 use super::run::{Run, Stage};
@@ -12,9 +12,9 @@ use std::collections::HashMap;
 use std::io;
 use std::pin::pin;
 
-/// Messages that one publisher may have unacknowledged.
+/// Maximum number of unacknowledged messages per publisher.
 const UNACKNOWLEDGED_MAX: usize = 1_000;
-/// What a publisher sends in one call, in bytes, apart from the last message.
+/// The batch size of one write, in bytes. The last message of a batch may exceed it.
 const CALL_BYTES: usize = 64 << 10;
 
 struct Publisher<'a> {
@@ -22,7 +22,7 @@ struct Publisher<'a> {
     topic: ByteString,
     client: BenchClient,
     last_id: u16,
-    /// When messages were due that are not acknowledged.
+    /// The scheduled send time of each unacknowledged message.
     unacknowledged: HashMap<PacketId, u64>,
 }
 
@@ -70,14 +70,14 @@ impl Publisher<'_> {
         publish.qos = plan.qos;
         if plan.qos != QoS::AtMostOnce {
             let id = self.free_id();
-            // Greetings are due at no time that is measured.
+            // Probe messages are due at time 0, outside the measurement window.
             self.unacknowledged.insert(id, stamp.due);
             publish.id = Some(id);
         }
         self.client.queue(&Packet::Publish(publish));
     }
 
-    /// An identifier that no unacknowledged message has.
+    /// Returns a packet identifier that is not in use.
     fn free_id(&mut self) -> PacketId {
         loop {
             self.last_id = self.last_id.wrapping_add(1);

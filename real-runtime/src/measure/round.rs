@@ -1,4 +1,4 @@
-//! One run on one broker, from its first client to its last.
+//! Drives one run against one broker, from connecting the clients to disconnecting them.
 
 use super::crew::{Crew, forget_sessions};
 use super::figures::Figures;
@@ -17,29 +17,32 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// How often to look how the run gets on.
+/// The interval at which the run's progress is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// How often each publisher sends a message until all subscribers have heard it.
+/// The interval between a publisher's probe messages, until they have reached all subscribers.
 const GREET_EVERY: Duration = Duration::from_millis(250);
-/// How long that may take. The nodes of a cluster first have to tell each other who subscribes.
+/// Timeout for probing. The nodes of a cluster need time to propagate subscriptions.
 const GREETING_MAX: Duration = Duration::from_secs(10);
-/// A publisher whose messages do not arrive for so long goes on without them.
+/// The interval of the stall check, which grants new credit to a publisher whose messages were
+/// lost.
 const REVIVE_EVERY: Duration = Duration::from_secs(1);
-/// How long publishers may take after the end to send what was due before.
+/// How long after the measurement publishers may still send overdue messages.
 const LATE_MAX: Duration = Duration::from_secs(1);
-/// When nothing arrives for so long after the end, the rest is lost: with QoS 0, and with more.
+/// After the measurement, outstanding messages count as lost if nothing arrives for this long: for
+/// QoS 0, and for QoS 1 and 2.
 const QUIET_MAX: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
-/// So long the rest may take if it still arrives.
+/// Maximum total time to wait for outstanding messages, even if they keep arriving.
 const REST_MAX: Duration = Duration::from_secs(60);
-/// How long clients may take to leave.
+/// Timeout for the subscribers to disconnect.
 const FAREWELL_MAX: Duration = Duration::from_secs(5);
-/// The most parts that the measured time is divided into.
+/// Maximum number of intervals that the measurement window is divided into.
 const SLICES_MAX: u32 = 600;
 
-/// Measures `plan` on `target`. `None` if somebody stops it before there is something to measure.
+/// Runs `plan` against `target`. Returns `None` if interrupted before the measurement starts.
 ///
 /// # Errors
-/// Says what the broker does not do, and what to do.
+/// Returns a message with a remedy if the broker refuses, disconnects or does not serve the
+/// clients.
 pub(super) async fn measure(
     target: &Target,
     plan: &Plan,
@@ -90,7 +93,8 @@ async fn drive(run: &Rc<Run>, target: &Target, watcher: &mut Watcher) -> Result<
     Ok(Some(Figures::of(run, used, own_cpu)))
 }
 
-/// Publishes until everybody has heard everybody. Returns whether messages may flow.
+/// Sends probe messages until every subscriber has received one from each of its publishers.
+/// Returns false if interrupted.
 async fn greet(run: &Run, target: &Target, crew: &mut Crew, watcher: &mut Watcher) -> Result<bool, Failure> {
     let begun = Instant::now();
     let mut last = None;
@@ -116,13 +120,13 @@ async fn greet(run: &Run, target: &Target, crew: &mut Crew, watcher: &mut Watche
         if watcher.is_stopped().await {
             return Ok(false);
         }
-        // Soon after the last one is heard, so that short runs are short.
+        // Poll often, so that probing adds little time to a short run.
         sleep(LOOK_EVERY / 10).await;
     }
     Ok(true)
 }
 
-/// Tells publishers when messages are due.
+/// Grants credit to the publishers as their scheduled messages become due.
 async fn keep_time(run: Rc<Run>) -> io::Result<()> {
     let Some(schedule) = run.plan.schedule() else { return Ok(()) };
     let mut metronome = Metronome::start(schedule, run.first_due())?;
@@ -144,8 +148,8 @@ async fn keep_time(run: Rc<Run>) -> io::Result<()> {
     }
 }
 
-/// Watches until the measured time is over. Returns what the broker and this process have used, or
-/// `None` if somebody stops it before the measured time begins.
+/// Monitors the run until the measurement window ends. Returns the resource usage of the broker and
+/// of this process, or `None` if interrupted during the warm-up.
 async fn flow(
     run: &Run,
     target: &Target,
@@ -191,7 +195,7 @@ async fn flow(
     }
 }
 
-/// Ends publishing. Waits for what is under way, unless somebody wants to stop at once.
+/// Stops publishing and waits for in-flight messages. A stop signal ends the wait early.
 async fn finish(run: &Run, crew: &mut Crew, watcher: &mut Watcher) -> io::Result<()> {
     let begun = Instant::now();
     run.enter(Stage::CatchingUp);

@@ -1,4 +1,4 @@
-//! What the clients of one run share.
+//! The state shared by the clients of one run.
 
 use super::arrivals::Arrivals;
 use super::door::Door;
@@ -13,53 +13,53 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// How far a run is.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
-    /// Everybody finds out whether messages arrive.
+    /// Probe messages verify that every publisher reaches its subscribers.
     Greeting,
-    /// Messages flow.
+    /// The warm-up and the measurement.
     Flowing,
-    /// Nothing more is due, and publishers send what is late.
+    /// No new messages are scheduled, and publishers send their overdue messages.
     CatchingUp,
-    /// Publishers send no more, and subscribers wait for what is under way.
+    /// Publishers have stopped, and subscribers wait for in-flight messages.
     Ending,
-    /// Subscribers leave.
+    /// Subscribers disconnect.
     Over,
 }
 
-/// What has arrived from each publisher, at a subscriber or a group of them. A publisher that is not
-/// in it has never been heard.
+/// The sequence numbers that a subscriber or shared subscription group has received, by publisher.
+/// A publisher has no entry until its first message arrives.
 pub(super) type Heard = Rc<RefCell<HashMap<u32, Arrivals>>>;
 
 /// One run, on one broker or cluster.
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) plan: Plan,
-    /// The nodes of a cluster, or one broker.
+    /// The endpoints: one per cluster node, or one for a single broker.
     pub(super) doors: Vec<Door>,
-    /// The topics of the run are below it.
+    /// The prefix of this run's topics.
     topics: String,
-    /// What its clients are called, apart from their numbers.
+    /// The prefix of this run's client identifiers.
     name: String,
     begun: Instant,
-    /// Since when messages flow.
+    /// When the `Flowing` stage began, in nanoseconds since the start of the run.
     flowing_since: Cell<u64>,
-    /// For each publisher.
+    /// The send credit of each publisher.
     pub(super) paces: Vec<Pace>,
-    /// For each subscriber, or for the only group.
+    /// The received messages of each subscriber, or a single entry for a shared subscription.
     pub(super) heard: Vec<Heard>,
-    /// How many publishers have yet to be heard, summed up over the subscribers.
+    /// The number of publisher-subscriber pairs that have not had a delivery yet.
     pub(super) unheard: Cell<u64>,
     pub(super) tally: RefCell<Tally>,
     stage: watch::Sender<Stage>,
 }
 
 impl Run {
-    /// A run whose topics are below `prefix`, in a place that no other run has.
+    /// Creates a run whose topics are under `prefix` plus a random level, to keep runs apart.
     ///
     /// # Errors
-    /// If the system has no random numbers.
+    /// If the OS random number generator fails.
     pub(super) fn new(plan: &Plan, doors: Vec<Door>, prefix: &str) -> io::Result<Self> {
         let number = getrandom::u32().map_err(io::Error::other)?;
         let groups = if plan.workload == Workload::Shared { 1 } else { plan.subscribers };
@@ -78,12 +78,12 @@ impl Run {
         })
     }
 
-    /// The time, in nanoseconds since the run began.
+    /// The current time, in nanoseconds since the start of the run.
     pub(super) fn now(&self) -> u64 {
         nanos(self.begun.elapsed())
     }
 
-    /// Lets messages flow, and begins to measure after the warm-up.
+    /// Enters the `Flowing` stage, and schedules the measurement window to follow the warm-up.
     pub(super) fn begin_to_flow(&self) {
         let (now, Plan { warm_up, time, .. }) = (self.now(), &self.plan);
         self.flowing_since.set(now);
@@ -97,7 +97,7 @@ impl Run {
         self.begun + Duration::from_nanos(self.flowing_since.get())
     }
 
-    /// When a message is due. Without a schedule that is now.
+    /// The scheduled send time of a message, or the current time if there is no schedule.
     pub(super) fn due(&self, publisher: u32, sequence: u64) -> u64 {
         match self.plan.schedule() {
             Some(schedule) => self.flowing_since.get() + schedule.due(publisher, sequence),
@@ -109,7 +109,7 @@ impl Run {
         *self.stage.borrow()
     }
 
-    /// Begins a stage, and wakes whoever waits for it.
+    /// Enters `stage` and wakes the tasks that wait for it.
     pub(super) fn enter(&self, stage: Stage) {
         self.stage.send_replace(stage);
         self.paces.iter().for_each(Pace::wake);
@@ -118,16 +118,17 @@ impl Run {
     /// Waits until the run is in `stage`, or beyond it.
     pub(super) async fn until(&self, stage: Stage) {
         let mut stages = self.stage.subscribe();
-        // The sender is in `self`, so it is there.
+        // This cannot fail, because `self` owns the sender.
         let _ = stages.wait_for(|now| *now >= stage).await;
     }
 
-    /// How many messages were due within the time of the run; `None` without a schedule.
+    /// The number of messages scheduled during the run, including the warm-up. `None` without a
+    /// schedule.
     pub(super) fn all_due(&self) -> Option<u64> {
         Some(self.plan.schedule()?.total(self.last_due()))
     }
 
-    /// Allows every publisher to send what was due within the time of the run.
+    /// Grants every publisher credit for all its messages that were scheduled during the run.
     pub(super) fn allow_what_was_due(&self) {
         let Some(schedule) = self.plan.schedule() else { return };
         for (publisher, pace) in (0..).zip(&self.paces) {
@@ -140,12 +141,12 @@ impl Run {
         (self.tally.borrow().window.end - self.flowing_since.get()).saturating_sub(1)
     }
 
-    /// Where publisher `index` publishes.
+    /// The topic of publisher `index`.
     pub(super) fn topic(&self, index: u32) -> String {
         format!("{}/{index}", self.topics)
     }
 
-    /// What subscriber `index` subscribes to.
+    /// The topic filter of subscriber `index`.
     pub(super) fn filter(&self, index: u32) -> String {
         match self.plan.workload {
             Workload::Pairs | Workload::Persistent => self.topic(index),
@@ -154,29 +155,31 @@ impl Run {
         }
     }
 
-    /// The identifier of publisher `index`.
+    /// The client identifier of publisher `index`.
     pub(super) fn publisher(&self, index: u32) -> String {
         format!("{}p{index}", self.name)
     }
 
-    /// The identifier of subscriber `index`.
+    /// The client identifier of subscriber `index`.
     pub(super) fn subscriber(&self, index: u32) -> String {
         format!("{}s{index}", self.name)
     }
 
-    /// Where publisher `index` connects for the time `time`. Clients are spread over the nodes, and
-    /// take the next one each time.
+    /// The endpoint for connection number `time` of publisher `index`. Clients are spread over the
+    /// nodes, and move to the next node each time they reconnect.
     pub(super) fn publisher_door(&self, index: u32, time: u32) -> &Door {
         &self.doors[(index as usize + time as usize) % self.doors.len()]
     }
 
-    /// Where subscriber `index` connects. Of several pairs, some are on one node, and most are not.
+    /// The endpoint for connection number `time` of subscriber `index`. The offset puts some
+    /// publisher-subscriber pairs on the same node, and most on different nodes.
     pub(super) fn subscriber_door(&self, index: u32, time: u32) -> &Door {
         let round = index as usize / self.doors.len();
         &self.doors[(index as usize + round + 1 + time as usize) % self.doors.len()]
     }
 
-    /// Tells publisher `index` that `copies` copies of its messages need not be waited for.
+    /// In a closed loop, credits publisher `index` for `copies` deliveries that arrived or were
+    /// skipped.
     pub(super) fn settle(&self, index: u32, copies: u64) {
         if matches!(self.plan.speed, Speed::Window(_))
             && self.stage() == Stage::Flowing

@@ -1,20 +1,21 @@
-//! When each message of a steady rate is due. The publishers take turns.
+//! Computes the send times for a fixed message rate. Messages are assigned to publishers
+//! round-robin.
 
-/// Messages are due at multiples of this, in nanoseconds. So a publisher need not wake more often,
-/// and the latency does not include how late it would be.
+/// Send times are rounded down to multiples of this, in nanoseconds. This bounds the wake-up rate
+/// of publishers without adding the batching delay to the measured latency.
 const GRID: u64 = 250_000;
 const SECOND: u128 = 1_000_000_000;
 
-/// A steady rate of all publishers together.
+/// A fixed total rate, shared by all publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Schedule {
-    /// Messages a second.
+    /// Messages per second.
     pub(super) rate: u32,
     pub(super) publishers: u32,
 }
 
 impl Schedule {
-    /// When the message `sequence` of `publisher` is due, in nanoseconds since the first one.
+    /// When message `sequence` of `publisher` is due, in nanoseconds since the first message.
     pub(super) fn due(self, publisher: u32, sequence: u64) -> u64 {
         self.due_of(sequence * u64::from(self.publishers) + u64::from(publisher))
     }
@@ -26,12 +27,12 @@ impl Schedule {
 
     /// How many messages of all publishers are due after `elapsed` nanoseconds.
     pub(super) fn total(self, elapsed: u64) -> u64 {
-        // All of the same place on the grid are due together.
+        // All messages in the same `GRID` slot are due at the start of the slot.
         let until = u128::from(elapsed / GRID * GRID + GRID);
         clip((until * u128::from(self.rate)).div_ceil(SECOND))
     }
 
-    /// When the message after the first `total` is due.
+    /// When the message with the zero-based overall index `total` is due, in nanoseconds.
     pub(super) fn due_of(self, total: u64) -> u64 {
         clip(u128::from(total) * SECOND / u128::from(self.rate)) / GRID * GRID
     }

@@ -1,25 +1,26 @@
-//! What is written into each message, so that whoever gets it knows which one it is, and when it was
-//! due.
+//! The header of each benchmark payload. It identifies the message and holds its scheduled send
+//! time.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
-/// The least that a message can have, in bytes.
+/// The size of the header, and thus the minimum payload size, in bytes.
 pub(super) const STAMP_BYTES: usize = 20;
 
-/// The sequence number of messages that only find out whether everybody hears everybody.
+/// The sequence number that marks a probe message, which only checks that subscribers are
+/// reachable.
 const GREETING: u64 = u64::MAX;
 
-/// Which message it is. All numbers begin at 0.
+/// The header of a payload. Publisher indexes and sequence numbers start at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
     pub(super) publisher: u32,
     pub(super) sequence: u64,
-    /// When it was due, in nanoseconds since the run began.
+    /// The scheduled send time, in nanoseconds since the start of the run.
     pub(super) due: u64,
 }
 
 impl Stamp {
-    /// A message that is not counted.
+    /// The header of a probe message, which is not counted in the results.
     pub(super) fn greeting(publisher: u32) -> Self {
         Stamp { publisher, sequence: GREETING, due: 0 }
     }
@@ -28,7 +29,7 @@ impl Stamp {
         self.sequence == GREETING
     }
 
-    /// A payload of `size` bytes, which begins with the stamp.
+    /// Builds a payload of `size` bytes that starts with this header.
     pub(super) fn payload(self, size: usize) -> Bytes {
         let mut payload = BytesMut::with_capacity(size);
         payload.put_u32(self.publisher);
@@ -38,7 +39,7 @@ impl Stamp {
         payload.freeze()
     }
 
-    /// The stamp of `payload`; `None` if it has none.
+    /// Parses the header of `payload`. Returns `None` if the payload is too short.
     pub(super) fn of(payload: &[u8]) -> Option<Self> {
         let (publisher, rest) = payload.split_first_chunk()?;
         let (sequence, rest) = rest.split_first_chunk()?;

@@ -1,14 +1,14 @@
-//! Clients that connect and leave, again and again.
+//! The `connect` workload: clients that repeatedly connect and disconnect.
 
 use super::client::BenchClient;
 use super::run::{Run, Stage};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a client waits after a connection that failed.
+/// The delay after a failed connection.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Connects when it may, until the run ends.
+/// Connects and disconnects once per credit, until the run ends.
 pub(super) async fn storm(run: &Run, index: u32) {
     let pace = &run.paces[index as usize];
     for time in 0.. {

@@ -1,4 +1,4 @@
-//! A client that hears messages, and checks that they are all there, once, and in order.
+//! The subscriber task: receives messages and checks for loss, duplicates and reordering.
 
 use super::arrivals::Arrival;
 use super::client::BenchClient;
@@ -16,18 +16,19 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a subscriber with a persistent session stays, and how long it is away.
+/// How long a subscriber with a persistent session stays connected. `AWAY` is its time offline.
 const STAY: Duration = Duration::from_secs(2);
 const AWAY: Duration = Duration::from_millis(500);
 
 pub(super) struct Subscriber<'a> {
     run: &'a Run,
     index: u32,
-    /// The highest sequence number that it has had from each publisher.
+    /// The highest sequence number received from each publisher.
     newest: HashMap<u32, u64>,
-    /// Messages of QoS 2 that the broker has not released yet. It may send them again.
+    /// The packet identifiers of QoS 2 messages that await PUBREL. The broker may resend these
+    /// messages.
     unreleased: HashSet<PacketId>,
-    /// When it came back. What was due before could not arrive earlier.
+    /// When the subscriber last reconnected. The latency of older messages counts from this time.
     back_at: u64,
 }
 
@@ -36,13 +37,14 @@ impl<'a> Subscriber<'a> {
         Subscriber { run, index, newest: HashMap::new(), unreleased: HashSet::new(), back_at: 0 }
     }
 
-    /// Hears messages until the run is over.
+    /// Receives messages until the run is over, then disconnects.
     pub(super) async fn stay(mut self, mut client: BenchClient) -> io::Result<()> {
         self.listen(&mut client, self.run.until(Stage::Over)).await?;
         client.leave().await
     }
 
-    /// The same, but leaves and comes back while messages flow. Not all do so at the same time.
+    /// Receives messages until the run is over, periodically disconnecting and resuming the
+    /// session. The subscribers' disconnects are staggered.
     pub(super) async fn come_and_go(mut self, mut client: BenchClient) -> io::Result<()> {
         let run = self.run;
         self.listen(&mut client, run.until(Stage::Flowing)).await?;
@@ -71,12 +73,12 @@ impl<'a> Subscriber<'a> {
         self.stay(client).await
     }
 
-    /// Hears messages until `end`.
+    /// Receives and acknowledges messages until `end` completes.
     async fn listen(&mut self, client: &mut BenchClient, end: impl Future<Output = ()>) -> io::Result<()> {
         let mut end = pin!(end);
         let mut packets = Vec::new();
         loop {
-            // The end comes first, because there may always be something to read.
+            // Poll `end` first, so that a socket that is always readable cannot starve it.
             match select(end.as_mut(), pin!(client.receive(&mut packets))).await {
                 Either::Left(_) => return Ok(()),
                 Either::Right((received, _)) => received?,
@@ -93,7 +95,7 @@ impl<'a> Subscriber<'a> {
         }
     }
 
-    /// Takes a packet, and returns the answer.
+    /// Handles a packet and returns the acknowledgement to send, if any.
     fn hear(&mut self, packet: Packet, now: u64) -> io::Result<Option<Packet>> {
         Ok(match packet {
             Packet::Publish(publish) => {
@@ -149,8 +151,8 @@ impl<'a> Subscriber<'a> {
             _ => *newest = sequence,
         }
         tally.deliver(due, due.max(self.back_at), now);
-        // Members of a group get on at different speeds, so what one has left out may be under way to
-        // another.
+        // Members of a shared subscription progress at different speeds, so a skipped sequence
+        // number may still be in flight to another member.
         let settled = match arrival {
             _ if is_shared => 1,
             Arrival::Next(passed) => passed,

@@ -1,13 +1,13 @@
-//! The figures as text.
+//! Renders benchmark results as text tables.
 
 use super::Comparison;
 use super::figures::{Figures, Spread};
 use super::plan::{Speed, Workload};
 
-/// From this percentage of a core on, this process may be slower than the broker.
+/// The CPU usage, in percent of a core, at which the benchmark itself may be the bottleneck.
 const BUSY_PERCENT: f64 = 80.0;
 
-/// A line of a table: what it is, and a cell for each broker.
+/// A table row: its title, and one cell per broker.
 pub(super) struct Line {
     pub(super) title: &'static str,
     pub(super) cells: Vec<String>,
@@ -43,7 +43,7 @@ fn table(comparison: &Comparison) -> String {
     out
 }
 
-/// The names of the brokers, and their figures.
+/// The table rows: a header with the broker names, then one row per metric.
 pub(super) fn lines(comparison: &Comparison) -> Vec<Line> {
     let connects = comparison.plan.workload == Workload::Connect;
     let line = |title: &'static str, cell: &dyn Fn(&[Figures]) -> String| Line {
@@ -110,7 +110,7 @@ pub(super) fn lines(comparison: &Comparison) -> Vec<Line> {
     lines
 }
 
-/// What a reader has to know before relying on the figures.
+/// Caveats that affect how the results should be interpreted.
 pub(super) fn notes(comparison: &Comparison) -> Vec<String> {
     let of = |(name, rounds): &(String, Vec<Figures>)| {
         notes_of(comparison, rounds).into_iter().map(|note| format!("{name}: {note}")).collect::<Vec<_>>()
@@ -142,7 +142,8 @@ fn notes_of(comparison: &Comparison, rounds: &[Figures]) -> Vec<String> {
     notes
 }
 
-/// The median of all rounds, and with several the least and the most.
+/// Formats the median over all rounds, followed by the minimum and maximum if there are several
+/// rounds.
 fn spread(rounds: &[Figures], of: impl Fn(&Figures) -> Option<f64>, show: &dyn Fn(f64) -> String) -> String {
     let mut figures: Vec<f64> = rounds.iter().filter_map(of).collect();
     figures.sort_by(f64::total_cmp);
@@ -153,13 +154,13 @@ fn spread(rounds: &[Figures], of: impl Fn(&Figures) -> Option<f64>, show: &dyn F
     }
 }
 
-/// The median of sorted figures.
+/// The median of a sorted, non-empty slice.
 fn median(figures: &[f64]) -> f64 {
     let half = figures.len() / 2;
     if figures.len() % 2 == 1 { figures[half] } else { f64::midpoint(figures[half - 1], figures[half]) }
 }
 
-/// A time in microseconds, with about three digits.
+/// Formats a duration given in microseconds, with about three significant digits.
 fn duration(us: f64) -> String {
     match us {
         ..1_000.0 => format!("{us:.0} µs"),
@@ -170,7 +171,7 @@ fn duration(us: f64) -> String {
     }
 }
 
-/// With a comma after each thousand.
+/// Formats a number with commas as thousands separators.
 pub(super) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() * 4 / 3);

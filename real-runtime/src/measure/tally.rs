@@ -1,48 +1,50 @@
-//! What is counted while messages flow, and how long they took.
+//! The counters and latency histograms of a run.
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The longest time that is told apart, in microseconds: an hour.
+/// The upper bound of the histograms, in microseconds: one hour.
 const LONGEST: u64 = 3_600_000_000;
-/// Digits of a time that are right.
+/// The precision of the histograms, in significant digits.
 const DIGITS: u8 = 3;
 
-/// Counts and times of one run. Times are in nanoseconds since it began.
+/// The counters and histograms of one run. Timestamps are in nanoseconds since the start of the
+/// run.
 #[derive(Clone, Debug)]
 pub(super) struct Tally {
-    /// What was due within it is measured.
+    /// The measurement window. Latency is recorded for the messages that are scheduled within it.
     pub(super) window: Range<u64>,
-    /// From when a message was due until it arrived, in microseconds.
+    /// The time from a message's scheduled send time to its delivery, in microseconds.
     pub(super) latency: Histogram<u64>,
-    /// From when it was due until the broker acknowledged it.
+    /// The time from a message's scheduled send time to the broker's acknowledgement, in
+    /// microseconds.
     pub(super) acknowledged: Histogram<u64>,
     /// Deliveries within the window.
     pub(super) delivered: u64,
-    /// All deliveries, each message once a subscriber.
+    /// All deliveries, including those outside the window. A message counts once per subscriber.
     pub(super) arrived: u64,
     pub(super) doubled: u64,
     pub(super) reordered: u64,
-    /// How often subscribers came back.
+    /// The number of subscriber reconnections.
     pub(super) returns: u64,
-    /// Connections that failed, and what the first one said.
+    /// The number of failed connections. `failure` holds the first error.
     pub(super) failed: u64,
     pub(super) failure: Option<String>,
-    /// The part of the window that is not over yet.
+    /// The latencies in the current interval of the window.
     current: Histogram<u64>,
     pub(super) slices: Vec<Slice>,
 }
 
-/// A part of the measured time.
+/// The results for one interval of the measurement window.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(super) struct Slice {
-    /// When it ended, in seconds since the measured time began.
+    /// The end of the interval, in seconds since the start of the window.
     pub(super) at_s: f64,
-    /// Deliveries a second.
+    /// Deliveries per second.
     pub(super) per_second: f64,
-    /// Of the messages that arrived in it.
+    /// The median latency of the messages delivered in the interval.
     pub(super) p50_us: u64,
     pub(super) p99_us: u64,
 }
@@ -67,8 +69,8 @@ impl Default for Tally {
 }
 
 impl Tally {
-    /// Counts a message that arrives `now`. Its time counts from `since`, which is when it was due,
-    /// or when its subscriber came back after that.
+    /// Records a delivery at `now`. The latency counts from `since`: the scheduled send time `due`,
+    /// or the subscriber's reconnection if that was later.
     pub(super) fn deliver(&mut self, due: u64, since: u64, now: u64) {
         self.arrived += 1;
         let micros = now.saturating_sub(since) / 1_000;
@@ -76,8 +78,8 @@ impl Tally {
             self.delivered += 1;
             self.current.saturating_record(micros);
         }
-        // What was due in time counts however late it arrives. Otherwise the slowest messages would
-        // be left out.
+        // Record every message that was scheduled in the window, however late it arrives. Otherwise
+        // the slowest messages would be omitted.
         if self.window.contains(&due) {
             self.latency.saturating_record(micros);
         }
@@ -90,7 +92,7 @@ impl Tally {
         }
     }
 
-    /// Ends a part of the window that has lasted for `length`, at `now`.
+    /// Closes the current interval, which lasted `length` and ends at `now`.
     pub(super) fn cut(&mut self, now: u64, length: Duration) {
         self.slices.push(Slice {
             at_s: Duration::from_nanos(now.saturating_sub(self.window.start)).as_secs_f64(),
@@ -102,7 +104,7 @@ impl Tally {
     }
 }
 
-/// An empty one for microseconds.
+/// Creates an empty histogram for latencies in microseconds.
 pub(super) fn histogram() -> Histogram<u64> {
     Histogram::new_with_max(LONGEST, DIGITS).expect("these bounds are valid")
 }
@@ -116,7 +118,7 @@ mod tests {
     #[test]
     fn what_was_due_in_the_window_counts_however_late_it_arrives() {
         let mut tally = Tally { window: 100 * MS..200 * MS, ..Tally::default() };
-        // Due before it, within it, and after it.
+        // Messages scheduled before, within and after the window.
         tally.deliver(99 * MS, 99 * MS, 150 * MS);
         tally.deliver(100 * MS, 100 * MS, 101 * MS);
         tally.deliver(199 * MS, 199 * MS, 1_199 * MS);

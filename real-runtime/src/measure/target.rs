@@ -1,4 +1,4 @@
-//! A broker or cluster that is measured.
+//! The broker or cluster under test.
 
 use super::client::{BenchClient, Refusal};
 use super::door::{Door, Login};
@@ -8,16 +8,16 @@ use broker_core::codec::{DecodeError, ReasonCode};
 use std::io;
 use tokio_rustls::TlsConnector;
 
-/// What the command line says about a broker.
+/// A broker as specified on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Named {
     pub(crate) name: String,
     pub(crate) addresses: Vec<Address>,
-    /// Its processes on this machine.
+    /// The PIDs of the broker's processes on this host.
     pub(crate) processes: Vec<u32>,
 }
 
-/// A broker that can be reached.
+/// A broker whose nodes have all accepted a test connection.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) name: String,
@@ -26,10 +26,10 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Finds every node, and sees whether it lets clients in.
+    /// Resolves each node's address and checks that the node accepts a client.
     ///
     /// # Errors
-    /// Says what to do.
+    /// Returns a message with a remedy if a node is unreachable or refuses the client.
     pub(super) async fn find(
         named: &Named,
         tls: Option<&TlsConnector>,
@@ -56,13 +56,14 @@ impl Target {
         Ok(target)
     }
 
-    /// A failure while `doing` something with this broker, and what to do.
+    /// Builds a failure message from the broker's name, the context `doing`, the error and a
+    /// remedy.
     pub(super) fn failure(&self, doing: &str, error: &io::Error) -> Failure {
         Failure::run(format!("{}: {doing}: {}", self.name, explained(error)))
     }
 }
 
-/// What an error says, and what to do.
+/// Formats an error together with a suggested remedy.
 fn explained(error: &io::Error) -> String {
     let cause = error.get_ref();
     let refusal = cause.and_then(|cause| cause.downcast_ref::<Refusal>());
@@ -95,7 +96,7 @@ fn was_closed(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
 }
 
-/// What an error says, without the system's number for it.
+/// The error's message without the "(os error N)" suffix.
 fn plain(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or(&text).to_owned()

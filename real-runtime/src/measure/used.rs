@@ -1,4 +1,4 @@
-//! What a process used, as Linux counts it in `/proc`.
+//! Reads the CPU and memory usage of a process from Linux's `/proc`.
 
 use crate::failure::Failure;
 use std::fs;
@@ -31,7 +31,7 @@ pub fn resident(process: u32) -> Result<u64, Failure> {
     memory(process, "VmRSS:")
 }
 
-/// The most resident memory that there ever was, in bytes.
+/// Peak resident memory in bytes.
 ///
 /// # Errors
 /// If there is no such process.

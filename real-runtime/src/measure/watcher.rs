@@ -1,4 +1,4 @@
-//! Whoever watches a measurement: a line that says how far it is, and Ctrl-C.
+//! Interaction with the user during a benchmark: the progress line and Ctrl-C.
 
 use super::run::Run;
 use crate::attend::Stop as _;
@@ -10,9 +10,9 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// How often the line changes.
+/// The update interval of the progress line.
 const EVERY: Duration = Duration::from_millis(500);
-/// Goes to the beginning of the line, and empties it.
+/// The escape sequence that moves to the start of the line and clears it.
 const EMPTY: &str = "\r\x1b[K";
 
 #[derive(Debug)]
@@ -20,37 +20,37 @@ pub(super) struct Watcher {
     signals: StopSignals,
     has_stopped: bool,
     is_terminal: bool,
-    /// What is measured.
+    /// The label of the current round: broker, workload and round number.
     title: String,
     last: Option<(Instant, u64)>,
 }
 
 impl Watcher {
-    /// Catches signals from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// If the handlers cannot be installed.
     pub(super) fn new() -> io::Result<Self> {
         let is_terminal = io::stderr().is_terminal();
         let signals = StopSignals::catch()?;
         Ok(Watcher { signals, has_stopped: false, is_terminal, title: String::new(), last: None })
     }
 
-    /// Says what is measured from now on.
+    /// Starts a new progress line with the label `title`.
     pub(super) fn begin(&mut self, title: String) {
         self.title = title;
         self.last = None;
         self.write("");
     }
 
-    /// Whether somebody has asked to stop since this was called last.
+    /// Whether a stop signal has arrived since the previous call.
     pub(super) async fn is_stopped(&mut self) -> bool {
         let asked = poll_fn(|context| Poll::Ready(self.signals.poll_next(context).is_ready())).await;
         self.has_stopped |= asked;
         asked
     }
 
-    /// Does `work`, unless somebody asks to stop before it is done.
+    /// Runs `work` to completion, or cancels it and returns `None` if a stop signal arrives first.
     pub(super) async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let stopped = poll_fn(|context| self.signals.poll_next(context));
         match select(pin!(stopped), pin!(work)).await {
@@ -62,12 +62,12 @@ impl Watcher {
         }
     }
 
-    /// Whether somebody has ever asked to stop.
+    /// Whether any stop signal has been received so far.
     pub(super) fn has_stopped(&self) -> bool {
         self.has_stopped
     }
 
-    /// Shows how far `run` is.
+    /// Updates the progress line for `run`.
     pub(super) fn show(&mut self, run: &Run) {
         let arrived = run.tally.borrow().arrived;
         let Some((at, before)) = self.last else {
@@ -84,17 +84,17 @@ impl Watcher {
         }
     }
 
-    /// Removes the line.
+    /// Clears the progress line.
     pub(super) fn end(&mut self) {
         if self.is_terminal {
-            // Nobody needs it.
+            // Ignore write errors: the progress line is cosmetic.
             let _ = write!(io::stderr(), "{EMPTY}");
         }
     }
 
     fn write(&self, more: &str) {
         if self.is_terminal {
-            // If nobody reads it, the measurement still goes on.
+            // A closed stderr must not abort the measurement.
             let _ = write!(io::stderr(), "{EMPTY}{}{more}", self.title);
         }
     }

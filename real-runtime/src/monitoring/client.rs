@@ -1,4 +1,4 @@
-//! Asks a node for what it tells about itself, by HTTP.
+//! An HTTP client for the monitoring API of a node.
 
 use crate::text_file;
 use futures_util::future::{Either, select};
@@ -14,25 +14,25 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// The longest answer that is read, in bytes.
+/// Maximum size of a response body, in bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// The largest file that is read as a token, in bytes.
+/// Maximum size of a token file, in bytes.
 const TOKEN_BYTES_MAX: u64 = 4_096;
-/// The port of a URL that names none.
+/// The default port, for a URL without a port.
 const HTTP_PORT: u16 = 80;
 
-/// Asks one node. Each question has a connection of its own.
+/// An HTTP client for one node. Each request opens a new connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    /// The name or address, without the brackets of IPv6.
+    /// The host name or IP address, without IPv6 brackets.
     host: String,
     port: u16,
-    /// What stands before each path, such as the folder of a proxy; without a slash at its end.
+    /// The prefix of every request path, such as a reverse proxy's base path. No trailing slash.
     prefix: String,
     token: Option<HeaderValue>,
 }
 
-/// What a node said.
+/// The status and body of an HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -40,10 +40,11 @@ pub(crate) struct Answer {
 }
 
 impl Client {
-    /// A client for the node at `url`, such as `http://127.0.0.1:9883`. `http://` may be left out.
+    /// Creates a client for the node at `url`, such as `http://127.0.0.1:9883`. `http://` is
+    /// optional.
     ///
     /// # Errors
-    /// Says in one sentence what is wrong with `url`.
+    /// Returns a one-sentence message if `url` is invalid or unsupported.
     pub(crate) fn new(url: &str) -> Result<Self, String> {
         let wrong = |why: &str| format!("`{url}` {why}; write it like http://127.0.0.1:9883");
         let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
@@ -64,10 +65,10 @@ impl Client {
         })
     }
 
-    /// Shows the token in the file at `path` with each question.
+    /// Reads a token from the file at `path`, to send as the bearer token of every request.
     ///
     /// # Errors
-    /// Says in one sentence why the file has no token.
+    /// Returns a one-sentence message if the file is unreadable or holds no valid token.
     pub(crate) fn with_token_of(self, path: &Path) -> Result<Self, String> {
         let wrong = |why: &dyn Display| {
             let path = path.display();
@@ -85,7 +86,7 @@ impl Client {
         Ok(Client { token: Some(token), ..self })
     }
 
-    /// Where it asks, as `HOST:PORT`.
+    /// The node's address, as `HOST:PORT`.
     pub(crate) fn address(&self) -> String {
         match self.host.contains(':') {
             true => format!("[{}]:{}", self.host, self.port),
@@ -93,10 +94,10 @@ impl Client {
         }
     }
 
-    /// Asks for `path`, such as `/ready`.
+    /// Sends a GET request for `path`, such as `/ready`.
     ///
     /// # Errors
-    /// Says why there is no answer, or none within `patience`.
+    /// If the request fails, or does not complete within the timeout `patience`.
     pub(crate) async fn get(&self, path: &str, patience: Duration) -> Result<Answer, String> {
         match tokio::time::timeout(patience, self.exchange(path)).await {
             Ok(answer) => answer.map_err(|why| format!("{} cannot be asked: {why}", self.address())),
@@ -113,7 +114,7 @@ impl Client {
         }
         let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
         let stream = TcpStream::connect((&*self.host, self.port)).await.map_err(|error| {
-            // Behind the words the system gives its own number for them.
+            // Strip the "(os error N)" suffix from the message.
             let text = error.to_string();
             text.split(" (os error").next().unwrap_or(&text).to_owned()
         })?;
@@ -125,8 +126,8 @@ impl Client {
             let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
             Ok(Answer { status, body: body.map_err(|error| error.to_string())?.to_bytes() })
         });
-        // The connection has to be driven until the answer is complete, and may end before that is
-        // read.
+        // The connection future must be polled until the response is complete. It may finish before
+        // the body has been read.
         match select(answer, pin!(connection)).await {
             Either::Left((answer, _)) => answer,
             Either::Right((_, answer)) => answer.await,
@@ -134,7 +135,7 @@ impl Client {
     }
 }
 
-/// An error of hyper with its causes, which hyper itself leaves out.
+/// Formats a hyper error with its chain of sources, which hyper's `Display` omits.
 fn causes(error: &hyper::Error) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);

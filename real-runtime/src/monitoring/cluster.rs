@@ -1,4 +1,4 @@
-//! Asks all members that can be reached, so that any node can answer for the whole cluster.
+//! Queries all reachable members, so that any node can serve the API for the whole cluster.
 
 use super::inquiry::{Inquiry, Query};
 use super::merge::{self, Answers};
@@ -19,18 +19,18 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// A member that does not answer within this time is left out of the picture.
+/// Timeout for a member's response. A slower member is omitted from the result.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// The number of a node that is in no cluster.
+/// The node ID of a standalone node.
 const ALONE: NodeId = NodeId(1);
 
-/// The cluster as this node sees it.
+/// Serves cluster-wide API requests from this node.
 pub(super) struct Cluster<N: Net> {
     node: SharedNode<N::Stream>,
     own: NodeId,
-    /// The cluster's configuration, and a connection for questions to its members.
+    /// The cluster configuration, and the client from which per-member clients are derived.
     membership: Option<(ClusterOptions, OperatorClient<N>)>,
-    /// Connections to members that nobody uses at the moment.
+    /// Pool of idle connections, at most one per member.
     connections: RefCell<BTreeMap<NodeId, OperatorClient<N>>>,
 }
 
@@ -47,15 +47,15 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         Cluster { node, own, membership, connections: RefCell::default() }
     }
 
-    /// This node alone.
+    /// The local node.
     pub(super) fn node(&self) -> &SharedNode<N::Stream> {
         &self.node
     }
 
-    /// Answers a question for the whole cluster.
+    /// Handles a cluster-wide API request. `path` excludes the `/api` prefix.
     ///
     /// # Errors
-    /// Says what is wrong with the question.
+    /// If the path is unknown or the query is invalid.
     pub(super) async fn answer(&self, path: &str, query: &str) -> Result<Value, String> {
         let fields = Query::parse(query);
         let limit = fields.wanted()?.limit;
@@ -84,7 +84,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         }
     }
 
-    /// Adds to a merged list whether it covers all shards.
+    /// Adds the `is_complete` field to a merged list: whether the list covers all shards.
     fn with_completeness(&self, mut list: Value, answers: &Answers) -> Value {
         list["is_complete"] = json!(overview::is_complete(&self.node.borrow().health(), answers));
         list
@@ -109,7 +109,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         }))
     }
 
-    /// The members, with this node among them.
+    /// The address and connection state of every member, including this node.
     fn known(&self) -> BTreeMap<NodeId, Known> {
         let node = self.node.borrow();
         let lost = node.lost_members();
@@ -118,7 +118,8 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         let configured = configured.into_iter().flatten().map(|(node, address)| (node, address.to_string()));
         let configured: BTreeMap<NodeId, String> = configured.collect();
         let addresses: BTreeMap<NodeId, String> = match directory {
-            // Like links: an operator may have corrected an address in the configuration.
+            // As for peer links, the configured address wins: an operator may have corrected it
+            // there.
             Some(members) => members
                 .iter()
                 .map(|(node, member)| (*node, configured.get(node).unwrap_or(&member.address).clone()))
@@ -133,10 +134,11 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         addresses.into_iter().map(known).collect()
     }
 
-    /// Asks all members that can be reached at once; `path` says what to ask each.
+    /// Queries this node and, concurrently, all connected members. `path` gives the request path
+    /// for each node.
     ///
     /// # Errors
-    /// If this node itself refuses the question.
+    /// If the local node rejects the request. Members that fail are omitted instead.
     pub(super) async fn ask(&self, path: impl Fn(NodeId) -> String) -> Result<Answers, String> {
         let own =
             Inquiry::parse(&path(self.own)).and_then(|inquiry| self.node.borrow_mut().look(&inquiry))?;
@@ -163,7 +165,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     }
 }
 
-/// Parses a list like `1:881,3:200`: a number for each node.
+/// Parses per-node event cursors, written as `NODE:NUMBER` pairs such as `1:881,3:200`.
 fn after_each(text: &str) -> BTreeMap<NodeId, u64> {
     let pairs = text.split(',').filter_map(|pair| pair.split_once(':'));
     pairs.filter_map(|(node, after)| Some((NodeId(node.parse().ok()?), after.parse().ok()?))).collect()

@@ -1,4 +1,4 @@
-//! Who may ask.
+//! Access control for the monitoring API.
 
 use crate::tls::host_header::literal_host;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
@@ -7,13 +7,13 @@ use std::fs;
 use std::path::Path;
 use subtle::ConstantTimeEq as _;
 
-/// The shortest token that is accepted, in bytes.
+/// Minimum length of the token, in bytes.
 const TOKEN_BYTES_MIN: usize = 16;
 
-/// Lets in those who know the token, or everybody who asks for an address of this machine if there
-/// is none.
+/// Admits requests that carry the bearer token. If no token is configured, admits requests whose
+/// `Host` header is an IP address or `localhost`.
 pub(super) struct Guard {
-    /// The hash of the token.
+    /// The SHA-256 hash of the token.
     token: Option<[u8; 32]>,
 }
 
@@ -21,7 +21,7 @@ impl Guard {
     /// Reads the token from the first line of a file.
     ///
     /// # Errors
-    /// Says what is wrong with the file.
+    /// If the file is unreadable, or the token is too short or has invalid characters.
     pub(super) fn new(token_file: Option<&Path>) -> Result<Self, String> {
         let Some(path) = token_file else { return Ok(Guard { token: None }) };
         let cannot = |why: &dyn std::fmt::Display| {
@@ -41,15 +41,15 @@ impl Guard {
         Ok(Guard { token: Some(hash(token)) })
     }
 
-    /// Whether somebody may ask.
+    /// Checks whether a request with these headers is authorized.
     ///
     /// # Errors
-    /// Says what is missing.
+    /// Returns the message for the 401 response.
     pub(super) fn admit(&self, headers: &HeaderMap) -> Result<(), &'static str> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let Some(token) = &self.token else {
-            // Anybody can have a name that leads to this machine, and a page there that asks for
-            // it. A browser says by which name it came.
+            // Prevent DNS rebinding: an attacker's page can point its own domain name at this host,
+            // but the browser then sends that name in the `Host` header.
             let mut hosts = headers.get_all(HOST).iter();
             return match hosts.all(|host| host.to_str().ok().and_then(literal_host).is_some()) {
                 true => Ok(()),

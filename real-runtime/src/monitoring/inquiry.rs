@@ -1,21 +1,22 @@
-//! What a node can be asked about itself. The same text is the path of an HTTP request and the
-//! question of another member.
+//! Parses monitoring requests to a single node. HTTP requests and requests from other members use
+//! the same path syntax.
 
 use broker_core::topic::TopicFilter;
 use broker_core::view::{ClientOrder, TraceOf, Wanted};
 use bytestring::ByteString;
 
-/// How many rows an answer has, if the question does not say.
+/// Default number of rows in a response.
 const LIMIT: usize = 100;
-/// The most rows of an answer.
+/// Maximum number of rows in a response.
 const LIMIT_MAX: usize = 1_000;
-/// The longest text to search for, in bytes. It is compared with every name, while clients wait.
+/// Maximum length of a search string, in bytes. The search scans every name and blocks the event
+/// loop meanwhile.
 const SEARCH_BYTES_MAX: usize = 256;
 
-/// A question.
+/// A monitoring request to a single node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Inquiry {
-    /// The node as a whole.
+    /// The overall status of the node.
     Node,
     /// The health of the cluster as the node observes it.
     Health,
@@ -25,9 +26,9 @@ pub(crate) enum Inquiry {
     Sessions(Wanted),
     /// Retained messages and subscriptions.
     Topics(Wanted),
-    /// What happened after the event with this number.
+    /// The events after this sequence number.
     Events(u64),
-    /// Packets of a client or a topic, after the one with this number.
+    /// The traced packets of a client or topic filter, after this sequence number.
     Trace(TraceOf, u64),
 }
 
@@ -35,7 +36,7 @@ impl Inquiry {
     /// Parses a path like `/clients?search=lab`.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// If the path is unknown or a parameter is invalid.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let (path, query) = text.split_once('?').unwrap_or((text, ""));
         let query = Query::parse(query);
@@ -54,7 +55,7 @@ impl Inquiry {
     }
 }
 
-/// The part of an address behind its question mark.
+/// The decoded name-value pairs of a URL's query string.
 pub(crate) struct Query(Vec<(String, String)>);
 
 impl Query {

@@ -1,27 +1,27 @@
-//! What the process uses of its machine.
+//! Host statistics: the memory, CPU time and disk space of this process.
 
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 use std::fs;
 use std::path::Path;
 
-/// Memory, processor time and disk.
+/// A sample of memory, CPU and disk usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Machine {
     /// Resident memory of the process.
     pub(crate) memory_bytes: Option<u64>,
-    /// Processor time that the process has used.
+    /// Total CPU time of the process.
     pub(crate) cpu_ms: u64,
-    /// What is free on the disk of the data folder.
+    /// Free space on the file system of the data directory.
     pub(crate) disk_free_bytes: Option<u64>,
-    /// The size of that disk.
+    /// Total size of the file system of the data directory.
     pub(crate) disk_total_bytes: Option<u64>,
-    /// The size of the data folder.
+    /// Total size of the files in the data directory.
     pub(crate) disk_used_bytes: Option<u64>,
 }
 
 impl Machine {
-    /// Looks now. This asks the disk's file system, which keeps such numbers in memory.
+    /// Takes a sample. The disk figures come from metadata that the file system caches in memory.
     pub(crate) fn look(data: &Path) -> Self {
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
         let cpu_ms = cpu.tv_sec.unsigned_abs() * 1_000 + cpu.tv_nsec.unsigned_abs() / 1_000_000;
@@ -33,7 +33,7 @@ impl Machine {
         }
     }
 
-    /// Only what is free on the disk of the data folder, and its size.
+    /// Samples only the free space and total size of the data directory's file system.
     pub(crate) fn disk_of(data: &Path) -> Self {
         let disk = rustix::fs::statvfs(data).ok();
         Machine {
@@ -44,7 +44,7 @@ impl Machine {
     }
 }
 
-/// The memory that this process uses.
+/// The resident memory of this process, in bytes.
 pub(crate) fn memory_bytes() -> Option<u64> {
     let text = fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = text.split(' ').nth(1)?.parse().ok()?;

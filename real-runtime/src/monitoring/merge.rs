@@ -1,21 +1,21 @@
-//! Puts the answers of several nodes together. An answer may come from another version: unknown
-//! fields pass through, and missing ones count as nothing.
+//! Merges the JSON responses of several nodes. A node may run another version, so unknown fields
+//! pass through and missing fields count as empty or zero.
 
 use broker_core::ids::NodeId;
 use serde_json::{Map, Value, json};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// What each node has answered.
+/// The JSON response of each node.
 pub(super) type Answers = BTreeMap<NodeId, Value>;
 
-/// Active alerts of all nodes. What several have noticed is there once, since the first of them has.
+/// Merges the active alerts of all nodes. Of duplicate alerts, the one that started first is kept.
 pub(super) fn alerts(answers: &Answers) -> Vec<Value> {
     let mut alerts: BTreeMap<(&str, &str), Value> = BTreeMap::new();
     for (node, answer) in answers {
         for alert in answer["alerts"].as_array().into_iter().flatten() {
             let text = |name: &str| alert[name].as_str().unwrap_or_default();
-            // What concerns one node only has no other name.
+            // The subject is part of the key, so alerts about different nodes stay separate.
             let key = (text("alert"), text("about"));
             let mut own = alert.clone();
             own["node"] = json!(node.0);
@@ -28,7 +28,8 @@ pub(super) fn alerts(answers: &Answers) -> Vec<Value> {
     alerts.into_values().collect()
 }
 
-/// Connected clients of all nodes, by `sort`: a number, largest first, or the client identifier.
+/// Merges the connected clients of all nodes, sorted by the numeric field `sort` (descending), then
+/// by client identifier.
 pub(super) fn clients(answers: &Answers, sort: &str, limit: usize) -> Value {
     let mut clients = Vec::new();
     for (node, answer) in answers {
@@ -44,7 +45,7 @@ pub(super) fn clients(answers: &Answers, sort: &str, limit: usize) -> Value {
     json!({ "total": total(answers), "clients": clients })
 }
 
-/// Sessions with what waits for them at all leaders; the longest queues first.
+/// Merges sessions, summing each session's queues over all shard leaders. Longest queues first.
 pub(super) fn sessions(answers: &Answers, limit: usize) -> Value {
     let mut sessions: BTreeMap<&str, (Option<&Value>, u64, u64)> = BTreeMap::new();
     let mut twice = 0;
@@ -75,7 +76,8 @@ pub(super) fn sessions(answers: &Answers, limit: usize) -> Value {
     json!({ "total": total(answers).saturating_sub(twice), "sessions": rows })
 }
 
-/// Retained messages by topic, and subscriptions, the most popular first.
+/// Merges retained messages, sorted by topic, and topic filters, sorted by subscriber count
+/// (descending).
 pub(super) fn topics(answers: &Answers, limit: usize) -> Value {
     let part = |name: &str| -> Answers {
         answers.iter().map(|(node, answer)| (*node, answer[name].clone())).collect()
@@ -107,7 +109,7 @@ pub(super) fn topics(answers: &Answers, limit: usize) -> Value {
     })
 }
 
-/// The events of all nodes in the order of their times, and the last number of each node.
+/// Merges the events of all nodes in time order, and includes each node's last sequence number.
 pub(super) fn events(answers: &Answers) -> Value {
     let (mut events, mut last) = (Vec::new(), Map::new());
     for (node, answer) in answers {

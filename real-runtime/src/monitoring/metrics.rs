@@ -1,4 +1,4 @@
-//! The numbers of this node for Prometheus.
+//! The Prometheus metrics of this node.
 
 use crate::node::NodeNumbers;
 use broker_core::event::DropReason;
@@ -13,19 +13,19 @@ use prometheus_client::registry::Registry;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// A label with its value.
+/// A label name and its value.
 type Label = (&'static str, String);
 
-/// What may need somebody's attention.
+/// Alert and certificate state to export as metrics.
 #[derive(Debug, Default)]
 pub(super) struct Concerns {
-    /// The names of the alerts that this node has noticed.
+    /// The names of the alerts that are active at this node.
     pub(super) alerts: BTreeSet<&'static str>,
-    /// The file of the node's certificate, and until when it is valid, in seconds since 1970.
+    /// The path of the node's certificate and its expiry time, in seconds since the Unix epoch.
     pub(super) certificate: Option<(String, u64)>,
 }
 
-/// The numbers in Prometheus' text format.
+/// Renders the metrics in the Prometheus text format.
 pub(super) fn text(numbers: NodeNumbers, health: Health, concerns: Concerns) -> String {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Scrape { numbers, health, concerns }));
@@ -189,7 +189,7 @@ fn encode_health(out: &mut Out<'_, '_>, health: &Health) -> fmt::Result {
     )
 }
 
-/// Writes one metric after the other.
+/// A wrapper around the encoder with one method per metric type.
 struct Out<'a, 'e>(&'a mut DescriptorEncoder<'e>);
 
 impl Out<'_, '_> {

@@ -1,11 +1,11 @@
-//! What people and programs can see of a node and its cluster: a dashboard, an interface for
-//! programs, metrics for Prometheus, and whether the node is well.
+//! HTTP monitoring of a node and its cluster: a dashboard, a JSON API, Prometheus metrics, and
+//! health checks.
 //!
 //! ```text
 //!   browser, `quorate top` ──► server ──► cluster ──┬─► this node: `Node::look`
-//!   Prometheus ──────────────► server ──► metrics   └─► other members, as an operator asks them
+//!   Prometheus ──────────────► server ──► metrics   └─► other members, via the operator protocol
 //! ```
-//! Everything is read only. Nothing is gathered while nobody asks.
+//! All endpoints are read-only. Data is collected only on request.
 
 pub(crate) mod inquiry;
 pub(crate) mod machine;

@@ -9,17 +9,17 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// A member's transport connection with the node that is asked.
+/// The state of this node's connection to a member.
 #[derive(Clone, Debug)]
 pub(super) struct Known {
     pub(super) address: String,
-    /// Whether there is a connection, or it is the node itself. A refused member has one too.
+    /// True if the member is connected or is this node. A refused member also counts as connected.
     pub(super) is_connected: bool,
-    /// For how many seconds there was none, if there ever was one.
+    /// Seconds since the connection was lost. `None` if the member is connected or never was.
     pub(super) silent_s: Option<u64>,
 }
 
-/// The health of the cluster. Members of older versions answer without their observation.
+/// Merges all nodes' observations of cluster health. Members of older versions report none.
 pub(super) fn merged_health(own: Health, answers: &Answers) -> Health {
     let others = answers.iter().filter(|(node, _)| **node != own.node);
     let others: Vec<Health> =
@@ -27,7 +27,7 @@ pub(super) fn merged_health(own: Health, answers: &Answers) -> Health {
     Health::merge(&[vec![own], others].concat())
 }
 
-/// Whether the answers cover all sessions and messages of the cluster.
+/// Whether the responses cover all sessions and messages of the cluster.
 pub(super) fn is_complete(health: &Health, answers: &Answers) -> bool {
     match health.has_quorums() {
         true => health.shards().all(|shard| shard.leader.is_some_and(|leader| answers.contains_key(&leader))),
@@ -35,7 +35,7 @@ pub(super) fn is_complete(health: &Health, answers: &Answers) -> bool {
     }
 }
 
-/// The judgements that concern the whole cluster.
+/// The cluster-wide health summary.
 pub(super) fn summary(health: &Health, answers: &Answers) -> Value {
     json!({
         "has_quorums": health.has_quorums(),
@@ -47,7 +47,7 @@ pub(super) fn summary(health: &Health, answers: &Answers) -> Value {
     })
 }
 
-/// The nodes of a cluster with their reports.
+/// One row per node, including the node's own report if it responded.
 pub(super) fn nodes(
     known: &BTreeMap<NodeId, Known>,
     health: &Health,
@@ -79,7 +79,7 @@ pub(super) fn nodes(
     known.iter().map(row).collect()
 }
 
-/// The shards. Without quorums, each node counts as one shard.
+/// One row per shard. In architectures without quorums, each node counts as one shard.
 pub(super) fn shards(health: &Health, answers: &Answers) -> Vec<Value> {
     match health.has_quorums() {
         true => health.shards().map(|shard| replicated_shard(shard, answers)).collect(),
@@ -121,7 +121,8 @@ fn node_as_shard(node: NodeId, health: &Health, answers: &Answers) -> Value {
     with_contents(row, answers.get(&node).map_or(&Value::Null, |answer| &answer["shards"][0]["held"]))
 }
 
-/// Adds the numbers that a shard's leader has reported in `held`, which is `null` if none has.
+/// Copies the statistics from the shard leader's report `held` into `row`. `held` is `null` if no
+/// leader responded.
 fn with_contents(mut row: Value, held: &Value) -> Value {
     for (name, reported) in [
         ("sessions", "sessions"),
@@ -138,7 +139,7 @@ fn with_contents(mut row: Value, held: &Value) -> Value {
 mod tests {
     use super::{Answers, Health, NodeId, Value, json, merged_health, shards, summary};
 
-    /// The observation of a node that is linked to the other one of nodes 1 and 2.
+    /// A health observation by `node` in which nodes 1 and 2 are reachable and node 3 is not.
     fn observation(node: u32, state: &str, leader: Option<u32>, term: u64) -> Value {
         let shard = json!({ "group": 0, "state": state, "leader": leader, "term": term, "voters": [1, 2, 3], "reachable": [1, 2] });
         json!({ "node": node, "members": [1, 2, 3], "reachable": [1, 2], "groups": [shard] })

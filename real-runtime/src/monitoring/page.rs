@@ -1,6 +1,6 @@
-//! The files of the dashboard. They are part of the program, and need nothing from elsewhere.
+//! The dashboard's static files. They are embedded in the binary and load no external resources.
 
-/// A file with its media type and its content.
+/// A file's name, media type and content.
 type File = (&'static str, &'static str, &'static str);
 
 const HTML: &str = "text/html; charset=utf-8";
@@ -34,8 +34,8 @@ const FILES: &[File] = files! {
     "trace.js": SCRIPT,
 };
 
-/// The media type and the content of the file at a path, such as `/page/style.css`. `/` is the page
-/// itself.
+/// Returns the media type and content for a request path such as `/page/style.css`. `/` maps to
+/// `index.html`.
 pub(super) fn at(path: &str) -> Option<(&'static str, &'static str)> {
     let wanted = if path == "/" { "index.html" } else { path.strip_prefix("/page/")? };
     FILES.iter().find(|(name, ..)| *name == wanted).map(|(_, kind, content)| (*kind, *content))

@@ -25,34 +25,35 @@ use std::time::{Duration, SystemTime};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-/// Connections at the same time, for each listener.
+/// Maximum number of concurrent connections per listener.
 const CONNECTIONS_MAX: usize = 64;
-/// How long a request may take to arrive.
+/// Timeout for reading the request headers.
 const HEAD_MAX: Duration = Duration::from_secs(10);
-/// A connection ends after the first answer behind this time, and programs open a new one.
+/// After this time a connection is shut down gracefully, and the client has to reconnect.
 const CONNECTION_MAX: Duration = Duration::from_secs(60);
-/// How long the last answer may take. A reader that takes nothing would keep its place for ever.
+/// Timeout for the response in progress at shutdown. Without it, a client that stops reading would
+/// hold its connection slot forever.
 const LAST_ANSWER_MAX: Duration = Duration::from_secs(trace::LAST_MAX.as_secs() + 60);
-/// How long to wait when the system cannot accept another connection.
+/// The delay after `accept` fails with an operating system error.
 const BACK_OFF: Duration = Duration::from_millis(100);
 
-/// What the page may load: nothing from elsewhere, and no text as code.
+/// The dashboard's Content Security Policy: no external resources, inline scripts or `eval`.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
 
-/// The body of an answer. It stays on the thread of the node.
+/// A response body. It is not `Send`, because it stays on the node's thread.
 pub(super) type Body = Pin<Box<dyn HttpBody<Data = Bytes, Error = Infallible>>>;
 
-/// Answers for one node.
+/// The state shared by all monitoring connections of a node.
 pub(super) struct Server<N: Net> {
     pub(super) cluster: Cluster<N>,
     pub(super) guard: Guard,
-    /// The certificates that are in use, and the file of the node's own.
+    /// The TLS certificates in use. `certificate` is the path of the node's own certificate.
     pub(super) keys: Keys,
     pub(super) certificate: Option<PathBuf>,
 }
 
-/// Accepts connections from `listener` and answers them, for ever.
+/// Accepts connections from `listener` and serves them. Never returns.
 pub(super) async fn serve<N, L>(mut listener: L, server: Rc<Server<N>>)
 where
     N: Net + Clone + 'static,
@@ -113,7 +114,7 @@ impl<N: Net + Clone + 'static> Server<N> {
             return text(StatusCode::METHOD_NOT_ALLOWED, "this interface is read only; use GET");
         }
         let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-        // These say nothing that a stranger could use.
+        // Health checks and static files reveal nothing sensitive, so they need no token.
         match path {
             "/health" => return text(StatusCode::OK, "ok"),
             "/ready" => return self.ready(),
@@ -156,7 +157,7 @@ impl<N: Net + Clone + 'static> Server<N> {
         respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.into())
     }
 
-    /// The file of the certificate, and until when it is valid.
+    /// The certificate's path and its expiry time, in seconds since the Unix epoch.
     fn certificate(&self) -> Option<(String, u64)> {
         let until = self.keys.valid_until()?.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Some((self.certificate.as_ref()?.display().to_string(), until.as_secs()))

@@ -1,4 +1,4 @@
-//! Begins to answer questions.
+//! Starts the monitoring server.
 
 use super::cluster::Cluster;
 use super::guard::Guard;
@@ -11,21 +11,21 @@ use crate::tls::Keys;
 use std::rc::Rc;
 use tokio::task::spawn_local;
 
-/// Decides which requests are answered.
+/// The access control of the monitoring server.
 pub(crate) struct Access(Guard);
 
 impl Access {
-    /// Reads the token, if one is configured. `None` without `[monitoring]`.
+    /// Reads the token, if one is configured. Returns `None` if there is no `[monitoring]` section.
     ///
     /// # Errors
-    /// Says what is wrong with the token.
+    /// If the token file is unreadable or the token is invalid.
     pub(crate) fn read(config: &Config) -> Result<Option<Self>, String> {
         let Some(MonitoringOptions { token_file, .. }) = &config.monitoring else { return Ok(None) };
         Guard::new(token_file.as_deref()).map(|guard| Some(Access(guard)))
     }
 }
 
-/// Answers at all these listeners, for as long as the runtime lives.
+/// Spawns a server task for each listener. The tasks run until the runtime shuts down.
 pub(crate) fn start<N, L>(
     node: &SharedNode<N::Stream>,
     net: &N,

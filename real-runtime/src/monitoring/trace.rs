@@ -1,4 +1,4 @@
-//! A trace as a stream of lines: one JSON object for each packet, of all nodes.
+//! Streams a cluster-wide packet trace as newline-delimited JSON, one object per packet.
 
 use super::inquiry::{Inquiry, Query};
 use super::server::{Body, Server};
@@ -16,25 +16,25 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How often to ask the nodes for what they have seen.
+/// The interval at which the nodes are polled for traced packets.
 const ASK_EVERY: Duration = Duration::from_millis(250);
-/// A trace ends after this time, in case nobody looks at it any more.
+/// Maximum duration of a trace, in case its reader has abandoned it.
 pub(super) const LAST_MAX: Duration = Duration::from_secs(600);
 
-/// A trace that somebody reads.
+/// The state of one streaming trace response.
 struct Reading<N: Net> {
     server: Rc<Server<N>>,
-    /// Which trace, as a part of a path.
+    /// The query string that selects the traced client or topic.
     wanted: String,
-    /// The last packet that was read of each node.
+    /// The sequence number of the last packet read from each node.
     after: BTreeMap<NodeId, u64>,
     end: Instant,
 }
 
-/// Begins a trace, and returns it as the body of an answer.
+/// Starts a trace and returns it as a streaming response body.
 ///
 /// # Errors
-/// Says what is wrong with the question.
+/// If the query does not name exactly one client or one valid topic filter.
 pub(super) fn begin<N: Net + Clone + 'static>(server: Rc<Server<N>>, query: &Query) -> Result<Body, String> {
     let pair = |name: &str| query.get(name).map(|value| (name.to_owned(), value.to_owned()));
     let pairs: Vec<(String, String)> = ["client", "topic"].into_iter().filter_map(pair).collect();
@@ -49,11 +49,11 @@ pub(super) fn begin<N: Net + Clone + 'static>(server: Rc<Server<N>>, query: &Que
 }
 
 impl<N: Net + Clone + 'static> Reading<N> {
-    /// The next lines, once there are any. `None` at the end of the trace.
+    /// Waits for the next lines. Returns `None` when the trace has ended.
     async fn next(&mut self) -> Option<Bytes> {
         while Instant::now() < self.end {
-            // The first question begins the trace. While much passes there is always something to
-            // tell, and nodes would be asked without a pause.
+            // The first poll starts the trace. Sleep before every later poll: under heavy traffic
+            // each poll returns packets, and the nodes would otherwise be polled in a busy loop.
             if !self.after.is_empty() {
                 sleep(ASK_EVERY).await;
             }

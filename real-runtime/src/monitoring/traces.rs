@@ -1,16 +1,16 @@
-//! Traces that somebody reads. A trace begins with the first question for it, and ends when nobody
-//! has asked for some seconds.
+//! Buffers for the active packet traces of a node. A trace starts when it is first read, and
+//! expires after a few seconds without a read.
 
 use broker_core::time::{Duration, Instant};
 use broker_core::view::{TraceOf, Traced, TracedPacket};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 
-/// Traces at the same time.
+/// Maximum number of concurrent traces.
 const TRACES_MAX: usize = 8;
-/// Packets that are kept for each.
+/// Maximum number of buffered packets per trace.
 const KEPT_MAX: usize = 1_000;
-/// A trace that nobody has asked for in this time ends.
+/// A trace expires after this time without a read.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// All traces of a node.
@@ -21,7 +21,7 @@ pub(crate) struct Traces(Vec<Trace>);
 struct Trace {
     of: TraceOf,
     asked_at: Instant,
-    /// The number of the next packet; the first has 1.
+    /// The sequence number of the next packet, starting at 1.
     next: u64,
     packets: VecDeque<Seen>,
 }
@@ -34,17 +34,18 @@ struct Seen {
 }
 
 impl Traces {
-    /// Whether nobody reads a trace.
+    /// Whether no trace is active.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// What is to be traced now.
+    /// The clients and topic filters that are currently traced.
     pub(crate) fn wanted(&self) -> Vec<TraceOf> {
         self.0.iter().map(|trace| trace.of.clone()).collect()
     }
 
-    /// Adds what was seen. Ends traces that nobody reads any more; returns true if there were any.
+    /// Appends packets to the matching traces and removes expired traces. Returns true if any trace
+    /// expired.
     pub(crate) fn add(&mut self, traced: Traced, time_ms: u64, now: Instant) -> bool {
         for packet in traced.packets {
             let topic = packet.message.as_ref().map(|message| &message.topic);
@@ -54,7 +55,7 @@ impl Traces {
             }
         }
         for trace in &mut self.0 {
-            // The numbers of what was left out are missing.
+            // Dropped packets leave a gap in the sequence numbers.
             trace.next += traced.left_out;
             let surplus = trace.packets.len().saturating_sub(KEPT_MAX);
             trace.packets.drain(..surplus);
@@ -64,13 +65,13 @@ impl Traces {
         self.0.len() < before
     }
 
-    /// The packets after the one with the number `after`, and the number of the last one. Begins
-    /// the trace if there is none; returns true in that case.
+    /// Returns the packets after the sequence number `after`, and the latest sequence number.
+    /// Starts the trace if it does not exist; the returned flag is true in that case.
     ///
     /// # Errors
     /// If there are too many traces.
     pub(crate) fn read(&mut self, of: &TraceOf, after: u64, now: Instant) -> Result<(Value, bool), String> {
-        // An idle node has not noticed yet that nobody reads the others any more.
+        // On an idle node `add` is not called, so expire the other traces here too.
         self.0.retain(|trace| trace.of == *of || now.saturating_since(trace.asked_at) < PATIENCE);
         let known = self.0.iter().position(|trace| trace.of == *of);
         let is_new = known.is_none();
@@ -87,7 +88,7 @@ impl Traces {
         let trace = &mut self.0[index];
         trace.asked_at = now;
         let last = trace.next - 1;
-        // A reader of an earlier trace begins anew.
+        // A cursor from an earlier instance of this trace is reset to the start.
         let after = if after > last { 0 } else { after };
         let unread = trace.packets.iter().filter(|seen| seen.number > after);
         let packets: Vec<Value> = unread

@@ -1,4 +1,4 @@
-//! Asks the node again and again, beside the thread that draws.
+//! Polls the node's API on a thread separate from the UI thread.
 
 use super::report::{Clients, Cluster, Sessions};
 use super::state::{Answer, List, Question, View};
@@ -9,14 +9,15 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// How often the node is asked.
+/// The polling interval.
 pub(super) const EVERY: Duration = Duration::from_secs(1);
-/// How long an answer may take. A node that asks others waits for those that are gone.
+/// The request timeout. It is generous because the node itself waits for unresponsive members.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The most clients or sessions that are listed.
+/// Maximum number of clients or sessions to list.
 const ROWS_MAX: usize = 1_000;
 
-/// Asks the node of `client`, also what `questions` brings, until nobody wants to know.
+/// Polls the node with the latest query from `questions` and passes each result to `answered`,
+/// until `answered` returns false or the channel is closed.
 pub(super) fn ask_on(
     runtime: &Runtime,
     client: &Client,
@@ -33,7 +34,7 @@ pub(super) fn ask_on(
             return;
         }
         match questions.recv_timeout(EVERY.saturating_sub(asked_at.elapsed())) {
-            // Of several questions only the last one still matters.
+            // If several queries are pending, only the latest matters.
             Ok(next) => question = questions.try_iter().last().unwrap_or(next),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
@@ -41,7 +42,7 @@ pub(super) fn ask_on(
     }
 }
 
-/// Asks once.
+/// Fetches the cluster status and the requested list once.
 pub(super) async fn ask(client: &Client, question: &Question) -> Result<(Cluster, List), String> {
     let cluster = get(client, "/api/cluster").await?;
     let search = escaped(&question.search);
@@ -75,7 +76,7 @@ async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Stri
     }
 }
 
-/// `text` as a part of a URL.
+/// Percent-encodes `text` for a query string.
 fn escaped(text: &str) -> String {
     text.bytes().fold(String::new(), |url, byte| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => {

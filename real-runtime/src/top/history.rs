@@ -1,16 +1,16 @@
-//! Rates: how fast what a node only counts grows, over the last few seconds.
+//! Derives rates from the nodes' cumulative counters, over a sliding window of a few seconds.
 
 use super::report::{Client, Clients, Cluster, Histogram, Report};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The time that rates are taken over, in milliseconds.
+/// The length of the sliding window, in milliseconds.
 const WINDOW_MS: u64 = 5_000;
 
-/// What was answered in the last few seconds, oldest first. The newest answer is always kept.
+/// The timestamped samples of the last few seconds, oldest first. The newest sample is always kept.
 #[derive(Clone, Debug)]
 pub(super) struct History<T>(VecDeque<(u64, T)>);
 
-/// Messages that were counted for a client.
+/// The message counters of a client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Messages {
     received: u64,
@@ -20,7 +20,7 @@ pub(super) struct Messages {
 /// A client's connection: node, identifier, address.
 type Connection = (u32, String, String);
 
-/// How long an acknowledgement took, for 99 of 100 messages.
+/// The 99th percentile of the acknowledgement latency, as a histogram bucket bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Latency {
     AtMostUs(u64),
@@ -34,7 +34,7 @@ impl<T> Default for History<T> {
 }
 
 impl<T> History<T> {
-    /// Adds what came at `now_ms`, and forgets what is older than is needed for rates.
+    /// Adds a sample taken at `now_ms`, and drops samples that the window no longer needs.
     pub(super) fn add(&mut self, now_ms: u64, answer: T) {
         self.0.push_back((now_ms, answer));
         while self.0.get(1).is_some_and(|(at, _)| at + WINDOW_MS <= now_ms) {
@@ -48,14 +48,14 @@ impl<T> History<T> {
 }
 
 impl History<Cluster> {
-    /// How much `count` of `node` grew each second. `None` if that is not known yet.
+    /// The per-second rate of the counter `count` of `node`. `None` until there are two samples.
     pub(super) fn rate(&self, node: u32, count: impl Fn(&Report) -> u64) -> Option<f64> {
         let (old, new) = self.span(node)?;
         let seconds = (new.time_ms - old.time_ms) as f64 / 1_000.0;
         Some(count(new).saturating_sub(count(old)) as f64 / seconds)
     }
 
-    /// The latency of acknowledgements in the whole cluster. `None` if there were none.
+    /// The cluster-wide p99 acknowledgement latency. `None` if the window has no acknowledgements.
     pub(super) fn acknowledged(&self) -> Option<Latency> {
         let mut bounds: &[u64] = &[];
         let mut counts = Vec::new();
@@ -66,7 +66,7 @@ impl History<Cluster> {
                 bounds = &new.bounds_us;
                 counts = vec![0; new.counts.len()];
             }
-            // A node of another version may have other bounds.
+            // A node of another version may use different histogram buckets.
             if new.bounds_us == bounds && old.bounds_us == bounds && new.counts.len() == counts.len() {
                 let grown = new.counts.iter().zip(&old.counts).map(|(new, old)| new.saturating_sub(*old));
                 counts.iter_mut().zip(grown).for_each(|(count, grown)| *count += grown);
@@ -75,7 +75,7 @@ impl History<Cluster> {
         percentile(&Histogram { bounds_us: bounds.to_vec(), counts })
     }
 
-    /// The oldest and the newest report of one run of `node`.
+    /// The oldest and the newest report of `node` since its last restart.
     fn span(&self, node: u32) -> Option<(&Report, &Report)> {
         let new = report(self.newest()?, node)?;
         self.0
@@ -87,13 +87,13 @@ impl History<Cluster> {
 }
 
 impl History<BTreeMap<Connection, Messages>> {
-    /// Adds what was counted for `clients`.
+    /// Adds a sample of the message counters of `clients`.
     pub(super) fn add_clients(&mut self, now_ms: u64, clients: &Clients) {
         let counts = clients.clients.iter().map(|client| (connection(client), messages(client)));
         self.add(now_ms, counts.collect());
     }
 
-    /// Messages from and to `client` in a second. `None` if that is not known yet.
+    /// Messages per second received from and sent to `client`. `None` until there are two samples.
     pub(super) fn rates(&self, client: &Client) -> Option<(f64, f64)> {
         let (now, _) = self.0.back()?;
         let connection = connection(client);

@@ -1,7 +1,7 @@
-//! `quorate top`: shows what a cluster does, while it does it.
+//! `quorate top`: a live terminal view of a cluster.
 //!
-//! One thread [asks](ask) a node each second, another waits for signals. What they bring and the
-//! keys of the user change the [state], and [screen] draws it.
+//! One thread [polls](ask) a node every second, and another waits for signals. Their messages and
+//! the user's key presses update the [state], which [screen] renders.
 
 mod ask;
 mod history;
@@ -30,29 +30,30 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 
-/// How long a key is waited for before answers are looked at.
+/// How long to wait for a key press before checking for responses.
 const KEY_WAIT: Duration = Duration::from_millis(100);
 
-/// What the other threads bring.
+/// A message from a background thread to the UI thread.
 #[derive(Debug)]
 enum News {
     Answer(Box<Answer>),
-    /// A signal wants the program to end.
+    /// A termination signal arrived.
     Stop,
 }
 
-/// Shows what the cluster of `client` does: on the terminal until the user has seen enough, or once
-/// as text.
+/// Shows the cluster that `client` connects to: interactively until the user quits, or once as
+/// plain text if `is_once` is set or stdout is not a terminal.
 ///
 /// # Errors
-/// If the terminal cannot be used. As text also if the node does not answer.
+/// If the terminal cannot be used. In text mode, also if the node does not respond.
 pub(crate) fn run(client: Client, is_once: bool) -> Result<(), Failure> {
     if is_once || !io::stdout().is_terminal() {
         return print(&client);
     }
     let state = State::new(client.address());
     let (news, comes) = channel();
-    // Signals are caught before the terminal is changed, because they must not leave it so.
+    // Install signal handlers before entering raw mode, so that a signal cannot leave the terminal
+    // in that mode.
     let (signals, runtime) = (runtime()?, runtime()?);
     let mut stop = {
         let _inside = signals.enter();
@@ -61,7 +62,7 @@ pub(crate) fn run(client: Client, is_once: bool) -> Result<(), Failure> {
     let stopped = news.clone();
     thread::spawn(move || {
         signals.block_on(poll_fn(|context| stop.poll_next(context)));
-        // If nobody listens any more, the program ends anyway.
+        // If the receiver is gone, the program is already exiting.
         let _ = stopped.send(News::Stop);
     });
     let (ask, questions) = channel();
@@ -71,7 +72,7 @@ pub(crate) fn run(client: Client, is_once: bool) -> Result<(), Failure> {
             news.send(News::Answer(Box::new(answer))).is_ok()
         });
     });
-    // It sets the terminal back if the program panics.
+    // `try_init` installs a panic hook that restores the terminal.
     let shown = ratatui::try_init().and_then(|mut terminal| show(&mut terminal, state, &comes, &ask));
     ratatui::restore();
     shown
@@ -111,7 +112,7 @@ fn show(
     }
 }
 
-/// Prints everything once, as text. Asks twice, because rates need two answers.
+/// Prints the status once, as plain text. Polls twice, because rates need two samples.
 fn print(client: &Client) -> Result<(), Failure> {
     let runtime = runtime()?;
     let mut state = State::new(client.address());
@@ -124,7 +125,7 @@ fn print(client: &Client) -> Result<(), Failure> {
         state.take(Answer { at_ms, said: Ok(said) });
     }
     match writeln!(io::stdout(), "{}", text::text(&state)) {
-        // Who reads it, such as `head`, has seen enough.
+        // The reader, such as `head`, closed the pipe early. That is not an error.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written.map_err(|error| Failure::run(format!("cannot write to standard output: {error}"))),
     }

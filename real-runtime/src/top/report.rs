@@ -1,15 +1,15 @@
-//! What a node answers: the parts that are shown. A node of another version may leave out any
-//! field, or add some.
+//! The parts of the API responses that `quorate top` displays. A node of another version may omit
+//! any field or add new ones.
 
 use broker_core::view::health::{GroupState, Problem, Tolerance};
 use serde::Deserialize;
 
-/// `/api/cluster`.
+/// The response of `/api/cluster`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Cluster {
     pub(super) time_ms: u64,
-    /// `None` for a node that stands alone.
+    /// The cluster name. `None` for a standalone node.
     pub(super) cluster: Option<String>,
     pub(super) nodes: Vec<Node>,
     pub(super) shards: Vec<Shard>,
@@ -19,7 +19,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Whether the architecture has quorums. Older versions only name the architecture.
+    /// Whether the architecture has quorums. For older versions this is derived from its name.
     pub(super) fn has_quorums(&self) -> bool {
         let by_name =
             || self.architecture.as_deref().is_none_or(|name| matches!(name, "ownership" | "single-log"));
@@ -27,7 +27,7 @@ impl Cluster {
     }
 }
 
-/// The judgements of the health model that concern the whole cluster.
+/// The cluster-wide health summary.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct HealthSummary {
@@ -43,23 +43,23 @@ pub(super) struct Node {
     pub(super) node: u32,
     /// `up` or `down`.
     pub(super) state: String,
-    /// Whether it has a problem that keeps it from serving.
+    /// Whether the node has a problem that keeps it from serving.
     pub(super) is_broken: bool,
     /// `serves`, `drained` or `leaving`.
     pub(super) standing: String,
-    /// How long it has been away, if anybody knows.
+    /// Seconds since the node became unreachable, if known.
     pub(super) silent_s: Option<u64>,
     pub(super) report: Option<Report>,
 }
 
 impl Node {
-    /// Whether it is reachable and has no problem.
+    /// Whether the node is reachable and has no problem.
     pub(super) fn is_working(&self) -> bool {
         self.state == "up" && !self.is_broken
     }
 }
 
-/// What a node counts.
+/// The statistics that a node reports.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Report {
@@ -84,7 +84,7 @@ pub(super) struct Counters {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Latency {
-    /// From the arrival of a message until its acknowledgement.
+    /// The time from the arrival of a message to its acknowledgement.
     pub(super) acknowledged: Histogram,
 }
 
@@ -92,7 +92,7 @@ pub(super) struct Latency {
 #[serde(default)]
 pub(super) struct Histogram {
     pub(super) bounds_us: Vec<u64>,
-    /// One more than there are bounds: the last one counts what took longer.
+    /// The count per bucket. The last entry counts the values above the highest bound.
     pub(super) counts: Vec<u64>,
 }
 
@@ -106,17 +106,17 @@ pub(super) struct Shard {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Alert {
-    /// Its name.
+    /// The name of the alert.
     pub(super) alert: String,
     pub(super) text: String,
     pub(super) since_ms: u64,
 }
 
-/// `/api/clients`.
+/// The response of `/api/clients`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Clients {
-    /// How many match the search, also those that are not listed.
+    /// The number of clients that match the search, including those beyond the row limit.
     pub(super) total: u64,
     pub(super) clients: Vec<Client>,
 }
@@ -134,29 +134,30 @@ pub(super) struct Client {
     pub(super) bytes_waiting: u64,
 }
 
-/// `/api/sessions`.
+/// The response of `/api/sessions`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Sessions {
-    /// How many match the search, also those that are not listed.
+    /// The number of sessions that match the search, including those beyond the row limit.
     pub(super) total: u64,
     pub(super) sessions: Vec<Session>,
-    /// False if some shards did not answer, so that totals and queues are lower bounds.
+    /// False if some shards did not respond. Totals and queue lengths are then lower bounds.
     pub(super) is_complete: Option<bool>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Session {
-    /// `None`, like the subscriptions, if the leader of its shard does not answer.
+    /// The session's home shard. `None`, as is `subscriptions`, if that shard's leader did not
+    /// respond.
     pub(super) shard: Option<u32>,
     pub(super) client: String,
     pub(super) user: Option<String>,
-    /// The node that the client is connected to; `None` if it is away.
+    /// The node that the client is connected to; `None` if the client is offline.
     pub(super) connected_to: Option<u32>,
     pub(super) messages: u64,
     pub(super) bytes: u64,
     pub(super) subscriptions: Option<u64>,
-    /// How long the session outlasts its connection; `None` is for ever.
+    /// Seconds until the session expires. `None` if it never expires or its client is connected.
     pub(super) expires_in_s: Option<u64>,
 }

@@ -1,15 +1,15 @@
-//! Draws the state on a terminal. Nothing else has an influence on what is drawn.
+//! Renders the state to a terminal. The output depends only on the state and the theme.
 //!
 //! ```text
-//! lab: 2 of 3 nodes up, 16 shards, all with a quorum       how the cluster is
-//! 3,012 clients, messages in 1,204/s out ...               what it does
-//!                                                          why nothing new is shown, if so
+//! lab: 2 of 3 nodes up, 16 shards, all with a quorum       cluster status
+//! 3,012 clients, messages in 1,204/s out ...               load
+//!                                                          polling error, or fault tolerance
 //! node  state  clients ...                                 the nodes
 //! ! for 42 s: node 2 cannot be reached                     alerts, if there are any
 //!
 //! clients: 3,012, sorted by in/s                           clients or sessions
 //! client  user ...
-//! q quit  / search ...                                     keys, or what is typed
+//! q quit  / search ...                                     key help, or search input
 //! ```
 
 use super::report::Node;
@@ -24,20 +24,20 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Text};
 use ratatui::widgets::{Cell, Row, Table};
 
-/// Characters between two columns.
+/// The spacing between columns, in characters.
 const BETWEEN: u16 = 2;
-/// The most alerts that are shown.
+/// Maximum number of alert lines.
 const ALERTS_MAX: usize = 4;
 
-/// How things are told apart.
+/// The colour scheme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Theme {
     Colored,
-    /// Without colours, as NO_COLOR asks.
+    /// No colours, as requested by `NO_COLOR`.
     Plain,
 }
 
-/// Draws `state` on all of `frame`.
+/// Renders `state` to the whole `frame`.
 pub(super) fn draw(frame: &mut Frame<'_>, state: &State, theme: Theme) {
     let [standing, load, trouble, rest, keys] = Layout::vertical([
         Constraint::Length(1),
@@ -51,7 +51,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &State, theme: Theme) {
     let asking = || format!("asking {}", plain(&state.address));
     frame.render_widget(Line::styled(summary::standing(state).unwrap_or_else(asking), style), standing);
     frame.render_widget(Line::raw(summary::load(state).unwrap_or_default()), load);
-    // An old tolerance would mislead, so the reason for old data takes its line.
+    // A stale fault tolerance would mislead, so a polling error replaces that line.
     let tolerance = || Line::raw(summary::tolerance(state).unwrap_or_default());
     frame.render_widget(
         summary::trouble(state).map_or_else(tolerance, |why| Line::styled(why, theme.bad())),
@@ -67,7 +67,7 @@ fn draw_tables(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
     let alerts = alert_lines(state).into_iter().map(|alert| cut(&alert, usize::from(area.width)));
     let alerts: Vec<String> = alerts.collect();
     let alerts_height = u16::try_from(alerts.len()).unwrap_or(u16::MAX);
-    // The list has the other half.
+    // The node table gets at most half of the height, and the list gets the rest.
     let room = (area.height.saturating_sub(alerts_height) / 2).max(3);
     let nodes = node_rows(state, theme, usize::from(room) - 1);
     let nodes_height = u16::try_from(nodes.len() + 1).unwrap_or(u16::MAX);
@@ -85,7 +85,7 @@ fn draw_tables(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
     draw_list(frame, for_list, state, theme);
 }
 
-/// A row for each node. If there is no room for all, those that are down come first.
+/// One row per node, at most `room` rows. If not all fit, nodes that are down or broken come first.
 fn node_rows(state: &State, theme: Theme, room: usize) -> Vec<(Style, Vec<Value>)> {
     let mut nodes: Vec<_> = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes).collect();
     let mut more = None;
@@ -112,7 +112,7 @@ fn alert_lines(state: &State) -> Vec<String> {
     alerts
 }
 
-/// What is listed, how much of it, and in which order.
+/// The title of the list: its kind, row count, search string and sort order.
 pub(super) fn list_title(state: &State) -> String {
     let (name, sorting) = (state.view.name(), state.sorting());
     let total = Value::Count(state.total);
@@ -138,7 +138,7 @@ fn draw_list(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
     draw_table(frame, area, state.view.columns(), rows, Some(state.sorting().column), theme);
 }
 
-/// Draws rows, each with its style, below the titles of their columns.
+/// Renders a table with a header row. Each row has its own style.
 fn draw_table(
     frame: &mut Frame<'_>,
     area: Rect,
@@ -174,7 +174,7 @@ fn draw_table(
     frame.render_widget(Table::new(rows, widths.iter().copied()).header(head).column_spacing(BETWEEN), area);
 }
 
-/// The first columns, as many as `width` has room for.
+/// The leading columns that fit in `width`, and at least one.
 fn fitting(columns: &'static [Column], width: u16) -> &'static [Column] {
     let ends = columns.iter().scan(0, |end, column| {
         *end += column.width + BETWEEN;
@@ -183,7 +183,7 @@ fn fitting(columns: &'static [Column], width: u16) -> &'static [Column] {
     &columns[..ends.take_while(|end| *end <= width + BETWEEN).count().max(1)]
 }
 
-/// `text` in `width` columns of the terminal. What is left out is marked.
+/// Truncates `text` to `width` terminal columns, marking the cut with an ellipsis.
 fn cut(text: &str, width: usize) -> String {
     if Line::raw(text).width() <= width {
         return text.to_owned();
@@ -211,7 +211,7 @@ fn keys_line(state: &State) -> String {
 }
 
 impl Theme {
-    /// What is wrong.
+    /// The style for errors and alerts.
     fn bad(self) -> Style {
         match self {
             Theme::Colored => Style::new().fg(Color::Red).add_modifier(Modifier::BOLD),
@@ -223,7 +223,7 @@ impl Theme {
         Style::new().add_modifier(Modifier::BOLD)
     }
 
-    /// The heads of tables, and the keys.
+    /// The style for table headers and the key help.
     fn title(self) -> Style {
         Style::new().add_modifier(Modifier::REVERSED)
     }

@@ -1,5 +1,5 @@
-//! What `quorate top` knows, and what its user wants to see. Answers and keys change it; the screen
-//! shows it.
+//! The UI state of `quorate top`: the polled data and the user's view settings. Responses and key
+//! presses update it, and the screen renders it.
 
 use super::history::{History, Messages};
 use super::report::{Clients, Cluster, Sessions};
@@ -8,38 +8,38 @@ use super::value::Value;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::BTreeMap;
 
-/// The longest text to search for, in characters.
+/// Maximum length of the search string, in characters.
 const SEARCH_MAX: usize = 60;
-/// How many rows a key for pages moves by.
+/// The number of rows that Page Up and Page Down scroll by.
 const PAGE: usize = 10;
 
-/// Everything that the screen shows.
+/// All data that the screen displays.
 #[derive(Debug)]
 pub(super) struct State {
-    /// The node that is asked.
+    /// The address of the polled node.
     pub(super) address: String,
     pub(super) history: History<Cluster>,
     clients: History<BTreeMap<(u32, String, String), Messages>>,
-    /// Why the last question was not answered.
+    /// The error of the last poll, if it failed.
     pub(super) trouble: Option<String>,
-    /// When the newest answer came, and the time now, in milliseconds since the start.
+    /// When the latest response arrived. Like `now_ms`, in milliseconds since the program started.
     pub(super) answered_ms: u64,
     pub(super) now_ms: u64,
     pub(super) view: View,
     sortings: [Sorting; 2],
     pub(super) search: String,
     pub(super) is_typing: bool,
-    /// How many rows are above the first that is shown.
+    /// The scroll offset, in rows.
     pub(super) skipped: usize,
-    /// How many rows there are, with those that the node has left out.
+    /// The number of matching rows, including those beyond the row limit.
     pub(super) total: u64,
-    /// False if some shards did not answer, so that the total is a lower bound.
+    /// False if some shards did not respond. `total` is then a lower bound.
     pub(super) is_complete: bool,
-    /// Clients or sessions, sorted.
+    /// The sorted rows of the client or session list.
     pub(super) rows: Vec<Vec<Value>>,
 }
 
-/// What is listed below the nodes.
+/// The list that is shown below the node table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum View {
     #[default]
@@ -47,42 +47,42 @@ pub(super) enum View {
     Sessions,
 }
 
-/// How a list is sorted.
+/// The sort order of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sorting {
     pub(super) column: usize,
     pub(super) is_reversed: bool,
 }
 
-/// What is to be asked.
+/// The parameters of the list request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Question {
     pub(super) view: View,
     pub(super) search: String,
-    /// The field whose largest values matter most. `None` leaves the order to the node.
+    /// The field that the node sorts by before it truncates the list. `None` for the default order.
     pub(super) field: Option<&'static str>,
 }
 
-/// What a node said, and when, in milliseconds since the start.
+/// The result of a poll, and its time in milliseconds since the program started.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) at_ms: u64,
-    /// Or why there is none.
+    /// The responses, or an error message.
     pub(super) said: Result<(Cluster, List), String>,
 }
 
-/// The answer to a [`Question`].
+/// The list returned for a [`Question`].
 #[derive(Debug)]
 pub(super) enum List {
     Clients(Clients),
     Sessions(Sessions),
 }
 
-/// What follows from a key.
+/// The action to take after a key press.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Show,
-    /// Something else has to be asked.
+    /// The query has changed, so poll again.
     Ask,
     Quit,
 }
@@ -134,7 +134,7 @@ impl State {
         Question { view: self.view, search: self.search.clone(), field }
     }
 
-    /// Takes in an answer. A node that does not answer leaves on the screen what it said last.
+    /// Applies the result of a poll. After an error, the previous data stays on the screen.
     pub(super) fn take(&mut self, answer: Answer) {
         let (cluster, list) = match answer.said {
             Ok(said) => said,
@@ -157,13 +157,13 @@ impl State {
                 (self.total, self.is_complete) = (list.total, list.is_complete.unwrap_or(true));
                 self.rows = list.sessions.iter().map(table::session).collect();
             }
-            // The user has changed the view since the question.
+            // The user switched views while the request was in flight.
             (View::Clients | View::Sessions, _) => return,
         }
         self.sort();
     }
 
-    /// Does what the user wants with `key`.
+    /// Handles a key press.
     pub(super) fn press(&mut self, key: KeyEvent) -> Next {
         let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
@@ -224,7 +224,7 @@ impl State {
         Next::Show
     }
 
-    /// Sorts by the column that is `further` to the right, round and round.
+    /// Moves the sort column `further` columns to the right, wrapping around.
     fn sort_by(&mut self, further: usize) {
         let column = (self.sorting().column + further) % self.view.columns().len();
         self.sortings[self.view as usize] = Sorting { column, is_reversed: false };

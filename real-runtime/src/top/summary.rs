@@ -1,4 +1,4 @@
-//! The lines above the tables: how the whole cluster is.
+//! The summary lines that describe the whole cluster.
 
 use super::history::Latency;
 use super::report::{Cluster, Node, Report};
@@ -7,7 +7,7 @@ use super::value::Value;
 use crate::plain_text::plain;
 use broker_core::view::health::GroupState;
 
-/// Who is there, and which shards cannot be used.
+/// The status line: how many nodes are up, and how many shards are unavailable.
 pub(super) fn standing(state: &State) -> Option<String> {
     let cluster = state.history.newest()?;
     let up = cluster.nodes.iter().filter(|node| node.is_working()).count();
@@ -39,7 +39,7 @@ pub(super) fn tolerance(state: &State) -> Option<String> {
     state.history.newest()?.health.tolerated_failures.as_ref().map(ToString::to_string)
 }
 
-/// Whether nodes, links or shards are missing.
+/// Whether any node, link or shard is unavailable.
 pub(super) fn is_degraded(state: &State) -> bool {
     state.history.newest().is_some_and(|cluster| {
         !cluster.nodes.iter().all(Node::is_working)
@@ -48,7 +48,7 @@ pub(super) fn is_degraded(state: &State) -> bool {
     })
 }
 
-/// What the cluster does.
+/// The load line: client count, message rates and p99 acknowledgement latency.
 pub(super) fn load(state: &State) -> Option<String> {
     let nodes = &state.history.newest()?.nodes;
     let clients = nodes.iter().filter_map(|node| node.report.as_ref()).map(|report| report.connections).sum();
@@ -79,7 +79,7 @@ pub(super) fn alerts(state: &State) -> Vec<String> {
         .missing_links
         .iter()
         .map(|(one, other)| format!("! nodes {one} and {other} have no link"));
-    // The alert about a problem repeats its text.
+    // Skip `node_problem` alerts, which duplicate the problems listed first.
     let mut alerts: Vec<_> = cluster.alerts.iter().filter(|alert| alert.alert != "node_problem").collect();
     alerts.sort_by_key(|alert| std::cmp::Reverse(alert.since_ms));
     let alerts = alerts.iter().map(|alert| {
@@ -89,7 +89,7 @@ pub(super) fn alerts(state: &State) -> Vec<String> {
     problems.chain(links).chain(alerts).collect()
 }
 
-/// Why nothing new is shown. `None` if the node answers.
+/// The polling error and the age of the displayed data. `None` if the last poll succeeded.
 pub(super) fn trouble(state: &State) -> Option<String> {
     let why = plain(state.trouble.as_deref()?);
     Some(match state.history.newest() {

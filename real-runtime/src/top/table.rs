@@ -4,16 +4,16 @@ use super::report::{Client, Node, Report, Session};
 use super::state::State;
 use super::value::Value;
 
-/// The title of a column, and the room that it takes.
+/// The title and layout of a column.
 #[derive(Debug)]
 pub(super) struct Column {
     pub(super) title: &'static str,
-    /// In characters.
+    /// The width in characters; a minimum if `grows` is set.
     pub(super) width: u16,
-    /// Whether it gets a part of the room that is left.
+    /// Whether the column gets a share of the spare width.
     pub(super) grows: bool,
     pub(super) is_text: bool,
-    /// By which field the node sorts before it leaves out what is too much.
+    /// The API field that the node sorts by before it truncates the list.
     pub(super) field: Option<&'static str>,
 }
 
@@ -21,7 +21,7 @@ const fn text(title: &'static str, width: u16) -> Column {
     Column { title, width, grows: false, is_text: true, field: None }
 }
 
-/// A text that clients choose.
+/// A growing column, for client-supplied text.
 const fn name(title: &'static str, width: u16) -> Column {
     Column { title, width, grows: true, is_text: true, field: None }
 }
@@ -71,14 +71,14 @@ pub(super) const SESSIONS: [Column; 8] = [
     number("shard", 5),
 ];
 
-/// What is known of a node.
+/// The table row of a node.
 pub(super) fn node(state: &State, node: &Node) -> Vec<Value> {
     let rate = |count: fn(&Report) -> u64| {
         state.history.rate(node.node, count).map_or(Value::Nothing, Value::PerSecond)
     };
     let report = node.report.as_ref();
     let known = |value: fn(&Report) -> Value| report.map_or(Value::Nothing, value);
-    // A thousand milliseconds in a second are a whole core.
+    // 1,000 ms of CPU time per second is 100% of one core.
     let cpu = state.history.rate(node.node, |report| report.cpu_ms);
     vec![
         Value::Count(u64::from(node.node)),
@@ -93,7 +93,7 @@ pub(super) fn node(state: &State, node: &Node) -> Vec<Value> {
     ]
 }
 
-/// The state of a node in a word, and for how long it has been away.
+/// The state of a node in one word, followed by its downtime if it is down.
 fn standing(node: &Node) -> String {
     match (&*node.state, &*node.standing) {
         _ if node.is_broken => "broken".to_owned(),
@@ -106,7 +106,7 @@ fn standing(node: &Node) -> String {
     }
 }
 
-/// What is known of a client, with its messages in and out in a second.
+/// The table row of a client. `rates` holds its incoming and outgoing messages per second.
 pub(super) fn client(client: &Client, rates: Option<(f64, f64)>) -> Vec<Value> {
     let rate = |rate: Option<f64>| rate.map_or(Value::Nothing, Value::PerSecond);
     vec![
@@ -127,7 +127,7 @@ fn host(address: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-/// What is known of a session.
+/// The table row of a session.
 pub(super) fn session(session: &Session) -> Vec<Value> {
     vec![
         Value::text(&session.client),

@@ -7,11 +7,11 @@ use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use serde_json::Value;
 
-/// What a node answered at two moments. One node is down, one shard has no quorum, and some clients
-/// have names that are made to disturb a terminal.
+/// API responses at two points in time. One node is down, one shard has no quorum, and some client
+/// identifiers contain characters that could corrupt a terminal.
 const SCENE: &str = include_str!("tests/scene.json");
 
-/// A state after the whole scene and `keys`, where the node answers again after the last key.
+/// The state after pressing `keys` and then applying all responses in `SCENE`.
 fn after(keys: &[KeyCode]) -> State {
     let mut state = State::new("127.0.0.1:9883".to_owned());
     for key in keys {
@@ -31,7 +31,7 @@ fn after(keys: &[KeyCode]) -> State {
     state
 }
 
-/// What stands on a terminal of this size.
+/// Renders `state` to a terminal of the given size and returns its contents.
 fn screen(state: &State, width: u16, height: u16) -> String {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("it is in memory");
     terminal.draw(|frame| draw(frame, state, Theme::Colored)).expect("it is in memory");
@@ -80,7 +80,7 @@ fn what_a_node_does_not_know_is_no_error() {
     );
 }
 
-/// The text for one answer, with the list of sessions.
+/// The plain-text output for a single response, in the sessions view.
 fn text_of(cluster: &str, sessions: &str) -> String {
     let mut state = State::new("127.0.0.1:9883".to_owned());
     state.press(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));

@@ -1,4 +1,4 @@
-//! The same as the screen shows, as plain text for scripts and files.
+//! Renders the contents of the screen as plain text, for scripts and files.
 
 use super::screen::list_title;
 use super::state::State;
@@ -7,7 +7,7 @@ use super::table::{self, Column};
 use super::value::Value;
 use ratatui::text::Span;
 
-/// Everything that is known, with all rows. Columns are as wide as what is in them.
+/// Renders the whole state with all rows. Each column is as wide as its contents.
 pub(super) fn text(state: &State) -> String {
     let nodes = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes);
     let nodes: Vec<_> = nodes.map(|node| table::node(state, node)).collect();
@@ -39,7 +39,7 @@ fn columns_of(columns: &[Column], rows: &[Vec<Value>]) -> String {
     lines.iter().map(padded).collect::<Vec<_>>().join("\n")
 }
 
-/// How many columns of a terminal `text` takes.
+/// The display width of `text`, in terminal columns.
 fn width(text: &str) -> usize {
     Span::raw(text).width()
 }

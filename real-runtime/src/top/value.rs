@@ -1,18 +1,18 @@
-//! The values in tables: how they are written, and how they are sorted.
+//! Formatting and ordering of table cells.
 
 use crate::plain_text::plain;
 use std::cmp::Ordering;
 use std::fmt;
 
-/// The longest text that is shown, in characters. Clients choose it.
+/// Maximum length of a text cell, in characters. Clients control this text.
 const TEXT_MAX: usize = 200;
 
-/// One value of a table.
+/// The value of a table cell.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Value {
-    /// Not known, or there is none.
+    /// Unknown or absent.
     Nothing,
-    /// Text without anything that could disturb a terminal.
+    /// Text in which control characters are escaped.
     Text(String),
     Count(u64),
     PerSecond(f64),
@@ -22,7 +22,7 @@ pub(super) enum Value {
 }
 
 impl Value {
-    /// `text` that others chose.
+    /// Truncates and escapes untrusted `text`.
     pub(super) fn text(text: &str) -> Self {
         let end = text.char_indices().nth(TEXT_MAX).map_or(text.len(), |(end, _)| end);
         match &text[..end] {
@@ -31,8 +31,7 @@ impl Value {
         }
     }
 
-    /// The order of tables: texts by the alphabet, numbers from the largest, and last what is not
-    /// known.
+    /// The default sort order: text ascending, numbers descending, unknown values last.
     pub(super) fn order(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Value::Text(one), Value::Text(other)) => one.cmp(other),
@@ -43,7 +42,7 @@ impl Value {
     fn number(&self) -> f64 {
         match self {
             Value::Nothing => f64::NEG_INFINITY,
-            // A column has either texts or numbers.
+            // A column never mixes text and numbers, so text is only compared with `Nothing` here.
             Value::Text(_) => 0.0,
             Value::Count(number) | Value::Bytes(number) | Value::Seconds(number) => *number as f64,
             Value::PerSecond(number) | Value::Percent(number) => *number,
@@ -72,7 +71,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// `1234567` as `1,234,567`.
+/// Formats `1234567` as `1,234,567`.
 fn thousands(number: u64) -> String {
     let digits = number.to_string();
     let groups: Vec<&str> = digits
@@ -84,7 +83,7 @@ fn thousands(number: u64) -> String {
     groups.join(",")
 }
 
-/// Bytes with two or three digits and a unit.
+/// Formats a byte count with two or three significant digits and a decimal unit.
 fn scaled(bytes: u64) -> String {
     let mut scaled = bytes as f64;
     let mut units = ["B", "kB", "MB", "GB", "TB", "PB"].into_iter();
@@ -99,7 +98,7 @@ fn scaled(bytes: u64) -> String {
     }
 }
 
-/// Seconds in the largest unit of which there is more than one.
+/// Formats a duration in the largest unit in which its value is at least 2.
 fn duration(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),

@@ -1,5 +1,5 @@
-//! Certificates that must not log in: expired, revoked, without their authority, or with an ambiguous
-//! name.
+//! Tests that certificates are rejected if they are expired or revoked, their CA was removed, or
+//! their name is ambiguous.
 
 use super::support::{Client, Running, quorate, run};
 use super::{Stream, certify, client_config, encrypt, encrypt_with, lab, serve};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 
-/// CONNECT of MQTT 5.0 for the client `c`, with a retained will on the topic `will`.
+/// An MQTT 5.0 CONNECT for the client `c`, with a retained will on the topic `will`.
 const CONNECT: &[u8] = b"\x10\x18\0\x04MQTT\x05\x26\0\x3c\0\0\x01c\0\0\x04will\0\x01x";
 
 /// Whether the broker accepts a CONNECT on `stream`.
@@ -49,7 +49,8 @@ fn issuer(folder: &Path, name: &str) -> Issuer<'static, KeyPair> {
     Issuer::from_ca_cert_pem(&read(folder, &format!("{name}.crt")), key).expect("an authority")
 }
 
-/// Has the authority `ca` issue `NAME.crt` with `serial` and the changes of `adjust`.
+/// Issues `NAME.crt` from the CA `ca`, with the serial number `serial`. `adjust` can change its
+/// parameters.
 fn issue(folder: &Path, ca: &str, name: &str, serial: u64, adjust: impl FnOnce(&mut CertificateParams)) {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -60,7 +61,7 @@ fn issue(folder: &Path, ca: &str, name: &str, serial: u64, adjust: impl FnOnce(&
     write(folder, &format!("{name}.key"), key.serialize_pem());
 }
 
-/// A CRL that is past its next update.
+/// A CRL that revokes `serial` and whose `nextUpdate` is in the past.
 fn crl(issuer: &Issuer<'_, KeyPair>, serial: u64) -> rcgen::CertificateRevocationList {
     let this_update = date_time_ymd(2020, 1, 1);
     let entry = RevokedCertParams {
@@ -87,7 +88,7 @@ fn an_expired_certificate_cannot_resume_its_session() {
     let mut broker = Running::start(&mut serve(folder));
     let address = broker.address_of("mqtts");
     let now = || SystemTime::UNIX_EPOCH.elapsed().expect("after 1970");
-    // On a slow machine the first certificates may expire before they are used.
+    // Retry with longer lifetimes: on a slow host, a certificate may expire before it is used.
     let resumed = [2, 6, 20].into_iter().find_map(|seconds| {
         let end = Duration::from_secs(now().as_secs() + seconds);
         issue(folder, "ca", "brief", 1, |params| params.not_after = date_time_ymd(1970, 1, 1) + end);
@@ -113,7 +114,7 @@ fn an_expired_certificate_cannot_resume_its_session() {
 fn a_reload_disconnects_revoked_clients_in_every_state() {
     let folder = lab("[websocket]\nlisten_tls = [\"127.0.0.1:0\"]");
     let folder = folder.path();
-    // The thief has the certificate from before a renewal.
+    // The stolen certificate predates a renewal.
     let stolen = config_of(folder, "lamp");
     certify(folder, &["lamp", "kept"]);
     let mut broker = Running::start(&mut serve(folder));
@@ -143,7 +144,7 @@ fn a_reload_disconnects_revoked_clients_in_every_state() {
         assert!(!logs_in(&mut encrypt_with(config, address)));
     }
     broker.log_line("its certificate is not accepted: it is revoked");
-    // A retained will would arrive before the answer to the ping.
+    // Check that the revoked client's will was not published: it would arrive before the PINGRESP.
     kept.subscribe("will");
     kept.ping();
 }

@@ -1,4 +1,4 @@
-//! The `quorate` binary as a child process, and just enough of MQTT to talk to it.
+//! Test helpers: runs the `quorate` binary as a child process, and provides a minimal MQTT client.
 #![allow(dead_code, reason = "each test binary uses its own part")]
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -10,24 +10,24 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// More than anything here takes on a slow machine.
+/// A timeout that is long enough for any test step on a slow host.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
-/// A command of the binary.
+/// A `Command` for the `quorate` binary.
 pub(crate) fn quorate() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command.stdin(Stdio::null());
     command
 }
 
-/// `quorate serve` with `data` as its folder and a port of the system's choice.
+/// A `quorate serve` command with the data directory `data` and an ephemeral port.
 pub(crate) fn serve(data: &Path) -> Command {
     let mut command = quorate();
     command.args(["serve", "--listen", "127.0.0.1:0", "--data"]).arg(data);
     command
 }
 
-/// What a command that ended left behind.
+/// The exit status and output of a finished command.
 #[derive(Debug)]
 pub(crate) struct Ended {
     pub(crate) status: ExitStatus,
@@ -36,7 +36,8 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    /// The one sentence with which the command ended. The command must have failed with `status`.
+    /// Asserts that the command failed with `status` and exactly one error message, and returns the
+    /// message.
     pub(crate) fn sentence(&self, status: i32) -> &str {
         assert_eq!(self.status.code(), Some(status), "{self:?}");
         assert_eq!(self.stdout, "", "nothing is announced");
@@ -49,7 +50,7 @@ impl Ended {
     }
 }
 
-/// Runs `command`, which ends by itself.
+/// Runs `command` to completion.
 pub(crate) fn run(command: &mut Command) -> Ended {
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary was built");
     Running::new(child).end()
@@ -71,7 +72,7 @@ impl Running {
         )
     }
 
-    /// Starts `command` and closes its standard error at once, so that nobody reads it.
+    /// Starts `command` and immediately closes the read end of its stderr pipe.
     pub(crate) fn start_unheard(command: &mut Command) -> Self {
         let mut child =
             command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary was built");
@@ -86,12 +87,14 @@ impl Running {
         Running { child, lines, errors, stderr: String::new() }
     }
 
-    /// The address in the next line `listening mqtt ADDR:PORT`.
+    /// Reads the next stdout line, which must be `listening mqtt ADDR:PORT`, and returns the
+    /// address.
     pub(crate) fn address(&mut self) -> SocketAddr {
         self.address_of("mqtt")
     }
 
-    /// The address in the next line `listening PROTOCOL ADDR:PORT`.
+    /// Reads the next stdout line, which must be `listening PROTOCOL ADDR:PORT`, and returns the
+    /// address.
     pub(crate) fn address_of(&mut self, protocol: &str) -> SocketAddr {
         match self.lines.recv_timeout(LONG) {
             Ok(line) => {
@@ -105,7 +108,7 @@ impl Running {
         }
     }
 
-    /// Waits for this line on standard output.
+    /// Waits for a stdout line that equals `text`.
     pub(crate) fn line(&mut self, text: &str) {
         loop {
             match self.lines.recv_timeout(LONG) {
@@ -117,7 +120,7 @@ impl Running {
         }
     }
 
-    /// Waits for a line on standard error that has `text` in it.
+    /// Waits for a stderr line that contains `text`.
     pub(crate) fn log_line(&mut self, text: &str) {
         loop {
             let line =
@@ -152,13 +155,13 @@ impl Running {
         kill_process(id, signal).expect("it is ours");
     }
 
-    /// Kills the process, which has no chance to write anything.
+    /// Kills the process with SIGKILL, so that it cannot flush anything.
     pub(crate) fn kill(mut self) {
         self.child.kill().expect("it is ours");
         self.child.wait().expect("it is ours");
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub(crate) fn end(mut self) -> Ended {
         let begun = Instant::now();
         let status = loop {
@@ -181,17 +184,17 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// The lines of `stream` as they come.
+/// Forwards the lines of `stream` to a channel, from a background thread.
 fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, lines) = channel();
     thread::spawn(move || {
-        // The test may end before the child does.
+        // Stop when the receiver is dropped: the test may end before the child does.
         BufReader::new(stream).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
     lines
@@ -213,7 +216,8 @@ impl Client {
         Self::over(dial(address), id, clean, login)
     }
 
-    /// Whether the broker lets a client in now. It may close the connection without an answer.
+    /// Whether the broker currently accepts a client. It may refuse by closing the connection
+    /// without a CONNACK.
     pub(crate) fn is_let_in(address: SocketAddr, id: &str) -> bool {
         let mut client = Self::ask(dial(address), id, true, None);
         let mut answer = [0; 4];
@@ -222,7 +226,7 @@ impl Client {
 }
 
 impl<S: Read + Write> Client<S> {
-    /// As [`Client::connect`], over a connection that is there.
+    /// Like [`Client::connect`], but over an existing stream.
     pub(crate) fn over(stream: S, id: &str, clean: bool, login: Option<(&str, &str)>) -> (Self, [u8; 2]) {
         let mut client = Self::ask(stream, id, clean, login);
         let (kind, body) = client.packet();
@@ -249,7 +253,7 @@ impl<S: Read + Write> Client<S> {
         assert_eq!(self.try_subscribe(filter), 1, "granted");
     }
 
-    /// Asks for a subscription at QoS 1 and gives the return code of SUBACK.
+    /// Subscribes at QoS 1 and returns the SUBACK return code.
     pub(crate) fn try_subscribe(&mut self, filter: &str) -> u8 {
         let mut body = vec![0, 1];
         body.extend(u16::try_from(filter.len()).expect("short").to_be_bytes());
@@ -267,7 +271,7 @@ impl<S: Read + Write> Client<S> {
         assert_eq!(self.packet(), (0x40, vec![0, 9]), "PUBACK");
     }
 
-    /// Publishes at QoS 1.
+    /// Publishes at QoS 1 without waiting for PUBACK.
     pub(crate) fn publish_only(&mut self, topic: &str, payload: &str, retain: bool) {
         let mut body = u16::try_from(topic.len()).expect("short").to_be_bytes().to_vec();
         body.extend(topic.as_bytes());
@@ -276,24 +280,24 @@ impl<S: Read + Write> Client<S> {
         send(&mut self.stream, 0x32 | u8::from(retain), &body);
     }
 
-    /// Whether the last publish is acknowledged, rather than the connection closed.
+    /// Returns true if the last publish is acknowledged, and false if the connection is closed.
     pub(crate) fn is_acknowledged(&mut self) -> bool {
         self.stream.read_exact(&mut [0; 4]).is_ok()
     }
 
-    /// Waits for the answer to a ping.
+    /// Sends PINGREQ and waits for PINGRESP.
     pub(crate) fn ping(&mut self) {
         send(&mut self.stream, 0xC0, &[]);
         assert_eq!(self.packet(), (0xD0, vec![]), "PINGRESP");
     }
 
-    /// The payload of the next packet, which is a PUBLISH at QoS 1 with this topic.
+    /// Returns the payload of the next packet, which must be a QoS 1 PUBLISH on `topic`.
     pub(crate) fn message(&mut self, topic: &str) -> String {
         let (kind, body) = self.packet();
         payload(kind, &body, topic)
     }
 
-    /// As [`Client::message`]; `None` if the next packet is a PUBACK.
+    /// Like [`Client::message`], but returns `None` if the next packet is a PUBACK.
     pub(crate) fn message_or_ack(&mut self, topic: &str) -> Option<String> {
         let (kind, body) = self.packet();
         (kind != 0x40).then(|| payload(kind, &body, topic))
@@ -305,7 +309,7 @@ impl<S: Read + Write> Client<S> {
         self.stream.read_to_end(&mut rest).expect("an orderly end");
     }
 
-    /// Reads what still arrives until the connection is lost.
+    /// Reads the remaining bytes until the connection is closed or reset.
     pub(crate) fn rest(mut self) -> Vec<u8> {
         let mut rest = Vec::new();
         match self.stream.read_to_end(&mut rest) {
@@ -331,7 +335,7 @@ fn payload(kind: u8, body: &[u8], topic: &str) -> String {
     String::from_utf8(rest[2..].to_vec()).expect("text")
 }
 
-/// A connection to the broker, on which no test waits for ever.
+/// Connects to the broker, with a read timeout so that no test hangs.
 pub(crate) fn dial(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(LONG)).expect("a duration");

@@ -1,4 +1,4 @@
-//! `quorate health`.
+//! Tests `quorate health` against a mock node.
 
 use crate::node::Node;
 use crate::support::{Ended, quorate, run};

@@ -1,4 +1,5 @@
-//! `/ready`, metrics, alerts, `/api`, `quorate members` and `quorate top` agree on real nodes.
+//! Tests that `/ready`, metrics, alerts, `/api`, `quorate members` and `quorate top` agree, on real
+//! nodes.
 
 use crate::support::{Client, LONG, Running, dial, quorate, run};
 use serde_json::{Value, json};
@@ -12,16 +13,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// The configurations and processes of some nodes.
+/// The configurations and processes of the nodes under test.
 struct Nodes {
     running: BTreeMap<usize, Running>,
-    /// The MQTT, member and monitoring addresses of each node, from node 1 on.
+    /// The MQTT, peer and monitoring addresses of each node, starting with node 1.
     addresses: Vec<[SocketAddr; 3]>,
     folder: TempDir,
 }
 
 impl Nodes {
-    /// Starts a cluster of eight shards. With a count of 1, starts a single node.
+    /// Starts a cluster of `count` nodes and eight shards, or a standalone node if `count` is 1.
     fn start(count: usize, options: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let mut nodes = Nodes { running: BTreeMap::new(), addresses: Vec::new(), folder };
@@ -70,7 +71,7 @@ impl Nodes {
         self.folder.path().join(format!("data-{node}"))
     }
 
-    /// The body of an HTTP response.
+    /// Sends a GET request to `node` and returns the response body.
     fn get(&self, node: usize, path: &str) -> String {
         let address = self.addresses[node - 1][2];
         let (mut stream, mut response) = (dial(address), String::new());
@@ -95,7 +96,7 @@ impl Nodes {
     }
 }
 
-/// Polls until the observed value is as wanted.
+/// Polls `observe` until its value satisfies `is_wanted`. Panics on timeout.
 fn eventually<T: Debug>(observe: impl Fn() -> T, is_wanted: impl Fn(&T) -> bool) {
     let end = Instant::now() + LONG;
     loop {

@@ -1,4 +1,4 @@
-//! The commands that ask a node by HTTP, against real nodes and a server that answers as they do.
+//! Tests the commands that query a node over HTTP, against real nodes and a mock server.
 
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,22 +1,22 @@
-//! An HTTP server that answers as a test wants it.
+//! A mock HTTP server with responses defined by the test.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// An answer: status and body.
+/// The status and body of a response.
 pub(crate) type Answer = (u16, String);
 
-/// Listens until the test ends.
+/// A mock of a node's monitoring server. It listens until the test process exits.
 pub(crate) struct Node {
     address: SocketAddr,
-    /// The head of each request.
+    /// The request line and headers of each request received.
     heads: Arc<Mutex<Vec<String>>>,
 }
 
 impl Node {
-    /// `answer` is called with each path, in the order of the requests.
+    /// Starts the server. `answer` maps each request path to its response, in request order.
     pub(crate) fn start(answer: impl Fn(&str) -> Answer + Send + 'static) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
         let address = listener.local_addr().expect("it is bound");
@@ -46,7 +46,7 @@ impl Node {
     }
 }
 
-/// The lines of a request up to the empty one.
+/// Reads the request line and the headers.
 fn head_of(stream: &TcpStream) -> String {
     let lines = BufReader::new(stream).lines().map_while(Result::ok);
     lines.take_while(|line| !line.is_empty()).fold(String::new(), |head, line| head + &line + "\n")

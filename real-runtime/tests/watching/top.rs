@@ -1,4 +1,4 @@
-//! `quorate top`, on the terminal of tmux.
+//! Tests `quorate top` in a tmux terminal.
 
 use crate::node::Node;
 use crate::support::{LONG, quorate, run};
@@ -25,7 +25,7 @@ fn answer(path: &str) -> (u16, String) {
     (200, body.to_owned())
 }
 
-/// A terminal of 80x24 with a shell in it.
+/// An 80x24 tmux terminal that runs a shell.
 struct Terminal(TempDir);
 
 impl Terminal {
@@ -53,7 +53,7 @@ impl Terminal {
         self.tmux(&[&["send-keys"], keys].concat());
     }
 
-    /// Waits until `text` stands on the screen. Returns all of it.
+    /// Waits until `text` appears on the screen, and returns the whole screen.
     fn expect(&self, text: &str) -> String {
         let begun = Instant::now();
         loop {
@@ -92,7 +92,8 @@ fn the_screen_follows_keys_and_is_given_back_however_it_ends() {
     let after = terminal.expect("ended with 0");
     assert!(!after.contains("found") && after.contains(" echo "), "the terminal is as before: {after}");
 
-    // The shell says who it is, and becomes the program.
+    // The shell writes its PID to a file and then execs the program, so that the test can signal
+    // it.
     let file = terminal.0.path().join("pid");
     let told = format!(
         "clear; sh -c 'echo $$ >{}; exec {program} top --url {}'; echo ended with $?; stty -a",

@@ -31,7 +31,7 @@ pub(super) fn select(
     }
 }
 
-/// Whether `host` is this machine, or matches a domain or network in the list `exempt`.
+/// Whether `host` is a loopback host, or matches a domain or network in the list `exempt`.
 fn is_direct(host: &str, exempt: &str) -> bool {
     let (host, exempt) = (host.to_ascii_lowercase(), exempt.to_ascii_lowercase());
     let address = host.parse::<IpAddr>().ok();

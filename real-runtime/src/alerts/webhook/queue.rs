@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The pauses between attempts, in seconds. After the last one the delivery is given up.
+/// The delays between attempts, in seconds. When they are exhausted, the delivery is dropped.
 const PAUSES_S: [u64; 7] = [1, 5, 15, 60, 300, 900, 1_800];
-/// The longest pause that a server can ask for.
+/// Upper bound on the `Retry-After` delay that a server can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1_800);
-/// Deliveries that may wait. Further ones are refused.
+/// Maximum number of queued deliveries. Further deliveries are rejected.
 const WAITING_MAX: usize = 100;
 
-/// One notice on its way to the webhook.
+/// A notification that is queued for the webhook.
 #[derive(Clone, Debug)]
 pub(super) struct Delivery {
     /// The alert and its subject.

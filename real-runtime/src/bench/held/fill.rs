@@ -1,4 +1,4 @@
-//! Clients that leave behind what a broker has to hold.
+//! Clients that fill a broker with retained messages, queued messages and subscriptions.
 
 use super::nodes::Nodes;
 use broker_core::codec::packet::{
@@ -10,20 +10,21 @@ use bytes::Bytes;
 use real_runtime::measure::{BenchClient, Door};
 use std::io;
 
-/// Messages that wait for each client that is away.
+/// The number of queued messages per offline client.
 const QUEUE: usize = 1_000;
-/// Subscriptions of each client that has some with wildcards.
+/// The number of wildcard filters per subscribing client.
 const FILTERS: usize = 500;
-/// Filters in a SUBSCRIBE, and messages that wait for their acknowledgement.
+/// The batch size: filters per SUBSCRIBE, and unacknowledged messages per publisher.
 const AT_ONCE: usize = 100;
 const PAYLOAD_BYTES: usize = 64;
-/// There is a subscription for so many messages.
+/// The number of retained messages per wildcard subscription.
 const MESSAGES_A_FILTER: usize = 20;
 
-/// Has `messages` messages retained, as many queued, and filters with wildcards for a twentieth.
+/// Creates `messages` retained messages, as many queued messages, and one wildcard subscription per
+/// 20 retained messages.
 pub(super) async fn fill(nodes: &Nodes, messages: usize) -> io::Result<()> {
     let filters = (0..messages / MESSAGES_A_FILTER).map(|number| format!("plant/+/line{number}/#"));
-    // With QoS 0 nothing is queued for them.
+    // Subscribe with QoS 0, so that no messages are queued for these offline clients.
     subscribe("filters", nodes.first(), FILTERS, filters.collect(), QoS::AtMostOnce).await?;
     let away: Vec<String> = (0..messages / QUEUE).map(|number| format!("away/{number}")).collect();
     subscribe("away", nodes.first(), 1, away.clone(), QoS::AtLeastOnce).await?;
@@ -35,17 +36,18 @@ pub(super) async fn fill(nodes: &Nodes, messages: usize) -> io::Result<()> {
     publisher.publish(QoS::AtLeastOnce, true, retained).await
 }
 
-/// Publishes messages with QoS 0 of which each matches one of the filters with wildcards.
+/// Publishes `count` QoS 0 messages, each of which matches one of the wildcard filters.
 pub(super) async fn publish_matched(nodes: &Nodes, messages: usize, count: usize) -> io::Result<()> {
     let filters = messages / MESSAGES_A_FILTER;
     let topics = (0..count).map(|number| format!("plant/a/line{}/speed", (number * 7_919) % filters));
     let mut publisher = Publisher::connect(nodes.first()).await?;
     publisher.publish(QoS::AtMostOnce, false, topics.map(|topic| (topic, PAYLOAD_BYTES))).await?;
-    // This one comes after all of them.
+    // A barrier: this message is acknowledged only after the earlier ones have been processed.
     publisher.publish(QoS::AtLeastOnce, false, [("end".to_owned(), 0)]).await
 }
 
-/// Has clients subscribe to `each` of these filters, and leave.
+/// Creates offline persistent sessions that subscribe to `filters`, with `each` filters per
+/// session.
 async fn subscribe(who: &str, door: &Door, each: usize, filters: Vec<String>, qos: QoS) -> io::Result<()> {
     for (number, filters) in filters.chunks(each).enumerate() {
         let mut client = BenchClient::connect(door, format!("{who}-{number}"), false).await?;
@@ -65,7 +67,7 @@ async fn subscribe(who: &str, door: &Door, each: usize, filters: Vec<String>, qo
     Ok(())
 }
 
-/// A client that publishes, and waits until everything is acknowledged.
+/// A client that publishes in batches and waits for the acknowledgements.
 pub(super) struct Publisher {
     client: BenchClient,
 }
@@ -77,7 +79,7 @@ impl Publisher {
         Ok(Publisher { client: BenchClient::connect(door, format!("publisher-{number}"), true).await? })
     }
 
-    /// Publishes to these topics, to each so many bytes.
+    /// Publishes `messages`, given as pairs of topic and payload size.
     pub(super) async fn publish(
         &mut self,
         qos: QoS,
@@ -107,7 +109,7 @@ impl Publisher {
     }
 }
 
-/// The packet identifier of the first, second, ... of a few packets.
+/// The packet identifier for the zero-based index `number` within a batch.
 fn identifier(number: usize) -> PacketId {
     u16::try_from(number + 1).ok().and_then(PacketId::new).expect("there are few")
 }

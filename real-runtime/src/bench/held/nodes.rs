@@ -1,4 +1,4 @@
-//! Nodes that are killed and started again on the same data.
+//! Broker processes that can be killed and restarted on the same data.
 
 use super::fill::Publisher;
 use crate::architectures::until_let_in;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// One node that stands alone, or the members of a cluster. They are killed when this is dropped.
+/// A standalone node, or the members of a cluster. The processes are killed on drop.
 pub(super) struct Nodes {
     program: PathBuf,
     folder: tempfile::TempDir,
@@ -22,18 +22,18 @@ pub(super) struct Nodes {
     children: Vec<Child>,
 }
 
-/// The snapshots of a node.
+/// The snapshot progress of a node.
 pub(super) struct Snapshots {
-    /// How many it has taken in this life.
+    /// The number of snapshots taken since the process started.
     pub(super) taken: usize,
-    /// The last record that the last of them includes.
+    /// The last log record that the latest snapshot covers.
     pub(super) taken_upto: u64,
-    /// The same of the last one that is on disk.
+    /// The last log record that the latest persisted snapshot covers.
     pub(super) stored_upto: u64,
 }
 
 impl Nodes {
-    /// Starts nodes that may hold `messages` retained messages, and a little more.
+    /// Starts `count` nodes, with a limit on retained messages slightly above `messages`.
     pub(super) fn start(count: usize, messages: usize) -> Result<Self, Failure> {
         let program = quorate()?;
         let folder = new_folder()?;
@@ -60,7 +60,7 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// Starts all nodes on the data that they have.
+    /// Starts all nodes on their existing data directories.
     pub(super) fn start_again(&mut self) -> Result<(), Failure> {
         for place in self.places() {
             let log = File::create(place.join("log")).map_err(|error| failed("write a log", error))?;
@@ -72,7 +72,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Waits until the first node has acknowledged a message that had to reach the disk.
+    /// Waits until the first node has acknowledged a retained message, which requires a disk write.
     pub(super) async fn until_served(&self) -> io::Result<()> {
         drop(until_let_in(self.first()).await?);
         Publisher::connect(self.first())
@@ -81,17 +81,17 @@ impl Nodes {
             .await
     }
 
-    /// Where clients connect to the first node.
+    /// The client endpoint of the first node.
     pub(super) fn first(&self) -> &Door {
         &self.doors[0]
     }
 
-    /// The processor time of all nodes.
+    /// The total CPU time of all nodes.
     pub(super) fn cpu(&self) -> Result<Duration, Failure> {
         self.children.iter().map(|child| probe::cpu(child.id())).sum()
     }
 
-    /// The memory of the node that has most, in bytes.
+    /// The largest resident memory of any node, in bytes.
     pub(super) fn resident(&self) -> Result<u64, Failure> {
         self.children
             .iter()
@@ -99,7 +99,7 @@ impl Nodes {
             .try_fold(0, |most, each| Ok(each?.max(most)))
     }
 
-    /// The data folder of the node that has most, in bytes.
+    /// The largest disk usage of any node's data directory, in bytes.
     pub(super) fn disk(&self) -> Result<u64, Failure> {
         let mut sizes = self.places().into_iter().map(|place| taken(&place.join("data")));
         sizes
@@ -107,7 +107,7 @@ impl Nodes {
             .map_err(|error: io::Error| failed("look at the data", error))
     }
 
-    /// The snapshots of each node.
+    /// The snapshot progress of each node.
     pub(super) fn snapshots(&self) -> io::Result<Vec<Snapshots>> {
         self.places().iter().map(|place| Snapshots::of(place)).collect()
     }
@@ -115,7 +115,7 @@ impl Nodes {
     /// Kills all nodes.
     pub(super) fn kill(&mut self) {
         for mut child in self.children.drain(..) {
-            // It may have ended already.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }

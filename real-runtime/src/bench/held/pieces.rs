@@ -1,5 +1,5 @@
-//! How long a snapshot occupies the thread that serves everybody. That is measured in the core alone,
-//! because other programs make every wait of a client longer now and then.
+//! Measures how long one step of incremental snapshot encoding blocks the event loop. This runs on
+//! the core alone, because client latency also includes noise from other processes.
 
 use broker_core::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
 use broker_core::limits::Limits;
@@ -12,14 +12,15 @@ use bytes::Bytes;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// What a node encodes at a time.
+/// The number of bytes that a node encodes per step.
 const PIECE_BYTES: usize = 128 << 10;
-/// Each piece is encoded so often, and the least time counts.
+/// Each step is timed this many times, and the minimum is used.
 const ROUNDS: usize = 7;
-/// Messages that wait for each client that is away.
+/// The number of queued messages per offline client.
 const QUEUE: usize = 1_000;
 
-/// The longest piece of a state with so many retained messages, and as many queued ones.
+/// The duration of the slowest encoding step, for a state with `messages` retained messages and as
+/// many queued messages.
 pub(super) fn longest(messages: usize) -> Duration {
     let machine = filled(messages);
     let mut pieces: Vec<Duration> = Vec::new();
@@ -30,7 +31,8 @@ pub(super) fn longest(messages: usize) -> Duration {
         for place in 0.. {
             let begun = Instant::now();
             let is_done = frozen.go_on(PIECE_BYTES);
-            // The first piece is encoded in the turn in which the state is frozen.
+            // The first step includes the time to freeze the state, which happens in the same
+            // event-loop turn.
             took += begun.elapsed();
             match pieces.get_mut(place) {
                 Some(least) => *least = took.min(*least),

@@ -17,16 +17,16 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::time::{sleep, timeout_at};
 
-/// Connections that are held open.
+/// The number of connections that are held open.
 const HELD: u64 = 12_000;
-/// Connections that are slow at the same time.
+/// The number of concurrent slow connections.
 const SLOW: u64 = 500;
-/// Clients that repeat the same misuse at the same time.
+/// The number of concurrent clients that repeat a misuse.
 const AT_ONCE: u64 = 20;
-/// Filters in one SUBSCRIBE.
+/// The number of filters per SUBSCRIBE.
 const FILTERS: u64 = 100;
 
-/// Subscribers that each message goes to.
+/// The number of subscribers in the fan-out scenario.
 const SUBSCRIBERS: u64 = 1_000;
 
 /// One kind of misuse.
@@ -76,7 +76,7 @@ impl Misuse {
         }
     }
 
-    /// Misbehaves for `time`. Returns how often.
+    /// Runs this misuse for `time`. Returns the number of operations performed.
     pub(super) fn run(self, plain: SocketAddr, tls: SocketAddr, time: Duration) -> io::Result<u64> {
         let runtime =
             Builder::new_current_thread().enable_io().enable_time().build_local(LocalOptions::default())?;
@@ -165,7 +165,7 @@ fn subscribe(filters: impl Iterator<Item = String>) -> Vec<u8> {
     bytes_of(&Packet::Subscribe(Subscribe { id, properties: Default::default(), filters: filters.collect() }))
 }
 
-/// Publishes as fast as the broker reads, to many subscribers that read all of it.
+/// Publishes as fast as the broker reads, to many subscribers that drain their sockets.
 async fn fan_out(address: SocketAddr, end: Instant) -> io::Result<u64> {
     for number in 0..SUBSCRIBERS {
         let mut stream = TcpStream::connect(address).await?;
@@ -219,13 +219,13 @@ async fn drip(address: SocketAddr, bytes: &[u8], end: Instant) -> u64 {
         })
     });
     for slow in slow.collect::<Vec<_>>() {
-        // A task that panicked has said so.
+        // A panic in the task has already been printed.
         let _ = slow.await;
     }
     SLOW
 }
 
-/// Repeats `misbehave` until `end`, with several clients at once. Returns how often.
+/// Repeats `misbehave` until `end` with several concurrent clients. Returns the number of attempts.
 async fn again_and_again<F>(end: Instant, misbehave: impl Fn(u64) -> F + Clone + 'static) -> u64
 where
     F: Future<Output = io::Result<()>> + 'static,
@@ -249,7 +249,7 @@ where
     times
 }
 
-/// Sends `bytes` on a new connection. If `waits`, also waits for an answer.
+/// Sends `bytes` on a new connection. If `waits`, also waits until the socket is readable.
 async fn say(address: SocketAddr, bytes: impl AsRef<[u8]>, waits: bool) -> io::Result<()> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(bytes.as_ref()).await?;
