@@ -1,4 +1,4 @@
-//! A whole node on the network at hand: this machine's, or a simulated one.
+//! Tests a complete node over the real network, or over madsim's in simulation builds.
 
 use super::{Post, Stop, attend};
 use crate::auth::Anonymous;
@@ -22,7 +22,7 @@ use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::timeout;
 
 const LONG: Duration = Duration::from_secs(10);
-/// CONNECT of MQTT 5.0, without a client identifier.
+/// An MQTT 5.0 CONNECT packet with an empty client identifier.
 const CONNECT: &[u8] = b"\x10\x0D\x00\x04MQTT\x05\x02\x00\x00\x00\x00\x00";
 
 fn node<S: Stream>() -> SharedNode<S> {
@@ -56,7 +56,7 @@ fn node<S: Stream>() -> SharedNode<S> {
     })
 }
 
-/// Asks the node to stop when a client is connected, and keeps the connection.
+/// A shutdown trigger that fires once its client has connected, and keeps that connection open.
 enum Client<S> {
     Connecting(JoinHandle<S>),
     Connected(S),
@@ -70,7 +70,7 @@ impl<S: Stream> Stop for Client<S> {
     }
 }
 
-/// The next packet, which is short.
+/// Reads one packet with a single-byte Remaining Length.
 async fn packet(stream: &mut impl Stream) -> (u8, Vec<u8>) {
     let mut header = [0; 2];
     stream.read_exact(&mut header).await.expect("a packet");

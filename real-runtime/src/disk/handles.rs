@@ -1,11 +1,12 @@
-//! The open files of the data folder. A log may have more files than a process may open.
+//! An LRU cache of open files in the data directory. The log may have more files than the process
+//! can keep open.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
 
-/// How many files are kept open. There are more only while more have something to sync.
+/// Maximum number of cached files. Exceeded only while more files than this have unsynced writes.
 const KEPT_MAX: usize = 8;
 
 /// Open files, by name.
@@ -19,8 +20,8 @@ pub(super) struct Handles {
 struct Handle {
     file: File,
     last_use: u64,
-    /// Something was written since the last sync. If the file were closed before the next sync, a
-    /// failed write would go unnoticed.
+    /// Whether the file has unsynced writes. Closing it before the next fsync could hide a write
+    /// error.
     is_dirty: bool,
 }
 
@@ -37,17 +38,17 @@ impl Handles {
         Ok(&handle.file)
     }
 
-    /// Adds a file that was created.
+    /// Adds a newly created file, marked as unsynced.
     pub(super) fn created(&mut self, name: &str, file: File) {
         self.insert(name, file, true);
     }
 
-    /// Notes whether the open file `name` has something to sync.
+    /// Records whether the open file `name` has unsynced writes.
     pub(super) fn note(&mut self, name: &str, is_dirty: bool) {
         self.files.get_mut(name).into_iter().for_each(|handle| handle.is_dirty = is_dirty);
     }
 
-    /// Notes that the file `from` is now called `to`, and replaces the file that had that name.
+    /// Records that `from` was renamed to `to`, replacing any file of that name.
     pub(super) fn rename(&mut self, from: &str, to: &str) {
         self.files.remove(to);
         if let Some(handle) = self.files.remove(from) {
@@ -55,7 +56,7 @@ impl Handles {
         }
     }
 
-    /// Notes that the file is gone.
+    /// Closes the handle of a deleted file.
     pub(super) fn remove(&mut self, name: &str) {
         self.files.remove(name);
     }

@@ -1,66 +1,69 @@
-//! Which sockets move to other threads or back, and how many at a time.
+//! Load balancing between the node's thread and the I/O threads: in which direction sockets
+//! migrate, and how many at a time.
 
 use std::mem::discriminant;
 use std::time::Duration;
 
-/// How long to look at the threads before something is decided.
+/// The interval at which CPU usage is sampled and a decision is made.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// The share of a core that the node's own thread uses before others are to help. It is the time that the
-/// thread has run, not that it has waited for a core.
+/// CPU usage of the node's thread, as a fraction of a core, at which offloading starts. Time spent
+/// waiting for a core does not count.
 const BUSY: f64 = 0.9;
-/// All threads together have to use this share of a core. One thread could do less alone, and cheaper.
-/// They also use less if there is no core to spare for them.
+/// Combined CPU usage, in cores, above which offloading pays off. Below it, either one thread could
+/// do the work more cheaply, or no spare core is available.
 const WORTH: f64 = 1.1;
-/// After so many looks at which they have not, the sockets come back.
+/// Offloading stops after this many consecutive samples below `WORTH`.
 const TRIAL: u32 = 15;
-/// How many looks the node's own thread stays alone if they never have. The pause doubles when the next
-/// attempt is no use either.
+/// Initial backoff, in samples, after an attempt at offloading that never paid off. It doubles with
+/// each further failed attempt.
 const PAUSE_LEAST: u32 = 50;
-/// The longest pause.
+/// Maximum backoff, in samples.
 const PAUSE_MOST: u32 = 1_500;
-/// Two threads have as much to do if one uses at least this part of what the other uses.
+/// Two threads count as balanced if the ratio of their CPU usage is at least this.
 const ALIKE: f64 = 0.9;
-/// How many looks to wait once one socket more would be as wrong as one less.
+/// Number of samples to skip once the search oscillates by a single socket.
 const REST: u32 = 25;
 
-/// What the threads do.
+/// The state of the load balancer.
 #[derive(Debug)]
 pub(super) struct Balance {
     own: Course,
     others: Vec<Course>,
     state: State,
-    /// How long the next pause is.
+    /// Length of the next backoff, in samples.
     pause: u32,
     latest: Option<Move>,
-    /// Whether too many have moved since the threads were well balanced.
+    /// Whether the search has overshot since the threads were last balanced, so that the step size
+    /// is now shrinking.
     is_narrowed: bool,
     rest: u32,
 }
 
-/// Who serves sockets.
+/// Whether offloading is active.
 #[derive(Clone, Copy, Debug)]
 enum State {
-    /// The node's own thread, and for so many looks it does not ask for help.
+    /// Only the node's thread serves sockets. Offloading is not retried for `pause` samples.
     Alone { pause: u32 },
-    /// All threads, which were too many at the last so many looks.
+    /// Offloading is active. `useless` counts the consecutive samples below `WORTH`.
     Together { useless: u32 },
 }
 
-/// What a thread had used until the last look, and its share of a core since the one before.
+/// A thread's cumulative CPU time at the last sample, and its usage in the last interval as a
+/// fraction of a core.
 #[derive(Clone, Copy, Debug, Default)]
 struct Course {
     last: Duration,
     share: f64,
 }
 
-/// How many sockets may move until the next look, and where.
+/// How many sockets may migrate before the next sample, and in which direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Move {
     pub(super) way: Way,
     pub(super) count: u32,
 }
 
-/// From the node's own thread to another one, or from there.
+/// Direction of a migration: to or from the I/O thread with this index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
     To(usize),
@@ -74,12 +77,12 @@ impl Balance {
         Balance { own, others, state, pause: PAUSE_LEAST, latest, is_narrowed, rest }
     }
 
-    /// A look after `time`. `own` and `others` are the processor time that the threads have used since
-    /// they began. One that is still to be started has used none. `left` is how many of the last
-    /// [`Move`] have not moved.
+    /// Takes a sample, `time` after the previous one, and plans the next migration. `own` and
+    /// `others` are the threads' cumulative CPU times, zero for a thread not yet started. `left` is
+    /// the unused count of the previous [`Move`].
     ///
-    /// The number doubles from look to look until too many have moved. From then on it is halved, like in a
-    /// binary search. So a thousand sockets are shared out in a few seconds, whatever each has to do.
+    /// The count doubles with each sample until it overshoots, and is then halved, as in a binary
+    /// search. This balances a thousand sockets in a few seconds, whatever their individual load.
     pub(super) fn look(
         &mut self,
         time: Duration,
@@ -111,7 +114,7 @@ impl Balance {
                 return None;
             }
             Some(count) => {
-                // One more time the same way, and the search has been too narrow.
+                // A step of one socket in the same direction was not enough: widen the search.
                 self.is_narrowed = !goes_on || count > 1;
                 (count / 2).max(1)
             }
@@ -138,7 +141,7 @@ impl Balance {
         };
     }
 
-    /// Which way sockets have to go. `None` if they are well where they are.
+    /// The direction in which sockets should migrate. `None` if the load is balanced.
     fn way(&self) -> Option<Way> {
         let by_share = |one: &(usize, f64), other: &(usize, f64)| one.1.total_cmp(&other.1);
         let others = || self.others.iter().map(|course| course.share).enumerate();
@@ -163,17 +166,17 @@ impl Course {
 mod tests {
     use super::{Balance, Duration, LOOK_EVERY, Way};
 
-    /// Threads that serve sockets which use such parts of a core, if there is one. The first thread is
-    /// the node's own, and has work of its own.
+    /// A model of threads whose sockets each demand a given fraction of a core. The first thread is
+    /// the node's, and has the additional load `work`.
     struct Threads {
         work: f64,
         sockets: Vec<Vec<f64>>,
         used: Vec<Duration>,
         balance: Balance,
-        /// What all threads get together, at most.
+        /// Number of cores available to all threads together.
         cores: f64,
         moves: u32,
-        /// The number of looks at which not all sockets were at the node's own thread.
+        /// Number of samples at which some socket was offloaded.
         apart: u32,
     }
 
@@ -188,7 +191,8 @@ mod tests {
             sums.enumerate().map(|(thread, sum)| if thread == 0 { self.work + sum } else { sum }).collect()
         }
 
-        /// Looks for so many seconds. Whatever is to move does.
+        /// Simulates `seconds` seconds, applying every planned migration. Returns the load per
+        /// thread.
         fn run(&mut self, seconds: u32) -> Vec<f64> {
             let mut left = 0;
             for _ in 0..5 * seconds {
@@ -242,7 +246,7 @@ mod tests {
     fn sockets_come_back_when_others_have_more_to_do() {
         let mut threads = Threads::new(0.3, vec![vec![0.01; 130], vec![]]);
         threads.run(6);
-        // Clients of the node's own thread leave.
+        // The clients on the node's thread disconnect.
         threads.sockets[0].clear();
         threads.sockets[1].extend([0.01; 50]);
         let shares = threads.run(6);

@@ -1,5 +1,5 @@
-//! Between two threads: which pipes have something new for the other side. The other side is told
-//! once for several pipes, and not at all while it has not looked yet.
+//! The wake queue between two threads, which lists the pipes that need the other side's attention.
+//! Wake-ups are batched, and skipped while an earlier one is still pending.
 
 use super::pipe::{Pipe, Side, lock};
 use super::portable::Parcel;
@@ -11,11 +11,11 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
-/// The other thread is told as soon as so many pipes have news. Otherwise it would be idle during a
-/// long turn, and this one during its work afterwards.
+/// The batch is handed over as soon as this many pipes are ready. Otherwise the other thread would
+/// idle during a long turn, and this thread would idle afterwards.
 const TOLD_AT_ONCE: usize = 16;
 
-/// What one thread leaves for another one.
+/// A thread's mailbox for ready pipes and migrating sockets.
 pub(super) struct Tray {
     state: Mutex<TrayState>,
 }
@@ -24,7 +24,7 @@ struct TrayState {
     rung: Vec<Arc<Pipe>>,
     sockets: Vec<(Arc<Pipe>, Parcel)>,
     is_closed: bool,
-    /// Wakes the other thread's [`Courier`].
+    /// Wakes the receiving thread's [`Courier`].
     waker: Waker,
 }
 
@@ -35,34 +35,34 @@ impl Tray {
         Arc::new(Tray { state: Mutex::new(state) })
     }
 
-    /// Leaves something. Wakes the other thread only if there was nothing before: otherwise it was
-    /// woken already, and has not looked yet.
+    /// Updates the mailbox. Wakes the receiving thread only if the mailbox was empty, since a
+    /// wake-up is already pending otherwise.
     fn leave(&self, change: impl FnOnce(&mut TrayState)) {
         let mut state = lock(&self.state);
         let is_known = !state.rung.is_empty() || !state.sockets.is_empty();
         change(&mut state);
         let waker = (!is_known).then(|| state.waker.clone());
-        // The other thread takes the lock first thing.
+        // Unlock before waking: the woken thread takes the lock immediately.
         drop(state);
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Leaves a socket.
+    /// Hands a socket to the receiving thread.
     pub(super) fn leave_socket(&self, pipe: Arc<Pipe>, socket: Parcel) {
         self.leave(|state| state.sockets.push((pipe, socket)));
     }
 
-    /// Leaves the word that nothing more will come.
+    /// Closes the mailbox, which ends the receiving thread's `Courier`.
     pub(super) fn close(&self) {
         self.leave(|state| state.is_closed = true);
     }
 }
 
-/// One thread's end of the line to another one.
+/// One thread's sending end of the wake queue.
 pub(super) struct Line {
     side: Side,
     to_other: Arc<Tray>,
-    /// Pipes that the other side is to look at, in this round of this thread's tasks.
+    /// Ready pipes collected in the current batch, not yet handed to the other thread.
     told: RefCell<Vec<Arc<Pipe>>>,
     courier: RefCell<Waker>,
 }
@@ -73,7 +73,7 @@ impl Line {
         Rc::new(Line { side, to_other, told, courier })
     }
 
-    /// Has the other side look at `pipe` soon.
+    /// Queues a wake-up for the other side of `pipe`.
     pub(super) fn tell(&self, pipe: &Arc<Pipe>) {
         if !pipe.ring(self.side.other()) {
             return;
@@ -88,7 +88,7 @@ impl Line {
         }
     }
 
-    /// Hands the other side all pipes that it is to look at.
+    /// Hands the current batch of ready pipes to the other thread.
     pub(super) fn tell_now(&self) {
         let mut told = self.told.borrow_mut();
         if !told.is_empty() {
@@ -97,19 +97,19 @@ impl Line {
     }
 }
 
-/// The task on each side that tells the other side, and wakes those who are told something. Tasks
-/// run in the order in which they were woken, so it leaves after all who have something to tell.
+/// The task on each thread that sends the outgoing batch and wakes the tasks of incoming ready
+/// pipes. Tasks run in wake order, so it runs after all tasks that contribute to the batch.
 pub(super) struct Courier<F> {
     pub(super) line: Rc<Line>,
     pub(super) from_other: Arc<Tray>,
-    /// What to do with sockets that come.
+    /// Callback for each incoming socket.
     pub(super) welcome: F,
 }
 
 impl<F: FnMut(Arc<Pipe>, Parcel) + Unpin> Future for Courier<F> {
     type Output = ();
 
-    /// Ready when the other side has closed.
+    /// Ready when the other thread has closed the mailbox.
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let courier = &mut *self;
         let line = &courier.line;

@@ -1,19 +1,19 @@
-//! More threads for sockets, for a node that has more to do than one thread can.
+//! I/O threads that take over client sockets when the node's thread is saturated.
 //!
-//! A connection begins on the node's own thread, which reads, decides and writes, and needs nobody
-//! else for that. While that thread is busy, it gives the sockets of connections that are in
-//! use to other threads, until all have as much to do ([`balance`]). They come back when those have
-//! more to do, when one thread can do it all, and when their clients are silent.
+//! Every connection starts on the node's thread, which reads, runs the core and writes without any
+//! cross-thread handoff. While that thread is saturated, it offloads the sockets of active
+//! connections to I/O threads until the load is even ([`balance`]). Sockets move back when an I/O
+//! thread is the busier one, when one thread suffices again, or when their clients go idle.
 //!
 //! ```text
-//!   node's thread                                   another thread
+//!   node's thread                                   I/O thread
 //!   LinkTask ◄─► Distant ◄──── Pipe: bytes ────► Pump ◄─► socket
-//!                   └─► Line ─── Tray: which pipes ──► Courier ─► wakes the pumps
+//!                   └─► Line ─── Tray: ready pipes ──► Courier ─► wakes the pumps
 //! ```
-//! The connection notices nothing: its end of the pipe reads and writes like the socket, and has it again
-//! once it has come back. A pipe holds
-//! as little as a socket's own buffer, so a slow client is as slow as before. Each thread tells the
-//! other one about several pipes at once ([`line`]).
+//! Offloading is transparent to the connection: its end of the pipe behaves like the socket, and
+//! delegates to the socket once that is back. A pipe is bounded like a socket buffer, so
+//! backpressure from a slow client is preserved. Wake-ups between threads are batched over several
+//! pipes ([`line`]).
 
 mod balance;
 mod line;
@@ -50,37 +50,38 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::spawn_local;
 
-/// How often a thread says what it has used of its core.
+/// How often an I/O thread publishes its CPU time.
 const SAY_EVERY: Duration = Duration::from_millis(10);
 
-/// The threads that serve sockets beside the node's own one. They are started when they are needed.
+/// The pool of I/O threads that serve sockets besides the node's thread. Threads are started on
+/// demand.
 pub struct IoThreads {
     threads_max: usize,
     threads: Vec<Helper>,
     balance: Balance,
     looked_at: Instant,
     next: Option<Move>,
-    /// Picks from the sockets of the node's own thread.
+    /// Selects which sockets to offload from the node's thread.
     picker: Picker,
 }
 
-/// One of them.
+/// The node thread's handle to one I/O thread.
 struct Helper {
     line: Rc<Line>,
     tray: Arc<Tray>,
     used_ns: Arc<AtomicU64>,
-    /// Picks from its sockets.
+    /// Selects which of this thread's sockets to move back.
     picker: Picker,
 }
 
 impl IoThreads {
-    /// At most so many threads.
+    /// Creates a pool that may grow to `threads_max` threads.
     pub fn new(threads_max: usize, now: Instant) -> Self {
         let (threads, next, picker) = Default::default();
         IoThreads { threads_max, threads, balance: Balance::new(), looked_at: now, next, picker }
     }
 
-    /// The picker of the thread that has this socket. `None` if the socket cannot move.
+    /// The picker of the thread that owns this socket. `None` if the socket cannot migrate.
     fn picker_of(&mut self, stream: &SecureStream<TcpStream>) -> Option<&mut Picker> {
         match stream {
             SecureStream::Plain(..) | SecureStream::Accepted(_) => Some(&mut self.picker),
@@ -92,7 +93,7 @@ impl IoThreads {
         }
     }
 
-    /// Looks at what each thread has to do, and decides which sockets may move.
+    /// Samples each thread's CPU usage and plans the next migration, starting a thread if needed.
     fn decide(&mut self, passed: Duration) {
         let mut others: Vec<Duration> = self.threads.iter().map(Helper::used).collect();
         if others.len() < self.threads_max {
@@ -163,7 +164,7 @@ impl Spread<SecureStream<TcpStream>> for IoThreads {
 }
 
 impl Helper {
-    /// Starts the thread with this number.
+    /// Starts an I/O thread. `number` is used in its name.
     fn start(number: usize) -> io::Result<Helper> {
         let (to_helper, to_core) = (Tray::new(), Tray::new());
         let (from_core, to_core_too) = (to_helper.clone(), to_core.clone());
@@ -174,7 +175,7 @@ impl Helper {
             let runtime = Builder::new_current_thread().enable_io().build_local(LocalOptions::default());
             match runtime {
                 Ok(runtime) => runtime.block_on(async {
-                    // Whoever has started this thread waits for that.
+                    // The spawning thread is blocked waiting for this message.
                     let _ = started.send(Ok(()));
                     serve(from_core, to_core_too, says_use).await;
                 }),
@@ -189,7 +190,7 @@ impl Helper {
         Ok(Helper { line, tray: to_helper, used_ns, picker: Picker::default() })
     }
 
-    /// The processor time that it has used.
+    /// The CPU time that the thread has used.
     fn used(&self) -> Duration {
         Duration::from_nanos(self.used_ns.load(Ordering::Relaxed))
     }
@@ -201,7 +202,7 @@ impl Drop for Helper {
     }
 }
 
-/// Serves the sockets that come from the node's thread, until that ends.
+/// Main loop of an I/O thread: serves offloaded sockets until the node's thread closes the queue.
 async fn serve(from_core: Arc<Tray>, to_core: Arc<Tray>, used_ns: Arc<AtomicU64>) {
     let line = Line::new(Side::Socket, to_core);
     let scratch: Scratch = Rc::new(RefCell::new(vec![0; WAY_BYTES_MAX].into()));
@@ -226,11 +227,11 @@ async fn serve(from_core: Arc<Tray>, to_core: Arc<Tray>, used_ns: Arc<AtomicU64>
         }
         Pin::new(&mut courier).poll(context)
     }));
-    // A panic was printed, and ends the thread and its connections.
+    // A panic has already been printed. It ends the thread and its connections.
     let _ = ended.await;
 }
 
-/// The processor time that the calling thread has used.
+/// The CPU time that the calling thread has used.
 fn own_use() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }

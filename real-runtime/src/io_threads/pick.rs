@@ -1,31 +1,32 @@
-//! Picks the sockets that move from all that are in use, at even distances.
+//! Selects the sockets to migrate by sampling the active ones at even intervals.
 //!
-//! Sockets are offered in the order of their use, so neighbours are often subscribers of one topic. If the
-//! first ones moved, each message would be work for one thread only, and the other would wait for it.
+//! Sockets are offered in order of use, so consecutive ones are often subscribers of the same
+//! topic. Migrating the first few would put each message's whole fan-out on one thread while the
+//! other waits.
 
-/// The picks are spread over one part in so many of the time between two looks. The next look then
-/// sees most of their effect.
+/// The picks are spread over the first `1 / PARTS` of the balancer's sampling interval, so that the
+/// next sample reflects most of their effect.
 const PARTS: u32 = 4;
 
-/// Counts the offers of sockets, and picks some of them.
+/// Counts the sockets offered for migration and picks every nth.
 #[derive(Debug, Default)]
 pub(super) struct Picker {
-    /// Since the last look.
+    /// Number of offers since the balancer's last sample.
     offers: u32,
-    /// How many offers pass between two picks.
+    /// Number of offers to skip between two picks.
     gap: u32,
-    /// How many are still to pass.
+    /// Number of offers still to skip before the next pick.
     to_pass: u32,
 }
 
 impl Picker {
-    /// Plans `count` picks until the next look. Expects as many offers as since the last one.
+    /// Plans `count` picks for the next interval, assuming as many offers as in the previous one.
     pub(super) fn plan(&mut self, count: u32) {
         let distance = (self.offers / PARTS).checked_div(count).unwrap_or(0);
         *self = Picker { gap: distance.saturating_sub(1), ..Picker::default() };
     }
 
-    /// Notes an offer. Returns whether it is picked.
+    /// Records an offer. Returns true if it is picked.
     pub(super) fn picks(&mut self) -> bool {
         self.offers = self.offers.saturating_add(1);
         let is_picked = self.to_pass == 0;
@@ -38,7 +39,7 @@ impl Picker {
 mod tests {
     use super::Picker;
 
-    /// The numbers of the first `count` picks, if there are so many offers between two looks.
+    /// The indices of the first `count` picks, given `offers` offers per interval.
     fn picked(offers: u32, count: u16) -> Vec<u32> {
         let mut picker = Picker::default();
         assert!((0..offers).all(|_| picker.picks()));

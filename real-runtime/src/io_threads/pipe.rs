@@ -1,5 +1,5 @@
-//! What a socket on one thread and its connection on another one have in common: the bytes on their
-//! way between them, both ways, within bounds.
+//! A bounded, bidirectional byte pipe between a socket on an I/O thread and its connection on the
+//! node's thread.
 
 use super::line::Line;
 use super::portable::Parcel;
@@ -15,17 +15,17 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// How many bytes may be on their way in one direction, like in a socket's own buffer.
+/// Capacity of each direction of a pipe, comparable to a socket buffer.
 pub(super) const WAY_BYTES_MAX: usize = 64 << 10;
-/// A buffer that has grown beyond this gives its memory back when it is empty.
+/// A buffer that has grown beyond this is freed when it becomes empty.
 const KEPT_BYTES_MAX: usize = 4 << 10;
 
-/// One of the two threads.
+/// One of the two ends of a pipe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
-    /// Where the connection is served.
+    /// The node's thread, which runs the connection.
     Core = 0,
-    /// Where the socket is.
+    /// The I/O thread, which owns the socket.
     Socket = 1,
 }
 
@@ -38,49 +38,49 @@ impl Side {
     }
 }
 
-/// Both ways between a socket and its connection.
+/// The state shared by an offloaded socket and its connection.
 pub(super) struct Pipe {
-    /// From the client.
+    /// Bytes from the client.
     pub(super) inward: Mutex<Way>,
-    /// To the client.
+    /// Bytes to the client.
     pub(super) outward: Mutex<Way>,
-    /// Set when nobody serves the connection any more.
+    /// Set when the connection has dropped its end of the pipe.
     pub(super) is_left: AtomicBool,
-    /// Set when the socket is wanted back.
+    /// Set when the node's thread has requested the socket back.
     pub(super) is_recalled: AtomicBool,
-    /// The socket, on its way back.
+    /// The socket, while it is being returned to the node's thread.
     pub(super) returned: Mutex<Option<Parcel>>,
     bells: [Bell; 2],
 }
 
-/// The bytes that go one way.
+/// One direction of a pipe.
 #[derive(Debug, Default)]
 pub(super) struct Way {
     pub(super) buffer: BytesMut,
-    /// Bytes that were taken out of `buffer`, and have not arrived.
+    /// Number of bytes taken from `buffer` but not yet written to the socket.
     pub(super) taken: usize,
-    /// Whether whoever writes waits for room.
+    /// Whether the writing side is waiting for free capacity.
     pub(super) is_awaited: bool,
     pub(super) end: Option<End>,
 }
 
-/// The end of one way.
+/// How one direction of a pipe has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// Nothing follows what is still in the buffer.
+    /// The writer has shut down. No bytes follow those in the buffer.
     Said,
-    /// And that has all arrived.
+    /// The writer has shut down, and all bytes have been written to the socket.
     Arrived,
-    /// The socket goes back, and everything has arrived.
+    /// All bytes have been delivered, and the socket is being returned to the node's thread.
     Returned,
     /// The socket has failed.
     Failed(ErrorKind),
 }
 
-/// Wakes the task on one side.
+/// The wake-up state of one end of a pipe.
 #[derive(Debug)]
 struct Bell {
-    /// Whether it was rung, and the task not yet woken.
+    /// Whether a wake-up is queued but not yet delivered.
     is_rung: AtomicBool,
     waker: Mutex<Waker>,
 }
@@ -92,7 +92,7 @@ impl Pipe {
         Arc::new(Pipe { inward, outward, is_left, is_recalled, returned, bells: [bell(), bell()] })
     }
 
-    /// The task that is to be woken on this side.
+    /// Registers the waker of the task on `side`.
     pub(super) fn listen(&self, side: Side, context: &Context<'_>) {
         let mut waker = lock(&self.bells[side as usize].waker);
         if !waker.will_wake(context.waker()) {
@@ -100,12 +100,13 @@ impl Pipe {
         }
     }
 
-    /// Notes that the task on this side has something to see. False if that was noted before.
+    /// Marks a wake-up as pending for `side`. Returns false if one was already pending.
     pub(super) fn ring(&self, side: Side) -> bool {
         !self.bells[side as usize].is_rung.swap(true, Ordering::AcqRel)
     }
 
-    /// Wakes the task on this side. Whatever comes later rings again.
+    /// Wakes the task on `side` and clears the pending flag, so that later events queue a new
+    /// wake-up.
     pub(super) fn answer(&self, side: Side) {
         let bell = &self.bells[side as usize];
         bell.is_rung.swap(false, Ordering::AcqRel);
@@ -114,24 +115,26 @@ impl Pipe {
 }
 
 impl Way {
-    /// How many more bytes may be on their way.
+    /// The free capacity in bytes.
     pub(super) fn room(&self) -> usize {
         WAY_BYTES_MAX.saturating_sub(self.buffer.len() + self.taken)
     }
 
-    /// Whether whoever writes has waited for room, and is to be told that there is some.
+    /// Whether a blocked writer should be woken, because half the capacity is free. If so, clears
+    /// the waiting flag.
     pub(super) fn has_to_tell(&mut self) -> bool {
         self.is_awaited && self.room() >= WAY_BYTES_MAX / 2 && std::mem::take(&mut self.is_awaited)
     }
 }
 
-/// A panic leaves nothing half done: under the lock bytes are only moved.
+/// Locks `mutex`, ignoring poisoning. The critical sections only move data, so a panic leaves no
+/// inconsistent state.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The connection's end of a pipe: used like the socket that is at the other end. It goes on with the
-/// socket itself once that has come back.
+/// The connection's end of a pipe: a proxy for the offloaded socket. Once the socket has been
+/// returned, I/O is delegated to it directly.
 pub struct Distant {
     pipe: Arc<Pipe>,
     line: Rc<Line>,
@@ -143,24 +146,24 @@ impl Distant {
         Distant { pipe, line, home: None }
     }
 
-    /// Whether the socket is at the other end of `line`, and is not wanted back yet.
+    /// Whether the socket is on the thread that `line` leads to, and has not been recalled.
     pub(super) fn is_at(&self, line: &Rc<Line>) -> bool {
         Rc::ptr_eq(&self.line, line) && !self.pipe.is_recalled.load(Ordering::Relaxed)
     }
 
-    /// Asks for the socket. It comes back when no bytes are on their way.
+    /// Requests the socket back. It is returned once the pipe is empty in both directions.
     pub(crate) fn recall(&self) {
         if !self.pipe.is_recalled.swap(true, Ordering::AcqRel) {
             self.line.tell(&self.pipe);
         }
     }
 
-    /// The socket, if it has come back and this was used since.
+    /// Takes the returned socket. `None` until an I/O call on this proxy has noticed the return.
     pub(super) fn take_home(&mut self) -> Option<SecureStream<TcpStream>> {
         self.home.take().map(|home| *home)
     }
 
-    /// The socket that has come back.
+    /// The returned socket, which is registered with this thread's runtime on first use.
     fn come_home(&mut self) -> io::Result<Pin<&mut SecureStream<TcpStream>>> {
         if self.home.is_none() {
             let parcel = lock(&self.pipe.returned).take().ok_or(ErrorKind::NotConnected)?;
@@ -169,7 +172,7 @@ impl Distant {
         self.home.as_deref_mut().map(Pin::new).ok_or_else(|| ErrorKind::NotConnected.into())
     }
 
-    /// How many bytes the socket has not taken yet.
+    /// Number of bytes not yet written to the socket.
     #[cfg(test)]
     pub(super) fn waiting_bytes(&self) -> usize {
         WAY_BYTES_MAX - lock(&self.pipe.outward).room()
@@ -258,7 +261,7 @@ impl AsyncWrite for Distant {
         }
     }
 
-    /// Ready when the socket has taken everything.
+    /// Ready once all bytes are written and the socket's write side is shut down.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.pipe.listen(Side::Core, context);
         let mut way = lock(&self.pipe.outward);

@@ -1,4 +1,5 @@
-//! Takes a connection from one thread to another one. Each thread's runtime knows its own sockets only.
+//! Moves a socket between threads. A socket is registered with one thread's runtime, so it must be
+//! deregistered and registered again.
 
 use super::pipe::Distant;
 use crate::admission::Seat;
@@ -7,11 +8,11 @@ use socket2::{Domain, Type};
 use std::io;
 use tokio::net::TcpStream;
 
-/// Unpacks a connection on the thread that calls it.
+/// A socket in transit. Calling the closure registers it with the calling thread's runtime.
 pub(super) type Parcel = Box<dyn FnOnce() -> io::Result<SecureStream<TcpStream>> + Send>;
 
-/// Packs a connection. Its seat stays here. Gives it back if it has to stay where it is, because it is
-/// of another kind, or the system has no file left.
+/// Deregisters a stream for transfer, and returns its admission permit (`Seat`) separately. Returns
+/// the stream as the error if its kind cannot migrate or no file descriptor is available.
 pub(super) fn pack(
     stream: SecureStream<TcpStream>,
 ) -> Result<(Parcel, Option<Seat>), SecureStream<TcpStream>> {
@@ -23,8 +24,7 @@ pub(super) fn pack(
         SecureStream::Accepted(accepted) => {
             let Ok(spare) = spare() else { return Err(SecureStream::Accepted(accepted)) };
             let Accepted { mut stream, user, peer_certificate, seat } = *accepted;
-            // The state of the encryption travels with something else for a socket, because a stream
-            // cannot be without one.
+            // A TLS stream must always contain a socket, so it travels with a placeholder.
             let socket = std::mem::replace(stream.get_mut().0, spare).into_std();
             let unpack = move || {
                 *stream.get_mut().0 = TcpStream::from_std(socket?)?;
@@ -36,7 +36,8 @@ pub(super) fn pack(
     }
 }
 
-/// Packs a connection, and puts `distant` in its place, unless it has to stay.
+/// Packs `stream` for transfer and replaces it with the proxy `distant`. Returns `None` and leaves
+/// `stream` unchanged if it cannot migrate.
 pub(super) fn send_off(stream: &mut SecureStream<TcpStream>, distant: Distant) -> Option<Parcel> {
     let before = std::mem::replace(stream, SecureStream::Distant(distant, None));
     match pack(before) {
@@ -53,7 +54,7 @@ pub(super) fn send_off(stream: &mut SecureStream<TcpStream>, distant: Distant) -
     }
 }
 
-/// Has a connection do without its pipe once its socket has come back.
+/// Replaces the proxy stream with the real socket, if that has been returned.
 pub(crate) fn settle(stream: &mut SecureStream<TcpStream>) {
     let SecureStream::Distant(distant, seat) = stream else { return };
     let Some(mut home) = distant.take_home() else { return };
@@ -67,7 +68,7 @@ pub(crate) fn settle(stream: &mut SecureStream<TcpStream>) {
     *stream = home;
 }
 
-/// A socket that is connected with nobody.
+/// An unconnected placeholder socket.
 fn spare() -> io::Result<TcpStream> {
     let socket = socket2::Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;

@@ -1,4 +1,4 @@
-//! Reads from a socket and writes to it, on a thread of its own.
+//! Copies bytes between an offloaded socket and its pipe, on an I/O thread.
 
 use super::line::Line;
 use super::pipe::{End, Pipe, Side, Way, lock};
@@ -16,7 +16,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::net::TcpStream;
 
-/// How many reads one socket gets before the others have their turn.
+/// Maximum number of reads per poll before the task yields to other sockets.
 const READS_A_POLL: usize = 4;
 
 /// The read buffer that all sockets of a thread share.
@@ -24,9 +24,9 @@ pub(super) type Scratch = Rc<RefCell<Box<[u8]>>>;
 
 type Socket = SecureStream<TcpStream>;
 
-/// The task of a socket.
+/// The task that serves one offloaded socket.
 pub(super) struct Pump {
-    /// `None` when it has gone back.
+    /// `None` once the socket has been returned to the node's thread.
     socket: Option<Socket>,
     end: PipeEnd,
 }
@@ -36,7 +36,7 @@ struct PipeEnd {
     pipe: Arc<Pipe>,
     line: Rc<Line>,
     scratch: Scratch,
-    /// What the socket has not taken yet.
+    /// Bytes taken from the pipe but not yet written to the socket.
     writing: Bytes,
 }
 
@@ -45,7 +45,8 @@ impl Pump {
         Pump { socket: Some(socket), end: PipeEnd { pipe, line, scratch, writing: Bytes::new() } }
     }
 
-    /// Gives the socket back if nothing is on its way. Returns whether it has gone.
+    /// Returns the socket to the node's thread if no output is pending and neither direction has
+    /// ended. True on success.
     fn give_back(&mut self) -> bool {
         let PipeEnd { pipe, line, .. } = &self.end;
         let mut outward = lock(&pipe.outward);
@@ -71,7 +72,7 @@ impl Pump {
 }
 
 impl PipeEnd {
-    /// Writes what there is to write. Ready when nothing is left.
+    /// Writes the pipe's outgoing bytes to the socket. Ready when none are left.
     fn poll_send(&mut self, socket: &mut Socket, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             if self.writing.is_empty() {
@@ -98,14 +99,15 @@ impl PipeEnd {
         }
     }
 
-    /// Everything was written. After the last bytes, says so to the client and to the connection.
+    /// Flushes the socket once the pipe is empty. If `is_last`, shuts down the write side and
+    /// notifies the connection.
     fn poll_flush(
         &mut self,
         socket: &mut Socket,
         is_last: bool,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        // An empty slice of what was sent would keep all of it in memory.
+        // Even an empty slice would keep the whole allocation alive.
         self.writing = Bytes::new();
         let mut socket = Pin::new(socket);
         if !is_last {
@@ -117,7 +119,7 @@ impl PipeEnd {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads what there is to read. Ready when nothing more can come.
+    /// Reads from the socket into the pipe. Ready once the inbound direction has ended.
     fn poll_receive(&mut self, socket: &mut Socket, context: &mut Context<'_>) -> Poll<()> {
         let mut scratch = self.scratch.borrow_mut();
         for _ in 0..READS_A_POLL {
@@ -147,7 +149,8 @@ impl PipeEnd {
         Poll::Pending
     }
 
-    /// Whether the connection has not taken all that was read. If so, it tells when it has.
+    /// Whether the pipe holds bytes that the connection has not read. If so, requests a wake-up for
+    /// when it reads them.
     fn is_unread(&self) -> bool {
         let mut way = lock(&self.pipe.inward);
         way.is_awaited = !way.buffer.is_empty();
@@ -178,11 +181,12 @@ impl Future for Pump {
                 Poll::Pending => {}
             }
         }
-        // Whoever has served the connection has waited for its last bytes, or given them up.
+        // The connection is gone, and has either flushed its last bytes or abandoned them.
         if end.pipe.is_left.load(Ordering::Acquire) {
             return Poll::Ready(());
         }
-        // A client that takes nothing is read on: it may take something only once it has said all.
+        // While output is blocked, postpone the recall and keep reading: the client may not read
+        // until it has finished writing.
         if is_all_sent && end.pipe.is_recalled.load(Ordering::Acquire) {
             if end.is_unread() {
                 return Poll::Pending;
@@ -199,7 +203,7 @@ impl Future for Pump {
 }
 
 impl Drop for Pump {
-    /// Whatever ends the task, the connection must not wait for it.
+    /// Ends both directions, so that the connection never waits for a task that is gone.
     fn drop(&mut self) {
         let PipeEnd { pipe, line, .. } = &self.end;
         let aborted = Some(End::Failed(io::ErrorKind::ConnectionAborted));

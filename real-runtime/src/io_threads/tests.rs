@@ -15,7 +15,8 @@ use std::task::Poll;
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A client, and the connection with it, whose socket another thread serves.
+/// Returns a client socket, the server's stream for it, and the pool to which that stream is
+/// offloaded.
 async fn moved() -> (TcpStream, SecureStream<TcpStream>, IoThreads) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let client = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
@@ -25,7 +26,7 @@ async fn moved() -> (TcpStream, SecureStream<TcpStream>, IoThreads) {
     (client, stream, threads)
 }
 
-/// Threads that have taken the socket of `stream`.
+/// Starts a pool with one thread and offloads the socket of `stream` to it.
 fn take(stream: &mut SecureStream<TcpStream>) -> IoThreads {
     let mut threads = IoThreads::new(1, Instant::ZERO);
     threads.threads.push(Helper::start(1).expect("a thread"));
@@ -41,7 +42,7 @@ impl IoThreads {
         assert!(matches!(stream, SecureStream::Distant(..)));
     }
 
-    /// Asks for it. It comes while the connection goes on.
+    /// Recalls the socket of `stream`. It returns asynchronously while the connection is in use.
     fn recall(&mut self, stream: &mut SecureStream<TcpStream>) {
         self.next = Some(Move { way: Way::From(0), count: 1 });
         assert!(!self.take(stream));
@@ -182,7 +183,7 @@ fn a_client_that_takes_nothing_holds_up_whoever_writes() {
         let (client, mut stream, _threads) = moved().await;
         let piece = vec![7; WAY_BYTES_MAX];
         let mut written = 0;
-        // The system's buffers take much, and then nothing more.
+        // Writes succeed until the kernel's buffers are full, then block.
         let is_held_up = async {
             loop {
                 written += stream.write(&piece).await.expect("the client is there");

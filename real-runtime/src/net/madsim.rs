@@ -1,6 +1,6 @@
-//! The network of the simulator madsim, which replaces tokio's network. Its connections lack some
-//! behaviour of TCP. This module adds that as far as possible: bytes are sent without a flush, and
-//! the other side notices when a connection is shut down.
+//! The network of the madsim simulator, which replaces tokio's. Its connections lack some TCP
+//! behaviour, which this module emulates as far as possible: writes are sent without an explicit
+//! flush, and the peer notices a shutdown.
 
 use super::{Listener, Net};
 use std::io::{self, IoSlice};
@@ -10,12 +10,12 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
-/// The TCP of the simulated machine.
+/// The simulated host's TCP stack.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TokioNet;
 
-/// A connection. It is never half open: a shutdown closes both directions. The other side can still
-/// read to the end what was written before.
+/// A simulated connection. It is never half closed: a shutdown closes both directions. The peer can
+/// still read the bytes written before.
 #[derive(Debug)]
 pub struct Connection(Option<TcpStream>);
 
@@ -72,7 +72,7 @@ impl AsyncWrite for Connection {
         for slice in slices {
             written += ready!(Pin::new(&mut *stream).poll_write(context, slice))?;
         }
-        // Send all of it now, as one message.
+        // Flush immediately, so that all slices are sent as one message.
         ready!(Pin::new(stream).poll_flush(context))?;
         Poll::Ready(Ok(written))
     }

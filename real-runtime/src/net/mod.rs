@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-/// How long the numbers of a name may take together to answer, if there are several.
+/// Total connect timeout for a host name with several addresses, divided evenly among them.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// A connection that carries bytes in both directions.
@@ -23,11 +23,11 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + 'static> Stream for T {}
 
-/// Makes listeners and streams.
+/// A network that creates listeners and outbound connections.
 pub trait Net {
-    /// A connection.
+    /// The connection type.
     type Stream: Stream;
-    /// What accepts connections.
+    /// The listener type.
     type Listener: Listener<Stream = Self::Stream> + 'static;
 
     /// Listens on `address`.
@@ -35,13 +35,13 @@ pub trait Net {
     /// Connects to `address`.
     fn connect(&self, address: SocketAddr) -> impl Future<Output = io::Result<Self::Stream>>;
 
-    /// The numbers of `address`. Those of a name may be others the next time. A network without
-    /// names fails for each.
+    /// Resolves `address` to socket addresses. The result for a host name can change between calls.
+    /// The default implementation fails for host names.
     fn look_up(&self, address: &Address) -> impl Future<Output = io::Result<Vec<SocketAddr>>> {
         let numbers = address.number().map(|number| vec![number]);
         ready(numbers.ok_or_else(|| io::Error::new(io::ErrorKind::Unsupported, "this network has no names")))
     }
-    /// Connects to `number`, which is one of those of `address`.
+    /// Connects to `number`, one of the socket addresses that `address` resolves to.
     fn connect_to(
         &self,
         address: &Address,
@@ -52,10 +52,11 @@ pub trait Net {
     }
 }
 
-/// Connects to the first of `numbers` that answers. They are those of `address`.
+/// Tries the socket addresses `numbers`, resolved from `address`, in order and returns the first
+/// connection that succeeds.
 ///
 /// # Errors
-/// That of the last one, if none answers.
+/// The error of the last attempt, if all fail.
 pub async fn connect_to_any<N: Net>(
     net: &N,
     address: &Address,
@@ -81,39 +82,38 @@ pub async fn connect_to_any<N: Net>(
 
 /// Accepts connections.
 pub trait Listener {
-    /// A connection.
+    /// The connection type.
     type Stream;
 
-    /// The address that the listener listens on. If the system was asked to choose the port, this
-    /// holds the port that it chose.
+    /// The bound address, including the port that the operating system chose for port 0.
     fn local_addr(&self) -> io::Result<SocketAddr>;
-    /// The next connection, and the address it comes from. Nothing is lost if the future is
-    /// dropped. An error that holds an [`Unserved`] is about one connection only.
+    /// Accepts the next connection and returns it with the peer's address. Cancel safe. An error
+    /// that wraps an [`Unserved`] concerns only one connection, not the listener.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, SocketAddr)>>;
-    /// Waits until the other end sends something. `false` if it ends the connection without a word.
-    /// Nothing is read. A network that cannot tell says `true` at once.
+    /// Waits until the peer sends data, without consuming it. Returns `false` if the peer closes
+    /// the connection first. The default implementation returns `true` immediately.
     fn speaks(stream: &Self::Stream) -> impl Future<Output = bool> {
         let _ = stream;
         ready(true)
     }
-    /// The user that the client at the other end has proved to be before it sent anything.
+    /// The user authenticated by the transport, such as by a TLS client certificate.
     fn user_of(stream: &Self::Stream) -> Option<&str> {
         let _ = stream;
         None
     }
-    /// Has `disconnect` called if the certificate of the client is revoked or loses its authority
-    /// while `stream` lives. A listener without certificates never calls it.
+    /// Registers `disconnect` to be called if the client's certificate is revoked or its CA is no
+    /// longer trusted while `stream` exists. A listener without TLS never calls it.
     fn on_revocation(&self, stream: &Self::Stream, disconnect: impl FnOnce() + 'static) {
         let _ = (stream, disconnect);
     }
 }
 
-/// A connection that ended before the node got it.
+/// Error for a connection that was rejected or failed before it reached the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unserved {
-    /// The address it came from.
+    /// The peer's address.
     pub peer: SocketAddr,
-    /// The reason, in words for the log.
+    /// The reason, as a log message.
     pub why: String,
 }
 

@@ -1,4 +1,4 @@
-//! The real network.
+//! The production network, on tokio's TCP sockets.
 
 use super::{Listener, Net};
 use crate::address::Address;
@@ -7,10 +7,10 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 
-/// How many connections may wait to be accepted. The system may allow fewer.
+/// The listen backlog. The operating system may cap it.
 const BACKLOG: i32 = 1024;
 
-/// The TCP of this machine.
+/// The host's TCP stack.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TokioNet;
 
@@ -20,15 +20,15 @@ impl Net for TokioNet {
 
     async fn bind(&self, address: SocketAddr) -> io::Result<TcpListener> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        // This way, a restart need not wait for the connections of the last run to time out.
+        // Lets a restarted node bind while old connections are still in `TIME_WAIT`.
         socket.set_reuse_address(true)?;
-        // Accepted connections inherit these options. The first lets the system notice when the
-        // machine of a client is gone, even if the client uses no keep alive of its own. As for the
-        // second, bytes are written once a turn, so there is nothing for Nagle's algorithm to gather.
+        // Accepted connections inherit these options. TCP keep-alive detects a vanished client even
+        // if it has disabled MQTT keep alive. Nagle's algorithm is off because writes are already
+        // batched per event-loop turn.
         socket.set_keepalive(true)?;
         socket.set_tcp_nodelay(true)?;
         if address.is_ipv6() {
-            // This way, both [::] and 0.0.0.0 can be listened on, whatever the system's default is.
+            // Allows binding both `[::]` and `0.0.0.0`, regardless of the system default.
             socket.set_only_v6(true)?;
         }
         socket.set_nonblocking(true)?;
@@ -54,8 +54,9 @@ impl Net for TokioNet {
     }
 }
 
-/// Each of `found` once, because no address can be listened on twice. Leaves out 0.0.0.0 and [::],
-/// with which name servers block a name: who listened there would be open to every network.
+/// Deduplicates resolved addresses, because an address cannot be bound twice. Drops `0.0.0.0` and
+/// `[::]`, which DNS servers return for blocked names: binding those would listen on every
+/// interface.
 fn usable(found: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<SocketAddr>> {
     let mut numbers = Vec::new();
     for number in found {

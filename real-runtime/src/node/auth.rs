@@ -1,6 +1,5 @@
-//! Asks the gatekeeper who may connect. Checking a password is slow on purpose, so it happens on
-//! separate threads. Both the number of checks at a time and the number of waiting clients are
-//! limited.
+//! Client authentication. Password hashing is deliberately slow, so it runs on blocking threads.
+//! Both the number of concurrent checks and the number of waiting clients are limited.
 
 use super::{Node, SharedNode};
 use crate::auth::{Anonymous, Exchange, PasswordGate, Passwords, decision};
@@ -13,30 +12,30 @@ use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Decides who may connect.
+/// Authenticates connecting clients and determines their permissions.
 #[derive(Debug)]
 pub struct Authenticator {
     gate: Gate,
     bounds: CheckBounds,
-    /// How many checks are under way.
+    /// Number of password checks in progress.
     running: u32,
-    /// Clients whose password still has to be checked.
+    /// Clients waiting for a password check.
     waiting: VecDeque<(ConnId, Credentials)>,
-    /// Clients that are to prove with SCRAM that they know their password.
+    /// SCRAM exchanges in progress.
     exchanges: BTreeMap<ConnId, Exchange>,
-    /// Clients that have done so, and whose rights are asked for next.
+    /// Clients that have completed SCRAM and whose permissions the core will request next.
     proven: BTreeSet<ConnId>,
-    /// Clients that leave their identifier to the broker, and their users. Their rights can depend on
-    /// the identifier that they will get.
+    /// Clients that connected with an empty client identifier, with their user names. Their
+    /// permissions can depend on the identifier that the broker will assign.
     nameless: BTreeMap<ConnId, Option<ByteString>>,
 }
 
-/// How many password checks there may be.
+/// Limits on password checks.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckBounds {
-    /// Checks that may run at the same time.
+    /// Maximum number of concurrent checks.
     pub at_once_max: u32,
-    /// Checks that may run or wait, counted together.
+    /// Maximum number of running and queued checks combined.
     pub waiting_max: u32,
 }
 
@@ -46,11 +45,11 @@ enum Gate {
     Passwords(PasswordGate),
 }
 
-/// When a client's question is answered.
+/// When an authentication request is answered.
 enum When {
     Now(Decision),
     Later,
-    /// Too many clients wait already.
+    /// The queue of password checks is full.
     Never,
 }
 
@@ -77,7 +76,7 @@ impl Authenticator {
         }
     }
 
-    /// Replaces the passwords, if clients are asked for any.
+    /// Replaces the passwords, if password authentication is enabled.
     pub(super) fn replace(&mut self, passwords: Arc<Passwords>) {
         match &mut self.gate {
             Gate::Anonymous(_) => {}
@@ -92,7 +91,7 @@ impl Authenticator {
         }
     }
 
-    /// Uses these access rules from now on.
+    /// Replaces the access rules.
     pub(super) fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         match &mut self.gate {
             Gate::Anonymous(gate) => gate.replace_acl(acl),
@@ -100,8 +99,8 @@ impl Authenticator {
         }
     }
 
-    /// The permissions of a client that was let in as `user`, or `None` if it may no longer be
-    /// connected. `proven` is the user that the client has proved to be without a password.
+    /// The permissions of a client that was admitted as `user`, or `None` if it must be
+    /// disconnected. `proven` is the user authenticated by the transport, without a password.
     pub(super) fn rights(
         &self,
         client_id: &str,
@@ -114,8 +113,8 @@ impl Authenticator {
         }
     }
 
-    /// Answers at once, if that needs no slow check. `proven` is the user that the client has
-    /// proved to be without a password.
+    /// Decides immediately unless a slow password check is needed. `proven` is the user
+    /// authenticated by the transport, without a password.
     fn answer(&mut self, credentials: &Credentials, proven: Option<&str>) -> When {
         if proven.is_some() {
             return When::Now(decision(self.rights(&credentials.client_id, None, proven)));
@@ -132,7 +131,7 @@ impl Authenticator {
         }
     }
 
-    /// Judges a step of a client that uses SCRAM.
+    /// Processes one step of a client's SCRAM exchange.
     pub(super) fn judge(&mut self, request: &AuthRequest) -> AuthAnswer {
         let Gate::Passwords(gate) = &self.gate else {
             return AuthAnswer::Refused("there is no password file".to_owned());
@@ -158,21 +157,22 @@ impl Authenticator {
         }
     }
 
-    /// The connection is gone.
+    /// Drops the state of a closed connection.
     pub(super) fn forget(&mut self, conn: ConnId) {
         self.exchanges.remove(&conn);
         self.proven.remove(&conn);
         self.nameless.remove(&conn);
     }
 
-    /// A client asks to connect.
+    /// Remembers the user name of a client that connects with an empty client identifier.
     pub(super) fn note_name(&mut self, conn: ConnId, credentials: &Credentials) {
         if credentials.client_id.is_empty() && self.has_rules() {
             self.nameless.insert(conn, credentials.user_name.clone());
         }
     }
 
-    /// A client is connected. Returns its user if it has got its identifier from the broker.
+    /// Called once a client is connected. Returns its user name if the broker assigned its client
+    /// identifier.
     pub(super) fn take_nameless(&mut self, conn: ConnId) -> Option<Option<ByteString>> {
         self.nameless.remove(&conn)
     }
@@ -188,13 +188,14 @@ impl Authenticator {
     }
 }
 
-/// Answers whether a client may connect, now or later.
+/// Authenticates a client and reports the decision to the core, immediately or after a password
+/// check.
 pub(super) fn ask<S: Stream>(shared: &SharedNode<S>, conn: ConnId, credentials: Credentials) {
     let mut node = shared.borrow_mut();
     let Node { authenticator, broker, .. } = &mut *node;
     let proven = broker.proven_user(conn);
     let answer = match authenticator.proven.remove(&conn) {
-        // Its name is in the password file: what it may do is known at once.
+        // SCRAM has already verified the user, so only the permissions need to be looked up.
         true => When::Now(decision(authenticator.rights(
             &credentials.client_id,
             credentials.user_name.as_deref(),
@@ -216,7 +217,8 @@ pub(super) fn ask<S: Stream>(shared: &SharedNode<S>, conn: ConnId, credentials: 
     }
 }
 
-/// Begins the next check, if one may begin now. Each check begins the next one when it ends.
+/// Starts the next password check if the concurrency limit allows. Each check calls this again when
+/// it ends.
 fn check_next<S: Stream>(shared: &SharedNode<S>) {
     let mut node = shared.borrow_mut();
     let (conn, credentials, mut gate) = loop {

@@ -1,15 +1,16 @@
-//! A client's connection: its socket, its outbox, and the task that reads from it.
+//! A client connection: its socket, its outbox (send queue), and the task that reads from it.
 //!
 //! ```text
 //!            core: CloseClient           everything sent
 //!   Open ───────────────────► Closing ──────────────────► Draining ──► (task ends)
-//!     │ │                        │                            end of stream, or time is up
-//!     │                          │ error, time is up
-//!     ├─ nothing can be sent ──► Deaf: is read to its end
-//!     ├─ end of stream ────────► HungUp: the core is told, and closes it
-//!     └─ error ────────────────► (core is told, task ends)
+//!     │ │                        │                            end of stream, or timeout
+//!     │                          │ error or timeout
+//!     ├─ write error ──────────► Deaf: read until end of stream
+//!     ├─ end of stream ────────► HungUp: the core is notified and closes the connection
+//!     └─ read error ───────────► (core is notified, task ends)
 //! ```
-//! A client that has said DISCONNECT sends nothing more. Its task ends when everything is sent.
+//! A client sends nothing after DISCONNECT, so its task skips `Draining` and ends once the outbox
+//! is flushed.
 
 use super::outbox::Outbox;
 use super::portion::Portion;
@@ -27,14 +28,14 @@ use std::time::Duration;
 use tokio::task::yield_now;
 use tokio::time::Sleep;
 
-/// How many reads one connection gets before the others have their turn.
+/// Maximum number of reads per poll before the task yields to other connections.
 const READS_A_POLL: usize = 4;
 
-/// A socket stays with the node's own thread for so many reads and writes. A move costs more than it
-/// saves for a client that connects, publishes a reading and leaves.
+/// Number of reads and writes before a socket may be offloaded to an I/O thread. For a client that
+/// connects, publishes once and disconnects, offloading costs more than it saves.
 pub(super) const USES_AT_HOME: u8 = 8;
 
-/// A connection, shared by its task and by the turns that write to it.
+/// A client connection, shared by its own task and by the turn task, which writes to it.
 #[derive(Debug)]
 pub(super) struct Link<S> {
     conn: ConnId,
@@ -47,22 +48,22 @@ struct Io<S> {
     outbox: Outbox,
     phase: Phase,
     portion: Portion,
-    /// Whether the core lets us read.
+    /// Whether the core allows reading (flow control).
     reading: bool,
-    /// Whether the current turn already has this link on its list of links to write to.
+    /// Whether this connection is already on the current turn's flush list.
     touched: bool,
-    /// Whether the link waits for the disk to catch up.
+    /// Whether reads are paused by storage backpressure.
     stalled: bool,
-    /// Whether the client has said DISCONNECT, so that nothing more can come from it.
+    /// Whether the client has sent DISCONNECT, so that no more bytes are expected.
     farewell: bool,
-    /// What was seen since the last look for silent connections.
+    /// Activity since the last idle check.
     seen: Seen,
-    /// How often bytes were read or written, up to [`USES_AT_HOME`].
+    /// Number of reads and writes, saturating at [`USES_AT_HOME`].
     uses: u8,
-    /// Whether the task is to give up the socket.
+    /// Whether the task should park the socket at its next poll.
     is_to_go: bool,
-    /// Wakes the connection's task. If a turn finds the socket full, the task is also woken when
-    /// the socket has room again.
+    /// Wakes the connection's task. Also registered for write readiness when a turn finds the
+    /// socket's send buffer full.
     waker: Waker,
 }
 
@@ -70,27 +71,28 @@ struct Io<S> {
 enum Phase {
     /// The core knows the connection.
     Open,
-    /// The peer sends nothing more.
+    /// The client has closed its sending side.
     HungUp,
-    /// The core has forgotten the connection. The rest of the outbox is being sent.
+    /// The core has closed the connection. The rest of the outbox is being flushed.
     Closing,
-    /// This side is closed, and what the peer still sends is discarded. Closing a socket with
-    /// unread bytes would reset it, and the peer might never see our last packet.
+    /// The write side is shut down, and incoming bytes are discarded. Closing a socket with unread
+    /// bytes would send a reset, and the client might never see our last packet.
     Draining,
-    /// The peer takes nothing any more. What it sent before is still read to the end, because the
-    /// peer may have said everything it had to say, and then hung up.
+    /// A write has failed. The socket is still read to the end, because the client may have sent
+    /// its last packets and then closed the connection.
     Deaf,
 }
 
 impl<S> Io<S> {
-    /// Bytes pass.
+    /// Records activity for the idle check.
     fn note(&mut self) {
         if self.seen == Seen::Nothing {
             self.seen = Seen::Something;
         }
     }
 
-    /// Offers the socket, which was just used, to other threads. Returns whether it has moved.
+    /// Offers the socket to the I/O threads after a read or write. Returns true if it was
+    /// offloaded.
     fn offer(&mut self, threads: &mut Option<Box<dyn Spread<S>>>) -> bool {
         if self.uses < USES_AT_HOME {
             self.uses += 1;
@@ -127,8 +129,7 @@ impl<S: Stream> Link<S> {
         threads.serves(&self.io.borrow().stream)
     }
 
-    /// Queues `bytes`. Returns true if the link was not yet on the current turn's list of links to
-    /// write to.
+    /// Queues `bytes`. Returns true if the connection was not yet on the current turn's flush list.
     pub(super) fn push(&self, bytes: Bytes) -> bool {
         let mut io = self.io.borrow_mut();
         io.outbox.push(bytes);
@@ -136,7 +137,8 @@ impl<S: Stream> Link<S> {
         !std::mem::replace(&mut io.touched, true)
     }
 
-    /// Tells what was seen since the last look. If that is nothing, the task is asked to give up the socket.
+    /// Returns and resets the activity since the last idle check. If there was none, asks the task
+    /// to park the socket.
     pub(super) fn look(&self) -> Seen {
         let mut io = self.io.borrow_mut();
         let seen = std::mem::replace(&mut io.seen, Seen::Nothing);
@@ -147,19 +149,19 @@ impl<S: Stream> Link<S> {
         seen
     }
 
-    /// Whether nothing was seen since the last look, and nothing is about to happen.
+    /// Whether the connection has been idle since the last idle check and has no pending work.
     pub(super) fn is_silent(&self) -> bool {
         let io = self.io.borrow();
         let waits = !io.reading || io.touched || io.stalled || !io.outbox.is_empty();
         io.seen == Seen::Nothing && io.phase == Phase::Open && !waits
     }
 
-    /// The socket, if nobody else needs the link any more.
+    /// Consumes the connection and returns its socket.
     pub(super) fn into_stream(self) -> S {
         self.io.into_inner().stream
     }
 
-    /// Stops or resumes reading.
+    /// Pauses or resumes reading.
     pub(super) fn set_reading(&self, on: bool) {
         let mut io = self.io.borrow_mut();
         io.reading = on;
@@ -168,33 +170,33 @@ impl<S: Stream> Link<S> {
         }
     }
 
-    /// Resumes reading, because the disk has caught up.
+    /// Resumes reading after storage backpressure has ended.
     pub(super) fn resume(&self) {
         let mut io = self.io.borrow_mut();
         io.stalled = false;
         io.waker.wake_by_ref();
     }
 
-    /// The client has said that it leaves.
+    /// Records that the client has sent DISCONNECT.
     pub(super) fn note_farewell(&self) {
         self.io.borrow_mut().farewell = true;
     }
 
-    /// Begins to close the connection, which the core has forgotten.
+    /// Starts closing the connection at the core's request.
     pub(super) fn close(&self) {
         let mut io = self.io.borrow_mut();
         io.phase = Phase::Closing;
         io.waker.wake_by_ref();
     }
 
-    /// Writes what is queued, at the end of a turn. Returns the number of bytes that the core may
-    /// count as sent.
+    /// Writes the outbox at the end of a turn. Returns the number of bytes to report to the core as
+    /// sent.
     pub(super) fn flush(&self, threads: &mut Option<Box<dyn Spread<S>>>) -> usize {
         let mut io = self.io.borrow_mut();
         let io = &mut *io;
         io.touched = false;
-        // If the socket is full, it wakes the connection's own task when it has room again. The
-        // task then sends the rest.
+        // Use the connection task's waker: if the send buffer is full, that task is woken when the
+        // socket becomes writable, and sends the rest.
         let mut context = Context::from_waker(&io.waker);
         let mut sent = 0;
         if io.phase != Phase::Deaf
@@ -203,12 +205,12 @@ impl<S: Stream> Link<S> {
             if io.phase == Phase::Open {
                 io.phase = Phase::Deaf;
             }
-            // In `Closing`, the task finds the same error itself.
+            // In `Closing`, the task hits the same error itself.
             io.waker.wake_by_ref();
         }
-        // Subscribers with QoS 0 never say anything, so writing has to move their sockets.
+        // QoS 0 subscribers rarely send anything, so writes must trigger offloading too.
         if io.phase == Phase::Open && io.outbox.is_empty() && io.offer(threads) {
-            // The task still waits for the socket itself.
+            // The task is still registered with the old socket and must poll the new stream.
             io.waker.wake_by_ref();
         }
         match io.phase {
@@ -219,12 +221,13 @@ impl<S: Stream> Link<S> {
     }
 }
 
-/// The task of one connection. It is kept small, because each idle client has one too.
+/// The task of one client connection. Kept small, because idle clients have one too until they are
+/// parked.
 pub(super) struct LinkTask<S: Stream> {
-    /// `None` when the socket was put away.
+    /// `None` once the socket is parked.
     link: Option<Rc<Link<S>>>,
     node: SharedNode<S>,
-    /// Set once the connection is being closed.
+    /// The close timeout, set when closing starts.
     time_left: Option<Pin<Box<Sleep>>>,
 }
 
@@ -268,8 +271,8 @@ impl<S: Stream> LinkTask<S> {
                         break;
                     }
                 }
-                // The peer may have closed only its sending side, and still wait for answers. The
-                // core closes the connection once it has made them.
+                // The client may have half-closed the connection and still expect responses. The
+                // core closes the connection once it has produced them.
                 Ok(_) => {
                     io.phase = Phase::HungUp;
                     node.hung_up(conn);
@@ -281,13 +284,15 @@ impl<S: Stream> LinkTask<S> {
                 }
             }
         }
-        // Let the other connections have their turn first, also those of which the system has yet to
-        // tell us: tokio asks it before it wakes a task that yields, but not before one that is awake.
+        // Yield to other connections, including those whose readiness has not been polled yet:
+        // tokio polls the I/O driver before it resumes a task that yields, but not before it runs a
+        // task that woke itself.
         let _ = pin!(yield_now()).poll(context);
         Poll::Pending
     }
 
-    /// Whether to read now. If not, the core, the peer or the disk will wake the task.
+    /// Whether reading is allowed now. If not, the task is woken when the core resumes reading, the
+    /// socket becomes writable, or storage catches up.
     fn may_read(io: &mut Io<S>, link: &Rc<Link<S>>, node: &mut Node<S>) -> bool {
         if !io.reading || io.outbox.len() > node.outbox_bytes_max {
             return false;
@@ -344,8 +349,7 @@ impl<S: Stream> Future for LinkTask<S> {
         match io.phase {
             Phase::Open | Phase::Deaf => Self::poll_open(io, link, &task.node, context),
             Phase::HungUp => {
-                // Send now what a turn could not send. If the peer does not take it, nothing
-                // changes.
+                // Send the bytes that a turn could not write. A write error is ignored here.
                 let _ = io.outbox.poll_send(&mut io.stream, context, &mut 0);
                 Poll::Pending
             }
@@ -365,8 +369,8 @@ impl<S: Stream> Future for LinkTask<S> {
 
 impl<S: Stream> Drop for LinkTask<S> {
     fn drop(&mut self) {
-        // The node is in use here only if the whole runtime is going away. Then nobody needs the
-        // count.
+        // The node is already borrowed only while the whole runtime is being dropped, when the
+        // connection count no longer matters.
         if self.link.is_some()
             && let Ok(mut node) = self.node.try_borrow_mut()
         {

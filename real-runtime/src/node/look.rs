@@ -1,4 +1,4 @@
-//! Answers questions about the node itself.
+//! Answers admin API requests about this node.
 
 use super::Node;
 #[cfg(not(madsim))]
@@ -15,36 +15,36 @@ use broker_core::view::{LATENCY_BOUNDS_US, Latency, NodeView, SessionView, Trace
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
-/// What the node needs to answer.
+/// State that the node keeps for the admin API.
 #[derive(Debug, Default)]
 pub(super) struct Looked {
-    /// The data folder; empty if the node has none.
+    /// The data directory; empty if the node has none.
     data: PathBuf,
     traces: Traces,
     #[cfg(not(madsim))]
     ledger: Ledger,
 }
 
-/// Everything that a node counts and measures.
+/// A snapshot of all of a node's metrics.
 #[derive(Debug)]
 pub(crate) struct NodeNumbers {
-    /// What the core shows.
+    /// The core's metrics.
     pub(crate) view: NodeView,
-    /// How long the disk took to sync.
+    /// Histogram of fsync latency.
     pub(crate) synced: Latency,
-    /// What the process uses.
+    /// CPU, memory and disk usage.
     pub(crate) machine: Machine,
-    /// For how long it has run.
+    /// Process uptime in seconds.
     pub(crate) uptime_s: u64,
 }
 
 impl<S: Stream> Node<S> {
-    /// Says where the data is, so that the node can tell how large it is.
+    /// Sets the data directory, for reporting disk usage.
     pub(crate) fn set_data_folder(&mut self, data: PathBuf) {
         self.looked.data = data;
     }
 
-    /// The numbers of this moment.
+    /// Collects the current metrics.
     pub(crate) fn numbers(&self) -> NodeNumbers {
         NodeNumbers {
             view: self.broker.view().map(View::node).unwrap_or_default(),
@@ -54,7 +54,7 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    /// What can need attention, without numbers that take long to gather.
+    /// The metrics that alerts need, without those that are expensive to collect.
     pub(crate) fn concerns(&self) -> NodeView {
         self.broker.view().map(View::concerns).unwrap_or_default()
     }
@@ -64,10 +64,10 @@ impl<S: Stream> Node<S> {
         self.broker.view().and_then(View::health).unwrap_or_default()
     }
 
-    /// Answers a question.
+    /// Answers an admin API request.
     ///
     /// # Errors
-    /// Says why there is no answer.
+    /// A message that explains why the request cannot be answered.
     pub(crate) fn look(&mut self, inquiry: &Inquiry) -> Result<Value, String> {
         if let Inquiry::Trace(of, after) = inquiry {
             return self.read_trace(of, *after);
@@ -136,18 +136,18 @@ impl<S: Stream> Node<S> {
         json!([])
     }
 
-    /// What is wrong, as this node has noticed.
+    /// The alerts raised on this node.
     #[cfg(not(madsim))]
     pub(crate) fn ledger(&mut self) -> &mut Ledger {
         &mut self.looked.ledger
     }
 
-    /// The time by the clock of the core.
+    /// The current time on the core's clock.
     pub(crate) fn now(&self) -> Instant {
         self.clock.now()
     }
 
-    /// Publishes a message of the node itself.
+    /// Publishes a message that originates from the node itself.
     pub(crate) fn announce(&mut self, topic: &str, text: String) {
         let now = self.clock.now();
         self.broker.announce(now, topic, text);
@@ -162,7 +162,7 @@ impl<S: Stream> Node<S> {
         Ok(seen)
     }
 
-    /// Keeps what was traced in this turn.
+    /// Stores the trace events of this turn.
     pub(super) fn gather_traces(&mut self, now: Instant) {
         let traces = &mut self.looked.traces;
         if !traces.is_empty() && traces.add(self.broker.take_traced(), clock::wall().as_millis(), now) {
@@ -171,7 +171,7 @@ impl<S: Stream> Node<S> {
     }
 }
 
-/// Sessions, each with its user if this node leads the session's shard.
+/// Lists sessions, each with its user if this node leads the session's shard.
 fn sessions(view: &dyn View, wanted: &Wanted) -> Value {
     let with_user = |session: SessionView| {
         let mut row = json!(session);
@@ -185,7 +185,8 @@ fn sessions(view: &dyn View, wanted: &Wanted) -> Value {
 
 fn events(after: u64) -> Value {
     let line = |line: &Line| json!({ "seq": line.seq, "time_ms": line.time_ms, "level": line.level, "event": line.event, "text": line.text });
-    // Other threads log too. What comes in between is for the next question.
+    // Other threads log concurrently. Lines added after `last` is read are left for the next
+    // request.
     let last = recent().last();
     let lines = recent().after(after);
     let lines = lines.iter().filter(|line| line.seq <= last);

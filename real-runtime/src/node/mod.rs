@@ -1,17 +1,18 @@
-//! The node connects the core with its sockets and its disk.
+//! The node's event loop, which connects the sans-IO core to sockets and storage.
 //!
-//! Everything runs on one thread, except for password checks ([`auth`]), the writing to the disk, and
-//! sockets that a busy node has given to others ([`Spread`]). The task of a connection reads bytes and hands them directly to the core. [`Turns`]
-//! carries out the core's answers, once for all connections that were ready together:
+//! Everything runs on one thread, except password checks ([`auth`]), disk writes, and sockets that
+//! a busy node offloads to I/O threads ([`Spread`]). Each connection's task reads bytes and passes
+//! them directly to the core. The [`Turns`] task then executes the core's outputs in one batch, an
+//! *event-loop turn*, for all connections that were ready at the same time:
 //!
 //! ```text
 //!   sockets ─► LinkTask ─┐                     ┌─► outbox of each touched link ─► one writev each
 //!   sockets ─► LinkTask ─┼─► core.handle ─► Turns: core.drain ─► Storage ─► reports ─► core.handle
-//!   sockets ─► LinkTask ─┘                     └─► questions to the gatekeeper
+//!   sockets ─► LinkTask ─┘                     └─► requests to the authenticator
 //! ```
-//! The connections with other members of a cluster are two more kinds of socket, and are handled in
-//! the same way ([`peers`]). Each operator's connection is answered by a task of its own
-//! ([`operators`]). Messages do not pass through a channel, and no message wakes a task of its own.
+//! Inbound and outbound connections with other cluster members are handled in the same way
+//! ([`peers`]). Each admin connection is served by its own task ([`operators`]). Messages do not
+//! pass through channels, and there is no task wake-up per message.
 
 mod auth;
 mod link;
@@ -65,46 +66,47 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-/// A node, shared by the tasks of one thread.
+/// A node shared by the tasks of one thread.
 pub type SharedNode<S> = Rc<RefCell<Node<S>>>;
 
-/// How many connections beyond `connections_max` are still let in, so that the core can refuse them
-/// with an MQTT packet.
+/// Number of connections accepted beyond `connections_max`, so that the core can reject them with
+/// an MQTT packet.
 const CONNECTIONS_TO_REFUSE_MAX: usize = 64;
 
-/// The code of a connection that the client has ended with DISCONNECT.
+/// Reason code of a connection that the client closed with DISCONNECT.
 const BY_CLIENT: u8 = 0x00;
 
-/// What a node is made of.
+/// The components from which a node is built.
 pub struct Parts {
-    /// The core.
+    /// The sans-IO broker core.
     pub broker: Box<dyn Broker>,
-    /// The disk.
+    /// The storage backend.
     pub storage: Box<dyn Storage>,
-    /// Decides who may connect.
+    /// Authenticates connecting clients.
     pub authenticator: Authenticator,
     /// The clock the core was opened with.
     pub clock: Clock,
-    /// The limits of the loop.
+    /// Limits of the event loop.
     pub bounds: Bounds,
 }
 
-/// The limits of the loop itself. The core has the broker's limits.
+/// Limits of the event loop. The broker's own limits are configured in the core.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Connections the core accepts.
+    /// Maximum number of client connections that the core accepts.
     pub connections_max: u32,
-    /// While more than this many bytes wait for one socket, its connection is not read.
+    /// Backpressure threshold: a connection is not read while its outbox holds more bytes than
+    /// this.
     pub outbox_bytes_max: u32,
-    /// How long a connection that is being closed may take to accept its last bytes.
+    /// Maximum time to flush and drain a connection that is being closed.
     pub close_timeout: Duration,
 }
 
-/// The core, its connections and its disk.
+/// A running broker node: the core, its connections and its storage.
 pub struct Node<S> {
     broker: Box<dyn Broker>,
     storage: Box<dyn Storage>,
-    /// How much room for writes the core was last told of.
+    /// The available disk space last reported to the core.
     room: Room,
     authenticator: Authenticator,
     clock: Clock,
@@ -114,19 +116,19 @@ pub struct Node<S> {
     outbox_bytes_max: usize,
     close_timeout: Duration,
     me: Weak<RefCell<Node<S>>>,
-    /// The connections the core knows, without the [silent](silent) ones.
+    /// The client connections known to the core, except [parked](silent) ones.
     links: BTreeMap<ConnId, Rc<Link<S>>>,
     last_conn: ConnId,
-    /// The number of connections' tasks, including those of connections that are being closed.
+    /// Number of open client sockets, including parked ones and those being closed.
     alive: usize,
     scratch: Scratch,
-    /// Connections that are not read until the disk has caught up.
+    /// Connections whose reads are paused by storage backpressure.
     stalled: Vec<Rc<Link<S>>>,
-    /// Whether a turn is due. If so, its task was already woken.
+    /// Whether an event-loop turn is scheduled. If so, the turn task has already been woken.
     pending: bool,
     turn_waker: Waker,
     stopping: bool,
-    /// Whether the last turn left nothing to do.
+    /// Whether the core produced no output in the last turn.
     idle: bool,
     outputs: Vec<Output>,
     touched: Vec<Rc<Link<S>>>,
@@ -139,7 +141,7 @@ pub struct Node<S> {
 }
 
 impl<S: Stream> Node<S> {
-    /// A node without connections.
+    /// Creates a node without connections.
     pub fn new(parts: Parts) -> SharedNode<S> {
         let Parts { broker, storage, authenticator, clock, bounds } = parts;
         let node = |me: &Weak<RefCell<Node<S>>>| Node {
@@ -175,14 +177,14 @@ impl<S: Stream> Node<S> {
         Rc::new_cyclic(|me| RefCell::new(node(me)))
     }
 
-    /// Takes over a connection and starts its task. If there are too many connections, or the node
-    /// is stopping, closes the connection and returns false.
+    /// Registers a client connection and spawns its task. If the connection limit is reached or the
+    /// node is shutting down, closes the connection and returns false.
     pub fn open(shared: &SharedNode<S>, stream: S, peer: SocketAddr) -> bool {
         Self::open_as(shared, stream, peer, None)
     }
 
-    /// Like [`Node::open`], for a client that has proved to be `user`. It needs no password, and
-    /// has the permissions of that user.
+    /// Like [`Node::open`], for a client that the transport has already authenticated as `user`.
+    /// The client needs no password and gets that user's permissions.
     pub fn open_as(shared: &SharedNode<S>, stream: S, peer: SocketAddr, user: Option<&str>) -> bool {
         let mut node = shared.borrow_mut();
         if node.alive >= node.connections_max {
@@ -205,23 +207,23 @@ impl<S: Stream> Node<S> {
         true
     }
 
-    /// Tells the core how much memory is left.
+    /// Reports the available memory to the core.
     pub(crate) fn set_memory(&mut self, memory: Memory) {
         let now = self.clock.now();
         self.broker.set_memory(now, memory);
         self.mark();
     }
 
-    /// Lets in at most `count` connections beyond those that the core accepts, because the process
-    /// may open only few files.
+    /// Accepts at most `count` connections beyond the core's connection limit. Used when the
+    /// process has a low file descriptor limit.
     pub fn refuse_at_most(&mut self, count: u32) {
         let fewer = CONNECTIONS_TO_REFUSE_MAX.saturating_sub(count as usize);
         self.connections_max = self.connections_max.saturating_sub(fewer);
     }
 
-    /// Logs why a listener has no connection to hand over. `whose` says whether it listens for
-    /// clients or for members. Returns true if the system cannot provide connections at the moment,
-    /// so that the listener should pause.
+    /// Logs a failed accept. `whose` names the listener: clients or members. Returns true if the
+    /// error comes from the operating system rather than from one peer, in which case the listener
+    /// should back off.
     pub(crate) fn not_accepted(&mut self, whose: &'static str, error: io::Error) -> bool {
         let now = self.clock.now();
         match error.downcast::<Unserved>() {
@@ -238,31 +240,31 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    /// Tells the core to stop. The [`Turns`] task ends when every connection is gone.
+    /// Starts a graceful shutdown. The [`Turns`] task ends once all client connections are closed.
     pub fn shut_down(&mut self) {
         self.stopping = true;
         self.handle(Input::Shutdown);
     }
 
-    /// Writes what the audit still has to say, and ends it.
+    /// Flushes and closes the audit log.
     pub fn end_audit(&mut self) {
         self.audit.finish();
     }
 
-    /// Writes an audit from now on.
+    /// Sets the audit log.
     pub fn set_audit(&mut self, audit: Audit) {
         self.audit = audit;
     }
 
-    /// Replaces the passwords, if clients are asked for any. Closes the connections of users that
-    /// no longer exist.
+    /// Replaces the passwords, if password authentication is enabled, and disconnects users that no
+    /// longer exist.
     pub fn replace_passwords(&mut self, passwords: Arc<Passwords>) {
         self.audit.tell("changed", json!({ "what": "users", "users": passwords.users() }));
         self.authenticator.replace(passwords);
         self.review_rights();
     }
 
-    /// Uses these access rules from now on, also for clients that are connected.
+    /// Replaces the access rules, also for clients that are already connected.
     pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         self.audit.tell("changed", json!({ "what": "access rules", "rules": acl.len() }));
         self.authenticator.replace_acl(acl);
@@ -274,7 +276,7 @@ impl<S: Stream> Node<S> {
         self.broker.directory()
     }
 
-    /// Whether there are access rules.
+    /// Whether any access rules are configured.
     pub fn has_rules(&self) -> bool {
         self.authenticator.has_rules()
     }
@@ -292,7 +294,7 @@ impl<S: Stream> Node<S> {
         self.mark();
     }
 
-    /// Connections that are not closed yet.
+    /// Number of open client connections.
     pub fn connections(&self) -> usize {
         self.alive
     }
@@ -309,16 +311,16 @@ impl<S: Stream> Node<S> {
         self.handle(Input::ClientSent { conn, bytes });
     }
 
-    /// Tells the core that the socket of `conn` has ended, unless the core has already forgotten
-    /// the connection in the same turn.
+    /// Reports to the core that the socket of `conn` has failed, unless the core already closed the
+    /// connection in the same turn.
     fn closed(&mut self, conn: ConnId) {
         if self.links.remove(&conn).is_some() {
             self.handle(Input::ClientClosed { conn });
         }
     }
 
-    /// Tells the core that the client sends nothing more on `conn`. The core closes the connection
-    /// once it has handled everything that arrived before.
+    /// Reports end of stream on `conn` to the core. The core closes the connection once it has
+    /// handled all bytes received earlier.
     fn hung_up(&mut self, conn: ConnId) {
         self.handle(Input::ClientClosed { conn });
     }
@@ -327,7 +329,7 @@ impl<S: Stream> Node<S> {
         self.handle(Input::Authenticated { conn, decision });
     }
 
-    /// Notes that the task of a connection has ended.
+    /// Records that a client connection has ended.
     fn ended(&mut self) {
         self.alive -= 1;
         if self.stopping {
@@ -341,7 +343,7 @@ impl<S: Stream> Node<S> {
         self.mark();
     }
 
-    /// Asks for a turn.
+    /// Schedules an event-loop turn.
     fn mark(&mut self) {
         if !self.pending {
             self.pending = true;
@@ -357,8 +359,8 @@ impl<S: Stream> Node<S> {
         self.stopping && self.alive == 0 && self.idle && self.broker.may_stop()
     }
 
-    /// Tells the core what has reached the disk. Then carries out everything that the core wants,
-    /// and writes to each touched connection.
+    /// Runs one event-loop turn: reports completed disk writes to the core, executes the core's
+    /// outputs, and flushes every connection that has new output.
     fn turn(&mut self, context: &mut Context<'_>) -> Result<(), StorageError> {
         if !self.turn_waker.will_wake(context.waker()) {
             self.turn_waker.clone_from(context.waker());
@@ -374,8 +376,8 @@ impl<S: Stream> Node<S> {
         if !self.pending && !due && !has_told && reports.is_empty() {
             return Ok(());
         }
-        // Hand these inputs directly to the broker. They belong to this turn, so they need not ask
-        // for another one.
+        // Bypass `Self::handle`: these inputs belong to the current turn and need not schedule
+        // another one.
         if let Some(write) = reports.persisted {
             self.broker.handle(now, Input::Persisted { write });
         }
@@ -406,18 +408,19 @@ impl<S: Stream> Node<S> {
         }
         self.tell_room(now);
         self.gather_traces(now);
-        // Members come first: they work on their frames while this node writes to its clients.
+        // Flush peers first, so that they process their frames while this node writes to clients.
         self.flush_peers();
         self.flush_clients();
         if self.stopping && !self.idle {
-            // Only a turn that found nothing to do may be the last.
+            // Shutdown completes only after a turn without output, so schedule another.
             self.mark();
         }
         Ok(())
     }
 
-    /// Tells the core how much can still be written, and which snapshot found no room. Returns true
-    /// if there was something to tell. The core's answer to that can wait for the next turn.
+    /// Reports changes in available disk space, and any snapshot abandoned for lack of space, to
+    /// the core. Returns true if anything was reported. The core's response can wait until the next
+    /// turn.
     fn tell_room(&mut self, now: Instant) -> bool {
         let given_up = self.storage.take_given_up();
         given_up.into_iter().for_each(|upto| self.broker.snapshot_given_up(now, upto));
@@ -432,7 +435,7 @@ impl<S: Stream> Node<S> {
     fn carry_out(&mut self, now: Instant, output: Output) {
         match output {
             Output::SendClient { conn, bytes } => {
-                // If the connection is gone, the core was told so, or is about to be.
+                // If the connection is gone, the core has been notified or is about to be.
                 if let Some(link) = self.link(conn)
                     && link.push(bytes)
                 {

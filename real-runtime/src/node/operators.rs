@@ -1,4 +1,5 @@
-//! Answers operators, who ask a member about the cluster's members, and ask for changes of them.
+//! Serves admin connections on the cluster port: membership queries, membership changes, and joins
+//! by invitation.
 
 use super::{Node, SharedNode};
 use crate::monitoring::inquiry::Inquiry;
@@ -21,17 +22,16 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-/// An operator that asks nothing, or does not take an answer, for this long is disconnected.
+/// An admin connection is closed if a read or write makes no progress for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// How long to wait for the decision on a change. This is a little longer than the core keeps
-/// trying.
+/// Timeout for the outcome of a membership change. Slightly longer than the core keeps retrying.
 const DECISION_MAX: Duration = Duration::from_secs(6);
 
-/// Reads what a new member needs. Says why it cannot.
+/// Loads the secrets that a joining node needs, or returns an error message.
 pub(crate) type PapersSource = Box<dyn Fn() -> Result<Papers, String>>;
 
-/// The changes that operators wait for, and what machines with an invitation get.
+/// Pending membership changes, and the source of the secrets for invited nodes.
 #[derive(Default)]
 pub(super) struct Operators {
     last_request: u64,
@@ -52,7 +52,7 @@ struct Asked {
 }
 
 impl Operators {
-    /// Passes on the result of a change. The operator's task may have stopped waiting for it.
+    /// Delivers the result of a membership change. The admin task may have timed out already.
     pub(super) fn decided(&mut self, request: u64, result: Result<u64, Refusal>) {
         if let Some(asked) = self.asked.get_mut(&request) {
             asked.result = Some(result);
@@ -62,18 +62,19 @@ impl Operators {
 }
 
 impl<S: Stream> Node<S> {
-    /// Whether all members can dial the address in `change`. Those of the first level know no names.
+    /// Whether all members can dial the address in `change`. The first feature level does not
+    /// support host names.
     fn can_dial(&self, change: &Change) -> bool {
         let level = self.broker.directory().map(Directory::level).unwrap_or_default();
         level > Level::FIRST || !has_name(change)
     }
 
-    /// Gives machines with an invitation what `papers` reads. Without it they get nothing.
+    /// Sets the source of the secrets handed to invited nodes. Without one, they get nothing.
     pub(crate) fn welcome_invited(&mut self, papers: PapersSource) {
         self.operators.papers = Some(papers);
     }
 
-    /// Answers a machine that has proved to be invited.
+    /// Answers a node that has authenticated with an invitation.
     fn answer_invited(&mut self, from: SocketAddr) -> Answer {
         let papers = self.operators.papers.as_ref().map(|read| read());
         let (outcome, answer) = match papers {
@@ -95,8 +96,8 @@ impl<S: Stream> Node<S> {
     }
 }
 
-/// Answers `who`, an operator or a machine with an invitation, until it ends the connection, is silent for too long, or sends something
-/// that cannot be read.
+/// Serves `who`, an admin client or an invited node, until it closes the connection, times out, or
+/// sends a malformed request.
 pub(super) async fn answer_operator<S: Stream>(
     mut stream: S,
     from: SocketAddr,
@@ -108,7 +109,8 @@ pub(super) async fn answer_operator<S: Stream>(
             let question = decode(&frame);
             let answer = match question.clone() {
                 Some(Question::Papers) if who == INVITED => shared.borrow_mut().answer_invited(from),
-                // Whoever is invited learns the secret, and can ask as an operator then.
+                // An invited node may only fetch the secret. With that it can reconnect as an
+                // admin.
                 Some(_) if who == INVITED => Answer::NotUnderstood,
                 Some(question) => answer(&shared, from, question).await,
                 None => Answer::NotUnderstood,

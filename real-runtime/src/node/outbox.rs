@@ -1,4 +1,4 @@
-//! Bytes on their way to one socket.
+//! The send queue of one socket.
 
 use bytes::{Buf as _, Bytes};
 use std::collections::VecDeque;
@@ -7,22 +7,21 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWrite;
 
-/// How many pieces are handed to the system in one call, at most.
+/// Maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 256;
 
-/// The bytes that one socket has not taken yet. For a client, the core limits their number, since
-/// it is told of every byte taken. For a member, `queue_bytes_max` limits it.
+/// Bytes not yet written to a socket. For a client, the core bounds the size, since every written
+/// byte is reported to it. For a cluster member, `queue_bytes_max` bounds it.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     pieces: VecDeque<Bytes>,
     len: usize,
-    /// The stream may not have passed on all the bytes that it took. An encrypted stream holds
-    /// bytes back like that.
+    /// Whether the stream may still buffer bytes that it has accepted, as a TLS stream does.
     unflushed: bool,
 }
 
 impl Outbox {
-    /// Adds `piece` at the end.
+    /// Appends `piece`.
     pub(super) fn push(&mut self, piece: Bytes) {
         if !piece.is_empty() {
             self.len += piece.len();
@@ -35,17 +34,17 @@ impl Outbox {
         self.len
     }
 
-    /// Whether the socket has taken everything.
+    /// Whether everything has been written and flushed.
     pub(super) fn is_empty(&self) -> bool {
         self.len == 0 && !self.unflushed
     }
 
-    /// Discards everything, and returns how many bytes that were.
+    /// Discards all queued bytes and returns their number.
     pub(super) fn discard(&mut self) -> usize {
         std::mem::take(self).len
     }
 
-    /// Writes until the outbox is empty or `stream` takes no more. Adds the number of bytes taken
+    /// Writes until the outbox is empty or `stream` would block. Adds the number of bytes written
     /// to `sent`. Ready when everything is written and flushed.
     pub(super) fn poll_send<S: AsyncWrite + Unpin>(
         &mut self,
@@ -72,10 +71,9 @@ impl Outbox {
             self.unflushed = true;
             self.advance(taken);
         }
-        // Most connections are silent most of the time, and need no queue.
+        // Free the queue's allocation, since most connections are idle most of the time.
         self.pieces = VecDeque::new();
-        // On TCP, a flush does nothing. An encrypted or a simulated stream may hold bytes back
-        // until it is flushed.
+        // Flushing is a no-op on TCP, but a TLS or simulated stream may buffer bytes until flushed.
         ready!(stream.poll_flush(context))?;
         self.unflushed = false;
         Poll::Ready(Ok(()))
@@ -99,7 +97,7 @@ mod tests {
     use super::{AsyncWrite, Bytes, Context, IoSlice, Outbox, Pin, Poll, io};
     use std::task::Waker;
 
-    /// Takes up to `room` bytes in each of the first `calls` calls, then nothing.
+    /// A writer that accepts up to `room` bytes in each of the first `calls` calls, then blocks.
     struct Narrow {
         room: usize,
         calls: usize,
@@ -159,7 +157,7 @@ mod tests {
         }
     }
 
-    /// Takes everything, but passes it on only at the second flush.
+    /// A writer that accepts everything, but completes only the second flush.
     #[derive(Default)]
     struct Hoarder {
         asked: u32,

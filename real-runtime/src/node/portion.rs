@@ -1,28 +1,29 @@
-//! How much to read from a client at once. A message to thousands of subscribers is a few bytes to
-//! read and much to do, and meanwhile every other client waits.
+//! The adaptive read budget of a client. A message to thousands of subscribers is only a few bytes
+//! but takes long to process, and blocks all other clients meanwhile.
 
 use std::time::Duration;
 
-/// How long the core may work on what was read at once.
+/// Target limit on the time that the core spends processing one read.
 const WORK_MOST: Duration = Duration::from_millis(5);
-/// The least to read at once, in bytes.
+/// Minimum read size in bytes.
 const LEAST: usize = 256;
-/// The most to read at once, in bytes.
+/// Maximum read size in bytes.
 const MOST: usize = 64 << 10;
 
-/// How many bytes to read from a client at once.
+/// The maximum number of bytes to read from a client in one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Portion(usize);
 
 impl Portion {
-    /// For somebody who has not made much work yet.
+    /// The maximum budget, which every connection starts with.
     pub(super) const FULL: Portion = Portion(MOST);
 
     pub(super) fn bytes(self) -> usize {
         self.0
     }
 
-    /// Learns from the work that `bytes` have made. Returns whether it was too much at once.
+    /// Adapts the budget, given that processing `bytes` took `work`. Returns true if that exceeded
+    /// the time limit.
     pub(super) fn learn(&mut self, bytes: usize, work: Duration) -> bool {
         let is_long = work > WORK_MOST;
         if is_long {

@@ -4,8 +4,9 @@ use super::Node;
 use crate::net::Stream;
 
 impl<S: Stream> Node<S> {
-    /// A function that disconnects the client of the next [`Node::open_as`] as not authorized, like
-    /// a user who was removed from the password file. It is valid only while that stream lives.
+    /// Returns a closure that disconnects the client of the next [`Node::open_as`] call as not
+    /// authorized, like a user removed from the password file. It is valid only while that client's
+    /// stream exists.
     pub(crate) fn disconnector_of_next(&self) -> impl FnOnce() + use<S> {
         let (node, conn) = (self.me.clone(), self.last_conn.next());
         move || {

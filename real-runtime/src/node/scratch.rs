@@ -8,12 +8,12 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// How many bytes are read in one call, at most.
+/// Maximum number of bytes per read.
 const READ_BYTES: usize = 64 << 10;
-/// When less room than this is left, a new buffer is begun.
+/// The buffer is replenished when its spare capacity falls below this.
 const ROOM_LEAST: usize = 16 << 10;
-/// Smaller reads are copied, so that a message that is kept does not keep the whole buffer in
-/// memory.
+/// Reads smaller than this are copied, so that a long-lived message does not pin the whole buffer
+/// in memory.
 const COPIED_BELOW: usize = 1 << 10;
 
 /// One read buffer for all sockets of a thread, so that an idle connection needs none.
@@ -27,12 +27,12 @@ pub(super) struct Scratch {
 pub(super) struct Read {
     /// The bytes that were read. Empty at the end of the stream.
     pub(super) bytes: Bytes,
-    /// Whether the portion was full, so that there may be more to read at once.
+    /// Whether the read returned the maximum size, so that more bytes may be available.
     pub(super) filled: bool,
 }
 
 impl Scratch {
-    /// Reads a portion from `stream`, or what is there of it.
+    /// Reads at most `portion` bytes from `stream`.
     pub(super) fn poll_read<S: AsyncRead + Unpin>(
         &mut self,
         stream: &mut S,
@@ -43,7 +43,7 @@ impl Scratch {
             self.buffer.reserve(READ_BYTES);
         }
         let room = self.buffer.capacity().min(portion.bytes());
-        // `read_buf` keeps nothing between polls, so using a new future each time loses nothing.
+        // `read_buf` keeps no state between polls, so creating a new future each time is safe.
         let count = ready!(pin!(stream.read_buf(&mut (&mut self.buffer).limit(room))).poll(context))?;
         let bytes = if count < COPIED_BELOW {
             let copy = Bytes::copy_from_slice(&self.buffer);

@@ -1,18 +1,18 @@
-//! Puts away the sockets of clients that say nothing.
+//! Parks the sockets of idle clients to save memory.
 //!
-//! Most devices are silent most of the time. For a socket that may speak at any moment the runtime
-//! keeps a task and a place in its list of sockets, which is as much memory as everything else that a
-//! node keeps for a client. So a silent one is put on a [`Shelf`], and taken from there when it has
-//! something to read, or there is something to write.
+//! Most devices are idle most of the time. For each active socket, tokio keeps a task and an I/O
+//! registration, which take as much memory as all the node's other state for that client. So an
+//! idle socket is parked on a [`Shelf`], and unparked when it becomes readable or there is
+//! something to write.
 //!
 //! ```text
-//!              silent for a while
+//!               idle for a while
 //!   LinkTask ─────────────────────► Shelf
-//!      ▲       bytes, either way      │
+//!      ▲    bytes to read or write    │
 //!      └──────────────────────────────┘
 //! ```
-//! Whoever speaks now and then should not be put away each time. So a client has to be silent for much
-//! longer once it has spoken after its CONNECT.
+//! To avoid repeatedly parking a client that sends occasionally, the idle threshold is much longer
+//! once a client has been active after its CONNECT.
 
 use super::link::{Link, LinkTask};
 use super::{Node, SharedNode};
@@ -28,39 +28,40 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// How often to look whether a client that has just connected is silent. It is put away at the second
-/// look. Many connect at the same time, and this decides how many of them need the whole memory.
+/// Interval of idle checks for new connections, which can be parked at the second check. In a burst
+/// of connects, this determines how many connections use their full memory at once.
 const LOOK_AT_NEW_EVERY: Duration = Duration::from_millis(50);
 
-/// How often to look whether others are silent.
+/// Interval of idle checks for all other connections.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
-/// Holds sockets, and notices when they have something to read.
+/// Holds parked sockets and detects when they become readable.
 pub trait Shelf<S> {
-    /// Takes a socket.
+    /// Tries to park a socket.
     fn put(&mut self, conn: ConnId, stream: S) -> Put<S>;
-    /// Gives a socket back, if it is here. An error means that the system has no room for it.
+    /// Unparks a socket, if it is parked here. An error means that the operating system lacks the
+    /// resources to register it again.
     fn take(&mut self, conn: ConnId) -> Option<std::io::Result<S>>;
-    /// The next socket that has something to read, or has ended.
+    /// Polls for the next parked socket that is readable or closed.
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<ConnId>;
 }
 
-/// What became of a socket.
+/// The outcome of an attempt to park a socket.
 pub enum Put<S> {
-    /// It is on the shelf.
+    /// The socket is parked.
     Done,
-    /// It has to stay where it was.
+    /// The socket cannot be parked and is returned.
     Refused(S),
-    /// It can be put here soon.
+    /// The socket cannot be parked yet and is returned. Retry later.
     NotYet(S),
-    /// The system has closed it.
+    /// An operating system error has closed the socket.
     Lost,
 }
 
-/// The shelf of a node, and the connections that are not on it.
+/// A node's parked sockets, and the idle-check schedule of its active connections.
 pub(super) struct Silent<S> {
     shelf: Option<Box<dyn Shelf<S>>>,
-    /// When each was last looked at, those of a list in this order.
+    /// Connections with the time of their last idle check. Both queues are ordered by that time.
     new: VecDeque<(ConnId, Instant)>,
     others: VecDeque<(ConnId, Instant)>,
     waker: Waker,
@@ -74,7 +75,7 @@ impl<S> Default for Silent<S> {
 }
 
 impl<S: Stream> Silent<S> {
-    /// A client has connected.
+    /// Schedules idle checks for a new connection.
     pub(super) fn note_new(&mut self, conn: ConnId, now: Instant) {
         if self.shelf.is_some() {
             self.new.push_back((conn, now));
@@ -85,25 +86,25 @@ impl<S: Stream> Silent<S> {
     }
 }
 
-/// What was seen of a connection since the last look.
+/// A connection's activity since the last idle check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Seen {
-    /// It has not been looked at yet.
+    /// The connection has not been checked yet.
     New,
-    /// Bytes, either way.
+    /// Bytes were received or sent.
     Something,
-    /// Nothing.
+    /// No activity.
     Nothing,
 }
 
-/// The task that puts silent sockets away, and takes out those that have something to read.
+/// The task that parks idle sockets and unparks readable ones.
 pub struct Rounds<S> {
     node: SharedNode<S>,
     alarm: Alarm,
 }
 
 impl<S: Stream> Rounds<S> {
-    /// Lets `node` use this shelf.
+    /// Enables parking on `node`, using `shelf`.
     pub fn new(node: SharedNode<S>, shelf: Box<dyn Shelf<S>>) -> Self {
         node.borrow_mut().silent.shelf = Some(shelf);
         Rounds { node, alarm: Alarm::new() }
@@ -132,8 +133,8 @@ impl<S: Stream> Future for Rounds<S> {
 }
 
 impl<S: Stream> Node<S> {
-    /// Asks the connections that have been silent since the last look to give up their sockets. Returns
-    /// when to look again.
+    /// Runs the idle checks that are due, and asks idle connections to park their sockets. Returns
+    /// the time of the next check.
     fn look_for_silent(&mut self) -> Option<Instant> {
         let now = self.clock.now();
         let Node { links, silent: Silent { new, others, .. }, .. } = self;
@@ -154,13 +155,13 @@ impl<S: Stream> Node<S> {
                 others.push_back((conn, now));
             }
         }
-        // Together with others that are due soon.
+        // Delay the next check a little, to batch it with others that are due soon.
         let next = due(new, LOOK_AT_NEW_EVERY).map(|at| at.max(now + LOOK_AT_NEW_EVERY / 2));
         let next_of_others = due(others, LOOK_EVERY).map(|at| at.max(now + LOOK_EVERY / 4));
         next.into_iter().chain(next_of_others).min()
     }
 
-    /// Puts the socket of a connection away, if that is still silent. Otherwise gives its link back to the
+    /// Parks the socket of a connection if it is still idle. Otherwise returns the link to its
     /// task.
     pub(super) fn put_away(&mut self, link: Rc<Link<S>>) -> Option<Rc<Link<S>>> {
         let conn = link.conn();
@@ -182,7 +183,7 @@ impl<S: Stream> Node<S> {
                     Rc::new(Link::new(conn, stream))
                 }
             },
-            // Somebody else is about to use it.
+            // The link is still referenced elsewhere and about to be used.
             Err(link) => {
                 self.silent.others.push_back((conn, self.clock.now()));
                 link
@@ -192,7 +193,7 @@ impl<S: Stream> Node<S> {
         Some(stays)
     }
 
-    /// A connection that the core knows.
+    /// Looks up an open connection, unparking it if necessary.
     pub(super) fn link(&mut self, conn: ConnId) -> Option<&Rc<Link<S>>> {
         if !self.links.contains_key(&conn) {
             self.fetch(conn);
@@ -200,7 +201,7 @@ impl<S: Stream> Node<S> {
         self.links.get(&conn)
     }
 
-    /// Takes the socket of a connection from the shelf, if it is there.
+    /// Unparks the socket of a connection, if it is parked.
     pub(super) fn fetch(&mut self, conn: ConnId) {
         match self.silent.shelf.as_mut().and_then(|shelf| shelf.take(conn)) {
             Some(Ok(stream)) => {
@@ -212,7 +213,7 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    /// Starts the task of a connection.
+    /// Spawns the task of a connection.
     pub(super) fn start(&mut self, conn: ConnId, stream: S) {
         let Some(node) = self.me.upgrade() else { return };
         let link = Rc::new(Link::new(conn, stream));

@@ -1,34 +1,35 @@
-//! Shares the work on clients' sockets with other threads, if there are any.
+//! Offloads client socket I/O to other threads, if any are configured.
 
 use super::Node;
 use super::link::Link;
 use crate::net::Stream;
 use broker_core::time::Instant;
 
-/// Threads that can serve the sockets of a busy node.
+/// A pool of I/O threads to which a busy node can offload sockets.
 pub trait Spread<S> {
-    /// Called in each turn: decides how many connections move next.
+    /// Called in each event-loop turn to decide how many sockets to migrate next.
     fn look(&mut self, now: Instant);
-    /// Called for a connection that was just read or written. If it is to move, puts something into
-    /// the place of `stream` that reads and writes as that did, and returns true.
+    /// Called after each read or write on a connection. If the socket is offloaded, replaces
+    /// `stream` with an equivalent proxy stream and returns true.
     fn take(&mut self, stream: &mut S) -> bool;
-    /// Whether one of these threads has the socket of `stream`.
+    /// Whether the socket of `stream` is offloaded to one of these threads.
     fn serves(&self, stream: &S) -> bool {
         let _ = stream;
         false
     }
-    /// Called when a turn has written to all sockets that these threads serve, and before it writes to others.
+    /// Wakes the I/O threads. Called after a turn has flushed all offloaded connections, and before
+    /// it flushes the local ones.
     fn wake(&self) {}
 }
 
 impl<S: Stream> Node<S> {
-    /// Lets these threads help with the sockets.
+    /// Enables offloading of sockets to `threads`.
     pub fn spread_over(&mut self, threads: Box<dyn Spread<S>>) {
         self.spread = Some(threads);
     }
 
-    /// Writes to each touched connection. Those of other threads come first, so that all threads make
-    /// their system calls at the same time.
+    /// Flushes every connection with new output. Offloaded connections go first, so that all
+    /// threads make their system calls in parallel.
     pub(super) fn flush_clients(&mut self) {
         let mut touched = std::mem::take(&mut self.touched);
         touched.retain(|link| {

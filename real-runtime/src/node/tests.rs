@@ -1,4 +1,4 @@
-//! Tests the loop with a scripted core, in-memory streams and a scripted disk.
+//! Tests the event loop with a scripted core, in-memory streams and a mock storage.
 
 mod silent;
 mod spread;
@@ -31,7 +31,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(50);
 const CONNECTIONS_MAX: u32 = 20;
 const OUTBOX_BYTES_MAX: u32 = 10_000;
 
-/// What the scripted core saw.
+/// A summary of the inputs that the scripted core received.
 #[derive(Default)]
 struct Seen {
     received: usize,
@@ -46,7 +46,7 @@ struct Seen {
 
 type Script = dyn FnMut(Instant, &Input, &mut Vec<Output>);
 
-/// A core that does what its script says.
+/// A mock core whose outputs come from a closure.
 struct Scripted {
     seen: Rc<RefCell<Seen>>,
     deadline: Option<Instant>,
@@ -94,7 +94,7 @@ impl Broker for Scripted {
     }
 }
 
-/// A disk that does what the test says.
+/// A mock storage controlled by the test.
 #[derive(Clone, Default)]
 struct Disk(Rc<RefCell<DiskState>>);
 
@@ -135,7 +135,7 @@ impl Storage for Disk {
     }
 }
 
-/// A node built of test doubles, with its turns running.
+/// A node built from test doubles, with its turn task running.
 struct Bench<S: 'static> {
     node: SharedNode<S>,
     seen: Rc<RefCell<Seen>>,
@@ -175,7 +175,7 @@ impl<S: crate::net::Stream> Bench<S> {
         Node::open(&self.node, stream, "127.0.0.1:1".parse().expect("an address"))
     }
 
-    /// Lets the node run until `reached` is true of what the core saw.
+    /// Runs the node until the inputs of the core satisfy `reached`.
     async fn until(&self, what: &str, reached: impl Fn(&Seen) -> bool) {
         let wait = async {
             while !reached(&self.seen.borrow()) {
@@ -273,7 +273,7 @@ impl AsyncWrite for Counting {
 #[cfg_attr(madsim, ignore = "there tasks run in any order, not in that in which they were woken")]
 fn what_many_clients_sent_at_the_same_time_leaves_in_one_turn_and_one_write_a_client() {
     run(async {
-        // Whatever a client sends goes to every client, in two pieces.
+        // The core broadcasts all received bytes to every client, twice.
         let bench = Bench::new(|_, input, out| {
             if let Input::ClientBytes { bytes, .. } = input {
                 for conn in 1..=20 {
@@ -319,7 +319,7 @@ fn a_client_that_does_not_read_is_not_read_either() {
             (OUTBOX_BYTES_MAX as usize..OUTBOX_BYTES_MAX as usize + 300).contains(&received),
             "{received}"
         );
-        // Reading goes on once the client takes what waits for it.
+        // Reading resumes once the client drains its outbox.
         let mut sink = vec![0; 5_000];
         timeout(LONG, near.read_exact(&mut sink)).await.expect("in time").expect("echoed");
         bench.until("more is read", |seen| seen.received > received).await;
@@ -353,7 +353,7 @@ fn the_core_can_stop_and_start_the_reading_of_a_connection() {
         assert!(bench.open(far));
         near.write_all(b"first").await.expect("room");
         bench.until("the first is read", |seen| seen.received == 5).await;
-        // The stop takes effect at the end of the turn.
+        // The pause takes effect at the end of the turn.
         tokio::task::yield_now().await;
         near.write_all(b"second").await.expect("room");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -431,7 +431,8 @@ fn too_many_connections_are_turned_away() {
             near.push(ours);
             bench.open(theirs)
         };
-        // The accepted connections, and some more that the core refuses with an MQTT packet.
+        // The configured limit, plus the extra connections that the core rejects with an MQTT
+        // packet.
         assert_eq!(
             (0..100).filter(|_| open()).count(),
             CONNECTIONS_MAX as usize + super::CONNECTIONS_TO_REFUSE_MAX
@@ -534,8 +535,8 @@ fn passwords_are_checked_aside_and_only_so_many_may_wait() {
         assert!(bench.open(far));
         bench.until("all are answered", |seen| seen.decisions.len() == 4).await;
         let mut decisions = bench.seen.borrow().decisions.clone();
-        // The client without a name, and the one that is one too many, are answered at once. The
-        // other two are answered when their checks end, in any order.
+        // The request without a user name and the one over the queue limit are answered
+        // immediately. The other two are answered when their checks finish, in any order.
         assert_eq!(decisions[..2], ["not authorized", "unavailable"]);
         decisions[2..].sort_unstable();
         assert_eq!(decisions[2..], ["allowed", "bad password"]);

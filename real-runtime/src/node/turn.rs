@@ -1,5 +1,5 @@
-//! Carries out the core's outputs in turns: once for all connections that were read together, not
-//! once for each message.
+//! Executes the core's outputs in batches (event-loop turns): once for all connections that were
+//! read together, not once per message.
 
 use super::SharedNode;
 use crate::alarm::Alarm;
@@ -9,24 +9,23 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// The task that ends each turn. The first connection that brings something wakes it. Tasks run in
-/// the order in which they were woken, so this one runs after all other connections that were ready
-/// at the same time.
+/// The task that runs event-loop turns. The first connection with input wakes it. Tasks run in wake
+/// order, so it runs after all other connections that were ready at the same time.
 ///
-/// The task ends when the node was told to stop and every connection is gone, or when the disk
-/// failed.
+/// The task ends when the node is shutting down and all client connections are closed, or when
+/// storage fails.
 pub struct Turns<S> {
     node: SharedNode<S>,
     alarm: Alarm,
 }
 
 impl<S: Stream> Turns<S> {
-    /// The turns of `node`. Each node must have exactly one such task.
+    /// Creates the turn task of `node`. Each node must have exactly one.
     pub fn new(node: SharedNode<S>) -> Self {
         Turns { node, alarm: Alarm::new() }
     }
 
-    /// Makes sure that this task is woken at the core's deadline.
+    /// Arms the timer that wakes this task at the core's deadline.
     fn arm(&mut self, context: &mut Context<'_>) {
         let node = self.node.borrow();
         let Some(deadline) = node.deadline() else { return };

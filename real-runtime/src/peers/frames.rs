@@ -1,5 +1,5 @@
-//! Frames on a connection between two members: four bytes of length, little-endian, then the frame.
-//! An empty frame is a keep-alive: it says that its sender is alive.
+//! Framing of connections between members: a four-byte little-endian length, then the payload. An
+//! empty frame is a keep-alive.
 
 use broker_core::codec::PACKET_BYTES_MAX;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -7,25 +7,25 @@ use std::fmt;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// The largest frame, in bytes. Whatever the largest MQTT packet produces fits. What the core
-/// combines from several smaller things takes a few megabytes. The limit does not depend on this
-/// node's configuration, because the other member's may differ.
+/// Maximum frame size in bytes. It leaves space for the largest MQTT packet plus overhead, and for
+/// the core's batches of a few megabytes. The limit is not configurable, because members'
+/// configurations may differ.
 pub const FRAME_BYTES_MAX: usize = PACKET_BYTES_MAX as usize + (32 << 20);
 
-/// Bytes of the header before a frame.
+/// Size of the frame header in bytes.
 pub const HEADER_BYTES: usize = 4;
 
-/// An empty frame, which says that its sender is alive.
+/// The encoding of a keep-alive: an empty frame.
 pub const KEEP_ALIVE: [u8; HEADER_BYTES] = [0; HEADER_BYTES];
 
-/// The most memory reserved for a frame before its bytes have arrived.
+/// Maximum memory reserved for a frame before its bytes have arrived.
 const RESERVED_MAX: usize = 1 << 20;
 
-/// Memory for gathering frames is kept between them up to this size.
+/// A frame buffer up to this size is kept for reuse.
 pub const KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// Takes everything out of `buffer`. If that was much, `buffer` gives its memory back: it would else
-/// keep the size of the largest frame for ever.
+/// Takes the contents of `buffer`. If they exceed `KEPT_BYTES_MAX`, the allocation is released too,
+/// so that the buffer does not stay as large as the largest frame.
 pub fn take_all(buffer: &mut BytesMut) -> Bytes {
     let all = buffer.split();
     if all.len() > KEPT_BYTES_MAX {
@@ -34,7 +34,7 @@ pub fn take_all(buffer: &mut BytesMut) -> Bytes {
     all.freeze()
 }
 
-/// A frame larger than any member sends.
+/// Error for a frame that exceeds `FRAME_BYTES_MAX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooLong {
     /// The length that the frame claims to have.
@@ -50,7 +50,7 @@ impl fmt::Display for TooLong {
 /// Appends the header of a frame of `bytes` bytes.
 ///
 /// # Errors
-/// If a frame cannot have so many bytes.
+/// If `bytes` exceeds `FRAME_BYTES_MAX`.
 pub fn put_header(bytes: usize, out: &mut BytesMut) -> Result<(), TooLong> {
     let checked = checked(bytes)?;
     out.put_u32_le(u32::try_from(checked).expect("the bound is below 2^32"));
@@ -65,16 +65,16 @@ pub struct Splitter {
 }
 
 impl Splitter {
-    /// Whether it has no part of a frame.
+    /// Whether no partial frame is buffered.
     pub fn is_empty(&self) -> bool {
         self.partial.is_empty()
     }
 
-    /// Takes the bytes that arrived next, and passes on each frame that is now complete. Frames
-    /// that are complete in `bytes` are not copied.
+    /// Consumes received bytes and calls `each` for every complete frame except keep-alives. Frames
+    /// that lie entirely within `bytes` are not copied.
     ///
     /// # Errors
-    /// If a frame claims to be too large. Nothing after it can be read.
+    /// If a header announces an oversized frame. The stream is unusable afterwards.
     pub fn push(&mut self, mut bytes: Bytes, mut each: impl FnMut(Bytes)) -> Result<(), TooLong> {
         while !bytes.is_empty() {
             let frame =

@@ -1,23 +1,23 @@
 //! The handshake that opens a connection between two members.
 //!
 //! ```text
-//!   dialler                                   dialled
+//!   dialler                                   acceptor
 //!     Hello: cluster, from, to, life, nonce ──►
 //!     ◄── Challenge: life, nonce, proof             or Refused
 //!     Proof ──►                                     or Refused
 //!     ◄── Welcome                                   or Refused
 //! ```
 //!
-//! A proof is an HMAC-SHA-256, keyed with the cluster's secret. It covers the role of the side that
-//! proves and everything said so far. Each side has added a fresh random number to that, so a proof
-//! is valid for one connection only. The role and both nodes are covered too, so a proof cannot be
-//! sent back to the side that made it.
+//! A proof is an HMAC-SHA-256 keyed with the cluster secret. It covers the prover's role and the
+//! transcript so far, which includes a fresh nonce from each side, so it cannot be replayed on
+//! another connection. The role and both node IDs also prevent reflecting a proof back to its
+//! sender. `life` is the sender's boot epoch.
 //!
-//! Whoever dials as [`OPERATOR`] is not a member, but somebody who wants to see and change the
-//! members. Knowing the secret is enough for that. After this handshake, the connection carries an
-//! operator's frames ([`super::operator`]), not a member's.
+//! A dialler that identifies as [`OPERATOR`] is an admin client rather than a member. Knowing the
+//! secret is sufficient authorization. After the handshake, its connection carries admin requests
+//! ([`super::operator`]).
 //!
-//! The rules are in a sans-IO state machine. [`dial`] and [`answer`] run it over a stream.
+//! The protocol logic is a sans-IO state machine. [`dial`] and [`answer`] run it over a stream.
 
 mod exchange;
 
@@ -34,70 +34,70 @@ use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// The last bytes of the random number of a member that can send on a connection that it has not dialled.
-/// Programs that cannot take them for random too.
+/// Nonce suffix by which a member advertises that it can send frames on a connection that it
+/// accepted. Older versions treat the suffix as random bytes.
 pub(super) const TALKS_BACK: [u8; 8] = *b"talkback";
 
-/// The longest that a handshake may take, connecting included.
+/// Timeout for connecting and completing the handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The node number that an operator dials with. No member has this number.
+/// The node ID with which an admin client dials. No member has this ID.
 pub const OPERATOR: NodeId = NodeId(0);
 
-/// The node number that a machine with an invitation dials with. Its life is the end of the
-/// invitation, in seconds since 1970, and its secret the key for that.
+/// The node ID with which an invited node dials. Its `life` field holds the invitation's expiry in
+/// Unix seconds, and its secret is the invitation key for that expiry.
 pub const INVITED: NodeId = NodeId(u32::MAX);
 
-/// What an operator, or who is invited, can want instead of a certain member: whoever listens there. Programs of commit
-/// 9b8caab refuse that.
+/// A wildcard target with which an admin client or invited node accepts whichever member answers.
+/// The version built from commit 9b8caab refuses it.
 pub const ANYBODY: NodeId = NodeId(0);
 
-/// Who this node is.
+/// This node's identity in the handshake.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// The name of the cluster, of at most [`NAME_BYTES_MAX`] bytes.
     pub cluster: String,
-    /// This node.
+    /// This node's ID.
     pub node: NodeId,
-    /// Which start of the node this is.
+    /// This node's boot epoch, which increases with each start.
     pub life: u64,
-    /// The secret that all members know.
+    /// The shared cluster secret.
     pub secret: Secret,
 }
 
-/// Who is at the other end.
+/// The authenticated identity of the remote side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Which member.
+    /// The remote node's ID.
     pub node: NodeId,
-    /// Which life of the member this is.
+    /// The remote node's boot epoch.
     pub life: u64,
 }
 
 /// The outcome of a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Met {
-    /// Who is at the other end.
+    /// The remote side's identity.
     pub(crate) peer: Peer,
-    /// Whether both sides can send on a connection that they have not dialled.
+    /// Whether both sides can send frames on a connection that they accepted.
     pub(crate) talks_back: bool,
 }
 
 /// Why a handshake failed.
 #[derive(Debug)]
 pub enum HandshakeError {
-    /// The connection broke, or ended in the middle.
+    /// The connection failed, timed out or was closed during the handshake.
     Lost(io::Error),
-    /// The other side sent something that no member sends.
+    /// The other side sent a malformed or unexpected message.
     Nonsense,
     /// This side refused the other one.
     Refused {
-        /// The node that the other side claims to be. The claim is not proven.
+        /// The node ID that the other side claims. It may be unauthenticated.
         who: Option<NodeId>,
-        /// Why.
+        /// The reason for the refusal.
         why: Refusal,
     },
-    /// The other side refused this one. `None`: this program does not know the reason.
+    /// The other side refused this one. `None` if this version does not know the reason code.
     RefusedByThem(Option<Refusal>),
 }
 
@@ -132,12 +132,12 @@ impl From<io::Error> for HandshakeError {
     }
 }
 
-/// Introduces this node to `wanted` on a connection that this node dialled. `nonce` must be fresh
-/// and random. `life_least` is the highest life of `wanted` that was ever seen.
+/// Performs the dialler's side of the handshake with node `wanted`. `nonce` must be fresh and
+/// random. `life_least` is the highest boot epoch seen from `wanted` so far.
 ///
 /// # Errors
-/// If either side refuses the other, or the connection breaks. The connection is of no more use
-/// then.
+/// If either side refuses the other, or the connection fails. The connection is unusable
+/// afterwards.
 pub async fn dial<S>(
     stream: &mut S,
     us: &Identity,
@@ -153,13 +153,13 @@ where
     complete(stream, exchange, us, |_| Some(life_least)).await
 }
 
-/// Learns who has dialled this node: a member, or [`OPERATOR`], whose life is not checked. `nonce`
-/// must be fresh and random. `life_least` returns the highest life of a member that was ever seen,
-/// or `None` for a node that is not a member.
+/// Performs the acceptor's side of the handshake and returns the dialler's identity. `nonce` must
+/// be fresh and random. `life_least` returns the highest boot epoch seen from a member, or `None`
+/// for a non-member. The boot epoch of [`OPERATOR`] is not checked.
 ///
 /// # Errors
-/// If either side refuses the other, or the connection breaks. The connection is of no more use
-/// then.
+/// If either side refuses the other, or the connection fails. The connection is unusable
+/// afterwards.
 pub async fn answer<S>(
     stream: &mut S,
     us: &Identity,
@@ -172,10 +172,10 @@ where
     complete(stream, Exchange::answer(nonce, now_s()), us, life_least).await
 }
 
-/// Limits how long a handshake may take, connecting included.
+/// Applies the handshake timeout to `handshake`, which may include connecting.
 ///
 /// # Errors
-/// Those of the handshake. A timeout is reported as a lost connection.
+/// Any error of `handshake`. A timeout is reported as a lost connection.
 pub async fn in_time<T>(
     handshake: impl Future<Output = Result<T, HandshakeError>>,
 ) -> Result<T, HandshakeError> {
@@ -185,32 +185,32 @@ pub async fn in_time<T>(
     }
 }
 
-/// A random number that no other handshake has.
+/// Generates a fresh random nonce.
 ///
 /// # Errors
-/// If the system provides no random numbers.
+/// If the operating system's random number generator fails.
 pub fn nonce() -> io::Result<Nonce> {
     let mut nonce = [0; 32];
     getrandom::fill(&mut nonce).map_err(|error| io::Error::other(error.to_string()))?;
     Ok(nonce)
 }
 
-/// The random number of a member, which also says that it can send on a connection that it has not dialled.
+/// Generates a member's nonce, which ends in `TALKS_BACK` to advertise that capability.
 ///
 /// # Errors
-/// If the system provides no random numbers.
+/// If the operating system's random number generator fails.
 pub(crate) fn member_nonce() -> io::Result<Nonce> {
     let mut nonce = nonce()?;
     *nonce.last_chunk_mut().expect("it is longer") = TALKS_BACK;
     Ok(nonce)
 }
 
-/// Seconds since 1970.
+/// The current Unix time in seconds.
 pub(crate) fn now_s() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// Runs `exchange` to its end. Reads no byte beyond the handshake.
+/// Runs `exchange` to completion, without reading past the end of the handshake.
 async fn complete<S>(
     stream: &mut S,
     mut exchange: Exchange,
@@ -235,8 +235,8 @@ where
                 return Ok(met.peer);
             }
             Step::Failed { error, reply } => {
-                // The shutdown makes the refusal arrive before the end of the connection. If the
-                // other side does not get the refusal, this side's log still has the reason.
+                // Shut down gracefully, so that the peer receives the refusal before the close. If
+                // that fails, the reason is still logged on this side.
                 if let Some(message) = reply
                     && send(stream, &message).await.is_ok()
                 {

@@ -4,7 +4,7 @@
 //! "QRTLINK\0"   8 bytes
 //! version       2 bytes, little-endian like all numbers
 //! kind          1 byte
-//! length        2 bytes: of what follows
+//! length        2 bytes: size of the body
 //! ```
 
 use super::refusal::Refusal;
@@ -14,19 +14,19 @@ use bytes::{Buf as _, BufMut as _};
 
 /// The first bytes of each message.
 pub(super) const MAGIC: [u8; 8] = *b"QRTLINK\0";
-/// The version of the link, which covers the handshake and everything after it.
+/// The link protocol version, which covers the handshake and everything after it.
 pub(super) const VERSION: u16 = 1;
-/// Bytes before the body of a message.
+/// Size of the message header in bytes.
 pub(super) const HEADER_BYTES: usize = 13;
 /// The largest body, in bytes. Checked before any of the body is read.
 pub(super) const BODY_BYTES_MAX: usize = 512;
 /// The longest name of a cluster, in bytes.
 pub const NAME_BYTES_MAX: usize = 64;
 
-/// A random number that no other handshake has.
+/// A random value that is unique to one handshake.
 pub type Nonce = [u8; 32];
 
-/// The first bytes of a message.
+/// The header of a handshake message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) version: u16,
@@ -38,7 +38,7 @@ pub(super) struct Header {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
     pub(super) cluster: Vec<u8>,
-    /// The node that dials: a member, or 0 for an operator.
+    /// The dialler's node ID, or 0 for an admin client.
     pub(super) from: NodeId,
     /// The node that the dialler wants to reach.
     pub(super) to: NodeId,
@@ -46,7 +46,7 @@ pub(super) struct Hello {
     pub(super) nonce: Nonce,
 }
 
-/// The answer of the side that was dialled.
+/// The acceptor's reply to `Hello`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Challenge {
     pub(super) life: u64,
@@ -54,7 +54,7 @@ pub(super) struct Challenge {
     pub(super) proof: [u8; PROOF_BYTES],
 }
 
-/// A message.
+/// A handshake message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Message {
     Hello(Hello),
@@ -63,8 +63,8 @@ pub(super) enum Message {
     Proof([u8; PROOF_BYTES]),
     /// The handshake is done. From here on, the connection carries frames.
     Welcome,
-    /// The last message, which means the same in every version. `None`: this program does not know
-    /// the code.
+    /// A refusal, which ends the handshake and has the same meaning in every protocol version.
+    /// `None` if this version does not know the reason code.
     Refused(Option<Refusal>),
 }
 
@@ -86,7 +86,7 @@ impl Header {
         (body_bytes <= BODY_BYTES_MAX).then_some(Header { version, kind, body_bytes })
     }
 
-    /// Whether this program can read the body that follows.
+    /// Whether this version can decode the body that follows.
     pub(super) fn is_known(&self) -> bool {
         self.version == VERSION || self.kind == REFUSED
     }
@@ -105,7 +105,7 @@ impl Message {
         out
     }
 
-    /// The message with this header and body, or `None` if there is no such message.
+    /// Decodes the message with this header and body. `None` if it is malformed.
     pub(super) fn decode(header: &Header, mut body: &[u8]) -> Option<Self> {
         let message = match header.kind {
             HELLO => Message::Hello(Hello::decode(&mut body)?),

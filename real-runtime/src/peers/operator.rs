@@ -1,6 +1,6 @@
-//! The questions that an operator asks a member, and the member's answers. They travel on a
-//! connection that was dialled as [`super::handshake::OPERATOR`]. Questions and answers alternate,
-//! and each is one frame ([`super::frames`]):
+//! The admin protocol: requests to a member and its responses, on a connection dialled as
+//! [`super::handshake::OPERATOR`]. Requests and responses alternate, and each is one frame
+//! ([`super::frames`]):
 //!
 //! ```text
 //! version       2 bytes, little-endian
@@ -17,26 +17,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The version of the questions and answers.
+/// The version of the admin protocol.
 const VERSION: u16 = 1;
 
-/// What an operator asks.
+/// An admin request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
-    /// Who are the members, and who holds what?
+    /// Get the cluster directory: the members and the shard placement.
     Members,
-    /// Change the members.
+    /// Change the membership.
     Change(Change),
-    /// With which members do you have no links?
+    /// List the members with which the queried node has no link.
     Links,
-    /// What there is to see of you: a path as programs ask for it, such as `/clients?search=lab`.
+    /// Query the admin API by path, such as `/clients?search=lab`.
     Look(String),
-    /// What does a new member need? Only a machine that was invited asks that, and asks nothing
-    /// else.
+    /// Get the secrets and settings for joining. Only an invited node may send this request, and it
+    /// may send no other.
     Papers,
 }
 
-/// What a member answers.
+/// A member's response to an admin request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// The cluster's directory, as far as this member knows it.
@@ -46,27 +46,27 @@ pub enum Answer {
     Changed(Result<u64, Refusal>),
     /// The change was not decided in time. It may still be decided later.
     Undecided,
-    /// The member's version does not understand the question, or cannot do what it asks.
+    /// The member cannot decode the request or does not support it.
     NotUnderstood,
-    /// The members that this one has no links with, and for how many seconds. `None`: there never
-    /// was a link.
+    /// The members with which this one has no link, each with the seconds since the link was lost,
+    /// or `None` if there never was one.
     Links(BTreeMap<NodeId, Option<u64>>),
-    /// What there is to see, as JSON, or why it is not to be had.
+    /// The admin API's JSON response, or an error message.
     Seen(Result<String, String>),
-    /// What a new member needs.
+    /// The secrets and settings for joining.
     Papers(Papers),
 }
 
-/// What a new member needs, and a token does not have.
+/// The secrets and settings that a joining node needs beyond its invitation token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Papers {
-    /// The file with the cluster's secret.
+    /// The contents of the cluster secret file.
     pub secret: String,
-    /// The password file, if there is one.
+    /// The contents of the password file, if there is one.
     pub passwords: Option<String>,
-    /// The access rules, as a configuration has them.
+    /// The access rules and other shared settings, encoded as text.
     pub rules: String,
-    /// The file with the token of the dashboard, if the member has one.
+    /// The contents of the dashboard's token file, if the member has one.
     pub monitoring_token: Option<String>,
 }
 
@@ -76,10 +76,10 @@ impl fmt::Debug for Papers {
     }
 }
 
-/// Encodes `message` as a frame, with its length before it.
+/// Encodes `message` as a length-prefixed frame.
 ///
 /// # Panics
-/// If the message is larger than a frame can be. No message is.
+/// If the message exceeds the maximum frame size, which no admin message does.
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
     let bytes = postcard::to_extend(message, VERSION.to_le_bytes().to_vec());
     let bytes = bytes.expect("encoding into memory does not fail");
@@ -95,8 +95,7 @@ pub fn decode<T: DeserializeOwned>(frame: &[u8]) -> Option<T> {
     postcard::take_from_bytes(message).ok().filter(|(_, rest)| rest.is_empty()).map(|(message, _)| message)
 }
 
-/// Whether the members can carry out `change`. A new member needs an address that they can dial,
-/// and a number that a member can have.
+/// Whether `change` is valid: a new member needs a well-formed address and a non-zero node ID.
 pub fn is_feasible(change: &Change) -> bool {
     let can_be = |node: &NodeId, address: &str| node.0 != 0 && address.parse::<Address>().is_ok();
     match change {
@@ -106,8 +105,8 @@ pub fn is_feasible(change: &Change) -> bool {
     }
 }
 
-/// Whether `change` gives a member an address with a name. Members of the first level would not let
-/// such a member in.
+/// Whether `change` gives a member a host name rather than an IP address. Members at the first
+/// feature level would not accept such a member.
 pub fn has_name(change: &Change) -> bool {
     let address = match change {
         Change::Join { member, .. } => &member.address,

@@ -1,25 +1,25 @@
-//! Why a member is refused: a code on the wire, a sentence in the logs of both sides.
+//! Reasons for refusing a handshake. Each has a wire code and a message that both sides log.
 
 use std::fmt;
 
 /// Why one side refuses the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Refusal {
-    /// The other side speaks a version of the link that this program does not know.
+    /// The other side uses an unsupported version of the link protocol.
     UnknownVersion,
     /// The other side is a member of a cluster with another name.
     OtherCluster,
-    /// The dialler wanted another node than the one that it reached.
+    /// The dialler reached a different node than it expected.
     OtherNode,
-    /// The dialler claims to be the very node that it reached.
+    /// The dialler claims the acceptor's own node ID.
     SameNode,
     /// The dialler is not a member.
     NotMember,
-    /// A later life of the same node was already seen.
+    /// A higher boot epoch of the same node has already been seen.
     OlderLife,
     /// The other side does not know the secret.
     WrongSecret,
-    /// The invitation was good until a moment that has passed.
+    /// The invitation has expired.
     Expired,
 }
 
@@ -36,12 +36,12 @@ const CODES: [(Refusal, u8); 8] = [
 ];
 
 impl Refusal {
-    /// Its code on the wire.
+    /// The wire code of this refusal.
     pub(super) fn code(self) -> u8 {
         CODES.iter().find(|(refusal, _)| *refusal == self).expect("each has a code").1
     }
 
-    /// The refusal with this code, if this program knows it.
+    /// The refusal with this wire code, if this version knows it.
     pub(super) fn of_code(code: u8) -> Option<Self> {
         CODES.iter().find(|(_, known)| *known == code).map(|(refusal, _)| *refusal)
     }

@@ -1,4 +1,4 @@
-//! The secret that makes a node a member.
+//! The shared secret that authenticates cluster members.
 
 use crate::failure::Failure;
 use crate::text_file::is_utf16;
@@ -9,27 +9,28 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-/// The shortest secret, in bytes. Whoever overhears a handshake could guess a shorter one.
+/// Minimum secret length in bytes. An eavesdropper could brute-force a shorter secret from a
+/// recorded handshake.
 pub const SECRET_BYTES_LEAST: usize = 16;
 
-/// The longest secret, in bytes. A longer file must be the wrong one.
+/// Maximum secret length in bytes. A longer file is most likely the wrong file.
 const SECRET_BYTES_MOST: usize = 4_096;
 
-/// Bytes of a proof.
+/// Size of a proof (an HMAC-SHA-256 tag) in bytes.
 pub(super) const PROOF_BYTES: usize = 32;
 
-/// The secret that all members of a cluster know and nobody else does. It is sent to
-/// nobody but a machine that was invited, and never printed.
+/// The secret shared by all members of a cluster. It is sent only to invited nodes and never
+/// printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Vec<u8>);
 
-/// A mark that some editors put before the text.
+/// The UTF-8 byte order mark, which some editors prepend.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// A new secret, as text for a file.
+/// Generates a random secret as hexadecimal text.
 ///
 /// # Errors
-/// If the system has no random numbers.
+/// If the operating system's random number generator fails.
 pub fn new_secret() -> io::Result<String> {
     let mut bytes = [0_u8; 32];
     getrandom::fill(&mut bytes).map_err(|error| io::Error::other(error.to_string()))?;
@@ -37,17 +38,17 @@ pub fn new_secret() -> io::Result<String> {
 }
 
 impl Secret {
-    /// No secret. This is good enough where nobody but the members can connect.
+    /// The empty secret. Sufficient only where nobody but the members can connect.
     pub fn none() -> Self {
         Secret(Vec::new())
     }
 
-    /// A secret of these bytes, however few. The caller must know how strong they are.
+    /// Creates a secret without a length check. The caller is responsible for its strength.
     pub fn from_bytes(bytes: impl Into<Vec<u8>>) -> Self {
         Secret(bytes.into())
     }
 
-    /// The secret in the file at `path`, without the white space at its ends.
+    /// Reads the secret from the file at `path`, trimming leading and trailing whitespace.
     ///
     /// # Errors
     /// If the file cannot be read, or is too short or too long for a secret.
@@ -79,23 +80,23 @@ impl Secret {
         Ok(Secret(secret.to_vec()))
     }
 
-    /// The key of an invitation that is good until `until_s`, in seconds since 1970. It says nothing of
-    /// the secret, and members make it anew when somebody comes with it.
+    /// Derives the key of an invitation that expires at `until_s`, in Unix seconds. The key reveals
+    /// nothing about the secret, and members derive it again to verify an invited node.
     pub(crate) fn invitation(&self, until_s: u64) -> Secret {
         Secret(self.prove(&[b"quorate invitation", &until_s.to_le_bytes()]).to_vec())
     }
 
-    /// Its bytes, for the token of an invitation.
+    /// The raw bytes, for encoding an invitation token.
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The proof that whoever said `parts` knows the secret.
+    /// Computes the HMAC of `parts`, which proves knowledge of the secret.
     pub(super) fn prove(&self, parts: &[&[u8]]) -> [u8; PROOF_BYTES] {
         self.mac(parts).finalize().into_bytes().into()
     }
 
-    /// Whether `proof` is the proof for `parts`. Takes the same time whether it is right or wrong.
+    /// Checks in constant time whether `proof` is the HMAC of `parts`.
     pub(super) fn verify(&self, parts: &[&[u8]], proof: &[u8; PROOF_BYTES]) -> bool {
         self.mac(parts).verify_slice(proof).is_ok()
     }

@@ -1,10 +1,10 @@
 use bytes::Bytes;
 
-/// Encoded values that members must always be able to read. This file never changes.
+/// Golden encodings that every version must be able to read. The file must never change.
 const KEPT: &str = include_str!("../../../broker-core/tests/formats/9b8caab.txt");
 
-/// Checks a type against the bytes in `KEPT`: today's code can read them, and still writes the
-/// same bytes. `again` decodes a value and encodes it.
+/// Checks that the golden encodings of type `kind` in `KEPT` round-trip to identical bytes. `again`
+/// decodes a value and re-encodes it.
 pub(super) fn hold(kind: &str, again: impl Fn(&Bytes) -> Option<Bytes>) {
     let mut held = 0;
     for line in KEPT.lines().filter_map(|line| line.strip_prefix(kind)?.strip_prefix('\t')) {

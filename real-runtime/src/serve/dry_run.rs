@@ -1,4 +1,4 @@
-//! Runs a start up to its first write, and reports what it found.
+//! Runs the startup sequence up to its first disk write, and reports the findings.
 
 use super::probe_net::ProbeNet;
 use super::runtime;
@@ -19,34 +19,34 @@ use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
-/// How long a running member may take to say who the members are.
+/// Timeout for fetching the cluster directory from a running member.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// The result of a start that would succeed.
+/// The result of a successful dry run.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     /// How many users the password file has, if there is one.
     pub(crate) users: Option<usize>,
-    /// A node uses the data directory, so the log was not read.
+    /// Whether a running node holds the data directory, in which case the log was not read.
     pub(crate) is_running: bool,
-    /// The start would wait for an address that this machine does not have.
+    /// Whether startup would wait for an address that the host does not have.
     pub(crate) lacks_address: bool,
     /// The members and their replicas, if this node knows them.
     pub(crate) directory: Option<Directory>,
-    /// The warnings that the start would log.
+    /// The warnings that startup would log.
     pub(crate) warnings: Vec<String>,
 }
 
-/// Does everything that a start with `config` does before it changes the disk.
+/// Performs all startup steps for `config` that precede the first disk write.
 ///
 /// # Errors
-/// The failure that would end the start, or the first error that it would log.
+/// The failure that would abort startup, or the first error that it would log.
 pub(crate) fn dry_run(config: &Config) -> Result<Findings, Failure> {
     let (sender, logged) = channel();
     let subscriber = tracing_subscriber::registry().with(Collector(sender));
     let runtime = runtime(config)?;
     let findings = tracing::subscriber::with_default(subscriber, || runtime.block_on(examine(config)));
-    // The lookup of a name may still go on. Nobody needs its result.
+    // Do not wait for a running DNS lookup, whose result is no longer needed.
     runtime.shutdown_background();
     let mut findings = findings?;
     for (level, line) in logged.try_iter() {
@@ -82,8 +82,8 @@ async fn examine(config: &Config) -> Result<Findings, Failure> {
     })
 }
 
-/// The directory of the member that holds the data. `None` if it does not answer, as when the
-/// configuration has a new secret or address.
+/// Fetches the cluster directory from the running member that holds the data directory. `None` if
+/// it does not answer, for example because the configuration has a new secret or address.
 async fn ask_running_member(config: &Config, prepared: &Prepared<ProbeNet>) -> Option<Directory> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.federation().is_none())?;
     let node = NodeId(cluster.node);
@@ -92,7 +92,7 @@ async fn ask_running_member(config: &Config, prepared: &Prepared<ProbeNet>) -> O
     timeout(ANSWER_MAX, client.for_one(node, address).directory()).await.ok()?.ok()
 }
 
-/// Collects warnings and errors as text, in place of the log.
+/// A tracing layer that collects warnings and errors instead of logging them.
 struct Collector(Sender<(Level, String)>);
 
 impl<S: Subscriber> Layer<S> for Collector {

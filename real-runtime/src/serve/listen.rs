@@ -1,4 +1,4 @@
-//! Binds the addresses that the configuration names, as soon as this machine has them.
+//! Binds the configured addresses, waiting for any that the host does not have yet.
 
 use crate::address::Address;
 use crate::attend::Stop;
@@ -15,39 +15,39 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often to look whether an address is there.
+/// Interval between attempts to bind an unavailable address.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// All that a node listens on.
+/// All listeners of a node.
 pub(super) struct Doors<L: Listener<Stream: Stream> + 'static> {
-    /// For clients, with the name of the protocol.
+    /// MQTT listeners, each with its protocol name.
     pub(super) clients: Vec<(&'static str, SecureListener<L>)>,
-    /// For those who watch the node, with the name of the protocol.
+    /// Monitoring listeners (HTTP and HTTPS), each with its protocol name.
     pub(super) watchers: Vec<(&'static str, SecureListener<L>)>,
-    /// For other members, if the node is in a cluster.
+    /// The listener for other members, if the node is in a cluster.
     pub(super) members: Option<SecureListener<L>>,
 }
 
 /// Why an address cannot be listened on.
 #[derive(Debug)]
 enum Trouble {
-    /// It is not there, and may come.
+    /// The address is not assigned or not resolvable yet, so a retry may succeed.
     NotYet(String),
     Failed(Failure),
 }
 
-/// Binds every address. Waits for those that this machine does not have yet, as at its start, when
-/// the network is still being set up. Returns `None` if the node is told to stop before that.
+/// Binds all addresses. Waits for those that the host does not have yet, as happens during boot
+/// while the network is being configured. Returns `None` if `stop` fires first.
 ///
 /// # Errors
-/// If an address cannot be listened on for another reason, such as another program that uses it.
+/// If binding fails for another reason, such as the address being in use.
 pub(super) async fn bind_all<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
     stop: &mut impl Stop,
 ) -> Result<Option<Doors<N::Listener>>, Failure> {
     let mut binding = pin!(bind_patiently(net, config));
-    // A name server may take long to answer, so the lookup of a name can be interrupted too.
+    // Poll `stop` throughout, so that a slow DNS lookup can be interrupted too.
     let bound = poll_fn(|context| match binding.as_mut().poll(context) {
         Poll::Ready(bound) => Poll::Ready(bound.map(Some)),
         Poll::Pending => stop.poll_next(context).map(|signal| {
@@ -58,7 +58,7 @@ pub(super) async fn bind_all<N: Net + Clone>(
     bound.await
 }
 
-/// Does the same as [`bind_all`], but returns `None` where that would wait.
+/// Like [`bind_all`], but returns `None` instead of waiting for an unavailable address.
 pub(super) async fn bind_once<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
@@ -79,7 +79,7 @@ async fn bind_patiently<N: Net + Clone>(
 ) -> Result<Doors<N::Listener>, Failure> {
     let mut told = Vec::new();
     loop {
-        // While one is missing none is bound, so clients are refused and do not wait.
+        // Bind all addresses or none, so that clients are refused rather than left in the backlog.
         match try_all(net, config).await {
             Ok(doors) => return Ok(doors),
             Err(Trouble::Failed(failure)) => return Err(failure),
@@ -95,7 +95,7 @@ async fn bind_patiently<N: Net + Clone>(
 }
 
 async fn try_all<N: Net + Clone>(net: &SecureNet<N>, config: &Config) -> Result<Doors<N::Listener>, Trouble> {
-    // How long a TLS handshake may take: as long as a client may take to send its CONNECT.
+    // The handshake timeout equals the time that a client has to send CONNECT.
     let patience = Duration::from_millis(u64::from(config.limits.connect_timeout_ms));
     let mut clients = Vec::new();
     let (listen, place) = (config.listens_on(), "--listen or `listen`");
@@ -124,7 +124,7 @@ async fn try_all<N: Net + Clone>(net: &SecureNet<N>, config: &Config) -> Result<
     }
     let mut watchers = Vec::new();
     if let Some(MonitoringOptions { listen, listen_tls, .. }) = &config.monitoring {
-        // Load balancers ask for themselves here.
+        // Load balancers query these ports directly, without a PROXY header.
         let net = &net.clone().behind(&[]);
         let plain = bind(net, listen, "`monitoring.listen`", async |number| net.bind(number).await).await?;
         watchers.extend(plain.into_iter().map(|listener| ("http", listener)));
@@ -140,8 +140,8 @@ async fn try_all<N: Net + Clone>(net: &SecureNet<N>, config: &Config) -> Result<
     Ok(Doors { clients, watchers, members })
 }
 
-/// Binds the `addresses` of a default: IPv4's and IPv6's for this machine. Not every machine has both,
-/// and the other one will not come.
+/// Binds the default IPv4 and IPv6 loopback `addresses`. A missing one is skipped rather than
+/// awaited, because not every host has both.
 async fn bind_default<L>(
     addresses: &[Address],
     place: &str,
@@ -157,7 +157,7 @@ async fn bind_default<L>(
     }
 }
 
-/// Binds `addresses` with `door`. `place` names the option that has them.
+/// Binds `addresses` by calling `door`. `place` names the configuration option, for error messages.
 async fn bind<N: Net, L>(
     net: &N,
     addresses: &[Address],
@@ -202,7 +202,7 @@ async fn bind<N: Net, L>(
     Ok(listeners)
 }
 
-/// Binds those of `numbers` that this machine has.
+/// Binds the socket addresses in `numbers`, skipping those that the host does not have.
 async fn bind_numbers<L>(
     numbers: &[SocketAddr],
     place: &str,
@@ -226,7 +226,7 @@ async fn bind_numbers<L>(
     Ok(listeners)
 }
 
-/// `place` names the option that sets the address.
+/// Describes a bind error. `place` names the option that sets the address.
 fn bind_failure(address: SocketAddr, error: &io::Error, place: &str) -> Failure {
     let (what, remedy) = match error.kind() {
         io::ErrorKind::AddrInUse => {
@@ -257,7 +257,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
     use tokio::runtime::Builder;
 
-    /// A network whose name server does not answer.
+    /// A network whose DNS lookups never complete.
     #[derive(Clone)]
     struct Nameless;
 

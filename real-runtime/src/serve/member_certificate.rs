@@ -16,16 +16,18 @@ use std::sync::Arc;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Succeeds if members do not encrypt.
+/// Verifies this node's certificate for use between members. Succeeds if the cluster does not use
+/// TLS.
 ///
 /// # Errors
-/// Says why other members would refuse the certificate, and what to do.
+/// A message that explains why other members would refuse the certificate, and the remedy.
 pub(super) fn verify(config: &Config) -> Result<(), String> {
     let Some((tls, cluster)) = config.tls.as_ref().zip(config.cluster.as_ref()) else { return Ok(()) };
     let Some(ca) = &cluster.ca else { return Ok(()) };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(ca)?);
-    // The configuration of a node that joins does not say at which address it is dialled.
+    // A joining node's configuration does not list its own address, so the name is not checked
+    // then.
     let host = cluster.reached_at().get(&NodeId(cluster.node)).map(|address| address.host());
     verify_chain(&certificates(&tls.certificate)?, roots, host.as_ref()).map_err(|error| {
         let file = tls.certificate.display();

@@ -1,4 +1,4 @@
-//! `quorate serve`: opens the data folder and the listeners, and runs the node until a signal
+//! `quorate serve`: opens the data directory and the listeners, and runs the node until a signal
 //! arrives.
 
 mod dry_run;
@@ -47,22 +47,23 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::task::spawn_local;
 
-/// What `systemctl status` shows of a node that serves clients.
+/// The status that `systemctl status` shows once the node serves clients.
 const SERVING: &str = "serving clients";
 
-/// Names that may be looked up at the same time, beside the passwords that are checked. There is one
-/// lookup a member at most.
+/// Number of blocking threads for DNS lookups, in addition to those for password checks. Each
+/// member needs at most one lookup at a time.
 const LOOKUPS_MAX: usize = 64;
 
-/// Serves until SIGINT or SIGTERM arrives. If the command line says so, the end of standard input
-/// stops the node too.
+/// Serves until SIGINT or SIGTERM arrives or, with `--until-stdin-ends`, until standard input is
+/// closed.
 ///
 /// # Errors
-/// Says in one sentence what is wrong and what to do. A start that fails changes nothing on disk.
+/// A one-sentence message with the cause and the remedy. A failed start changes nothing on disk.
 pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     let mut config = configure(args)?;
     log::start(&config.log);
-    // Before the limits are lowered to fit this process.
+    // Capture the configuration for invited nodes before its limits are lowered to fit this
+    // process.
     let papers = papers::papers(&config, args.config.as_deref());
     let Held { refused, handshakes } = leave_files_for_the_node(&mut config);
     let runtime = runtime(&config)?;
@@ -79,21 +80,22 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
         serve(prepared, &config, args.config.as_deref(), papers, refused, signals).await
     };
     let result = runtime.block_on(serving);
-    // Do not wait for password checks that still run. Nobody needs their results.
+    // Do not wait for running password checks, whose results are no longer needed.
     runtime.shutdown_background();
     result
 }
 
-/// How many connections may be open in addition to those that are served.
+/// File descriptor budgets for connections beyond `connections_max`.
 struct Held {
-    /// Connections that are held while their clients are refused. `None` if the system does not
-    /// limit open files.
+    /// Connections that may be open while their clients are being refused. `None` if open files are
+    /// not limited.
     refused: Option<u32>,
-    /// Connections that are in a TLS handshake, for each listener.
+    /// Concurrent handshakes per listener.
     handshakes: usize,
 }
 
-/// Limits the connections of clients, so that this node can open the files that it needs itself.
+/// Raises the open file limit, and caps client connections so that the node keeps enough file
+/// descriptors for itself.
 fn leave_files_for_the_node(config: &mut Config) -> Held {
     let files = process::raise_open_files().unwrap_or_else(|error| {
         tracing::warn!(
@@ -104,10 +106,10 @@ fn leave_files_for_the_node(config: &mut Config) -> Held {
     });
     let Some(files) = files else { return Held { refused: None, handshakes: HANDSHAKES_MAX } };
     let members_encrypt = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
-    // Browsers have two with TLS: that of TLS, and their own.
+    // A secure WebSocket listener has two handshake stages: TLS and the upgrade.
     let browsers = listeners(&config.websocket.listen) + 2 * listeners(&config.websocket.listen_tls);
     let encrypted = config.tls.as_ref().map_or(0, |tls| listeners(&tls.listen));
-    // Behind a proxy each has connections that do not say yet whose they are.
+    // Behind a proxy, each listener also holds connections that are waiting for their PROXY header.
     let proxied = match config.proxy.from[..] {
         [] => 0,
         _ => listeners(&config.listens_on()) + encrypted + browsers,
@@ -127,13 +129,13 @@ fn leave_files_for_the_node(config: &mut Config) -> Held {
     Held { refused: Some(share.refused), handshakes }
 }
 
-/// How many listeners these addresses have. A name mostly stands for one of IPv4 and one of IPv6.
+/// Estimates the number of listeners for `addresses`. A host name usually resolves to one IPv4 and
+/// one IPv6 address.
 fn listeners(addresses: &[Address]) -> usize {
     addresses.iter().map(|address| if address.number().is_some() { 1 } else { 2 }).sum()
 }
 
-/// The configuration from the file that `args` names. Values on the command line replace those of
-/// the file.
+/// Loads the configuration file that `args` names, and applies the command-line overrides.
 fn configure(args: &ServeArgs) -> Result<Config, Failure> {
     let source = args.config.as_deref().map(Source::read).transpose()?;
     let mut config = match &source {
@@ -182,8 +184,8 @@ fn secret(config: &Config) -> Result<Secret, Failure> {
     cluster.secret()
 }
 
-/// Takes the data directory over, and serves. A step that the configuration can make fail belongs
-/// into [`startup::prepare`], where `quorate check` runs it too.
+/// Takes ownership of the data directory and runs the node. Any step that can fail because of the
+/// configuration belongs in [`startup::prepare`], where `quorate check` runs it too.
 async fn serve<N>(
     prepared: Prepared<N>,
     config: &Config,
@@ -251,7 +253,7 @@ where
         let now = node.borrow().now();
         node.borrow_mut().spread_over(Box::new(IoThreads::new(helpers, now)));
     }
-    // Without a shelf, silent clients take more memory, and nothing else.
+    // Parking is optional: without it, idle clients merely use more memory.
     #[cfg(any(target_os = "linux", target_os = "android"))]
     if let Ok(shelf) = crate::shelf::SystemShelf::new() {
         spawn_local(Rounds::new(node.clone(), Box::new(shelf)));
@@ -270,7 +272,7 @@ where
     Ok(())
 }
 
-/// Reads users, access rules, certificates and the options of the log again on SIGHUP.
+/// Reloads users, access rules, certificates and logging options on SIGHUP.
 fn reload_when_asked<S: Stream>(
     config: &Config,
     read_from: Option<&Path>,
@@ -295,7 +297,7 @@ fn reload_when_asked<S: Stream>(
     Ok(())
 }
 
-/// Tells the local network of this member, if that is configured.
+/// Announces this member on the local network, if configured.
 fn announce(cluster: &ClusterOptions, address: SocketAddr) -> Option<Announcement> {
     let announced = cluster.announce.then(|| Announcement::start(cluster, address))?;
     let warn = |error: &_| tracing::warn!(name: "cannot_announce", target: "peers", %error, "cannot announce this member on the local network");
@@ -309,8 +311,8 @@ fn membership(cluster: &ClusterOptions, secret: Secret, life: u64) -> Result<Mem
     Ok(Membership { identity, addresses, shards, queue_bytes_max, seed: random_u64()? })
 }
 
-/// Prints a line once this member knows a leader for every shard. If there are no shards, prints it
-/// once this member has met every other member.
+/// Prints "cluster ready" once this member knows a leader for every shard or, without shards, has
+/// linked with every other member.
 async fn announce_ready<S: Stream>(node: SharedNode<S>) {
     Node::leaders_known(&node).await;
     systemd::status(SERVING);
@@ -346,7 +348,7 @@ fn signals_failure(error: &io::Error) -> Failure {
     Failure::run(format!("cannot catch signals: {error}; see to the limits of this process"))
 }
 
-/// Prints `lines` for whoever started this process.
+/// Prints `lines` to standard output and flushes it.
 fn say(lines: &[String]) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     lines.iter().try_for_each(|line| writeln!(stdout, "{line}")).and_then(|()| stdout.flush())

@@ -1,4 +1,4 @@
-//! Opens the data folder, and starts the core with the data found in it.
+//! Opens the data directory and starts the core from the recovered state.
 
 use crate::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
 use crate::belongs::{self, Mark};
@@ -18,25 +18,25 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The node number of a node that is in no cluster.
+/// The node ID of a standalone node.
 const ALONE: NodeId = NodeId(1);
 
 /// A node that is ready to serve.
 pub(super) struct Opened<S> {
     pub(super) node: SharedNode<S>,
     pub(super) disk: DiskThread,
-    /// The number of this start on the same data, if the node is a member of a cluster.
+    /// The node's boot epoch. 0 for a standalone node.
     pub(super) life: u64,
 }
 
-/// A data folder that belongs to a node with this configuration.
+/// A data directory whose identity has been checked against the configuration.
 pub(super) struct Identified {
     disk: FileDisk,
     mark: Mark,
 }
 
-/// The core with the data that was found. Nothing on disk has changed so far: if this core cannot
-/// read the data, another program still can.
+/// The core with its recovered state. Nothing on disk has changed yet, so data that this version
+/// cannot read remains usable by another version.
 pub(super) struct Loaded {
     broker: broker::Node,
     found: Found<FileDisk>,
@@ -51,13 +51,13 @@ impl Loaded {
     }
 }
 
-/// Refuses the data of another node.
+/// Checks the identity of the data directory, and rejects another node's data.
 pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<Identified, Failure> {
     let mark = belongs::judge(&mut disk, config.cluster.as_ref())?;
     Ok(Identified { disk, mark })
 }
 
-/// Reads the log and replays it, without a write.
+/// Reads and replays the log without writing to disk.
 pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Failure> {
     let Identified { disk, mark } = identified;
     let node = config.cluster.as_ref().map_or(ALONE, |cluster| NodeId(cluster.node));
@@ -88,7 +88,7 @@ pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Fa
     Ok(Loaded { broker, found, mark, clock })
 }
 
-/// Takes the data folder over, and starts the thread that writes to it.
+/// Takes ownership of the data directory, starts the disk thread, and builds the node.
 pub(super) fn open<S: Stream>(
     config: &Config,
     loaded: Loaded,
@@ -139,7 +139,7 @@ fn report_every(seconds: u32) -> Option<Duration> {
     (seconds > 0).then(|| Duration::from_secs(u64::from(seconds)))
 }
 
-/// A random number from the system.
+/// A random number from the operating system.
 pub(super) fn random_u64() -> Result<u64, Failure> {
     getrandom::u64().map_err(|error| Failure::run(format!("the system gives no random numbers: {error}")))
 }

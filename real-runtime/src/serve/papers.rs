@@ -1,4 +1,4 @@
-//! What this member gives to a machine that comes with an invitation.
+//! The secrets and settings that this member hands to an invited node.
 
 use crate::config::{Config, Source};
 use crate::invitation::revocations;
@@ -10,8 +10,9 @@ use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// A new member gets the options that this one runs with. What SIGHUP reloads is read anew each
-/// time. `None` if members do not encrypt: then anybody on the way could read the secret.
+/// Returns the loader of the secrets and settings for a joining node. The settings are those this
+/// node started with, but anything that SIGHUP reloads is reread on each call. `None` without
+/// cluster TLS, since an eavesdropper could then read the secret.
 pub(super) fn papers(config: &Config, read_from: Option<&Path>) -> Option<PapersSource> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.ca.is_some())?;
     let (tls, cluster_ca) = (config.tls.clone()?, cluster.ca.clone());
@@ -26,7 +27,7 @@ pub(super) fn papers(config: &Config, read_from: Option<&Path>) -> Option<Papers
         if let Some(path) = &read_from {
             config.acl =
                 Source::read(path).and_then(|source| source.parse()).map_err(|error| error.to_string())?.acl;
-            // SIGHUP does not accept that either.
+            // A reload on SIGHUP also refuses to drop all access rules.
             if config.acl.is_empty() && !started_with.acl.is_empty() {
                 return Err(format!(
                     "{} has no access rules any more, so the new member would allow everything; restore them, or restart this node",

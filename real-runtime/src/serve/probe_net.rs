@@ -1,7 +1,7 @@
-//! A network for a dry run: it finds out whether addresses can be bound, and never listens.
+//! A network for dry runs, which tests whether addresses can be bound but never listens.
 //!
-//! So no client can connect to a dry run. On Linux a node can even start meanwhile, because with
-//! `SO_REUSEADDR` only a listening socket keeps others from its address.
+//! No client can therefore connect to a dry run. On Linux, a node can even start concurrently,
+//! because with `SO_REUSEADDR` only a listening socket blocks other binds of its address.
 
 use crate::address::Address;
 use crate::net::{Listener, Net, TokioNet};
@@ -16,13 +16,14 @@ use tokio::net::TcpStream;
 /// Binds each address and releases it at once.
 #[derive(Clone)]
 pub(super) struct ProbeNet {
-    /// A node with this data is running, so it has the addresses and the right to bind them.
+    /// Whether a node is running on this data directory. If so, bind errors for addresses in use or
+    /// privileged ports are ignored.
     is_running: bool,
     /// The addresses that a real start would hold by now.
     bound: Rc<RefCell<Vec<SocketAddr>>>,
 }
 
-/// An address that could be bound.
+/// An address whose test bind succeeded.
 pub(super) struct Probed(SocketAddr);
 
 impl ProbeNet {

@@ -1,8 +1,8 @@
-//! The part of a start that changes nothing on disk. `quorate serve` goes on from its result, and
-//! `quorate check` stops there.
+//! The read-only phase of startup. `quorate serve` continues from its result, and `quorate check`
+//! stops after it.
 //!
-//! Every step that the configuration, a file or the data can make fail belongs into [`prepare`].
-//! Then `check` finds the failure too, and a start that fails leaves no trace.
+//! Every step that can fail because of the configuration, a file or the stored data belongs in
+//! [`prepare`]. That way `check` finds the failure too, and a failed start leaves no trace.
 
 use super::listen::{self, Doors};
 use super::open::{self, Loaded};
@@ -21,13 +21,13 @@ use crate::signals::StopSignals;
 use crate::tls::{Keys, SecureNet, SecureStream};
 use tokio::task::spawn_local;
 
-/// The purpose of a start.
+/// Whether startup runs for `quorate serve` or for `quorate check`.
 pub(super) enum Mode<'a> {
     /// Waits for missing addresses until a signal arrives, and locks the data directory.
     Serve(&'a mut StopSignals),
     /// Waits for nothing and locks nothing.
     Check {
-        /// A node uses the data directory. Its log changes, so it is not read.
+        /// Whether a running node holds the data directory. Its log is changing, so it is not read.
         is_running: bool,
     },
 }
@@ -42,9 +42,9 @@ pub(super) struct Prepared<N: Net> {
     pub(super) passwords: Option<Passwords>,
     pub(super) monitoring: Option<monitoring::Access>,
     pub(super) watch_alerts: NodeTask<N::Stream>,
-    /// `None` if this machine lacks an address.
+    /// The listeners. `None` if the host lacks a configured address.
     pub(super) doors: Option<Doors<N::Listener>>,
-    /// `None` if the log was not read: a signal has ended the start, or a node is running.
+    /// The recovered state. `None` if a signal interrupted startup or a node is already running.
     pub(super) data: Option<Loaded>,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Prepared<N: Net> {
 /// listener may have `handshakes` TLS handshakes at a time.
 ///
 /// # Errors
-/// Says in one sentence what is wrong and what to do.
+/// A one-sentence message with the cause and the remedy.
 pub(super) async fn prepare<N: Net + Clone>(
     net: N,
     config: &Config,
@@ -62,7 +62,7 @@ pub(super) async fn prepare<N: Net + Clone>(
     let passwords = passwords(config)?;
     let secret = secret(config)?;
     let keys = Keys::of(config).map_err(Failure::run)?;
-    // The node starts all the same: its clock may not be set yet, and SIGHUP loads a new certificate.
+    // Not fatal: the clock may not be set yet, and SIGHUP can load a new certificate.
     if let Err(why) = member_certificate::verify(config) {
         tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");
     }

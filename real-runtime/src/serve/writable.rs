@@ -1,5 +1,5 @@
-//! Asks the system whether the data directory and the audit file can be written, without creating
-//! or changing them.
+//! Checks whether the data directory and the audit file are writable, without creating or changing
+//! them.
 
 use crate::config::Config;
 use crate::failure::Failure;
@@ -11,7 +11,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, absolute};
 
-/// Fails where the first write of a start would.
+/// Fails if the first writes at startup would fail.
 pub(super) fn check(config: &Config) -> Result<(), Failure> {
     let data = &config.data;
     if data.exists() && !data.is_dir() {
@@ -35,7 +35,8 @@ pub(super) fn audit_failure(path: &Path, error: &io::Error) -> Failure {
     Failure::run(format!("cannot write the audit to {}: {error}; correct `audit_file`", path.display()))
 }
 
-/// Whether `directory` can be created with its missing parents, and has room for a log.
+/// Checks that `directory` and its missing parents can be created, and that the file system is not
+/// full.
 fn can_create_directory(directory: &Path) -> io::Result<()> {
     for ancestor in absolute(directory)?.ancestors() {
         match fs::symlink_metadata(ancestor) {
@@ -51,8 +52,8 @@ fn can_create_directory(directory: &Path) -> io::Result<()> {
     Err(Errno::NOENT.into())
 }
 
-/// Whether `file` can be opened or created once the directory `data` exists. The file is not
-/// opened, because the reader of a named pipe would see its end.
+/// Checks that `file` can be opened or created once the directory `data` exists. It is not opened,
+/// because the reader of a named pipe would then see end of file.
 fn can_append(file: &Path, data: &Path) -> io::Result<()> {
     let (file, data) = (absolute(file)?, absolute(data)?);
     let parent = file.parent().unwrap_or(&file);
@@ -84,7 +85,8 @@ fn can_create_in(directory: &Path) -> io::Result<()> {
 
 fn permits(path: &Path, access: Access) -> io::Result<()> {
     match accessat(CWD, path, access, AtFlags::EACCESS) {
-        // A seccomp filter answers so if it does not know the system call. The write itself decides.
+        // A seccomp filter returns these errors for an unknown system call, so leave the verdict to
+        // the real write.
         Ok(()) | Err(Errno::NOSYS | Errno::PERM) => Ok(()),
         Err(error) => Err(error.into()),
     }

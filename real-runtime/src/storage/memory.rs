@@ -1,4 +1,4 @@
-//! An in-memory disk for the tests of this folder.
+//! An in-memory disk for tests.
 
 use broker_core::storage::disk::{Disk, DiskError, DiskErrorKind};
 use std::collections::BTreeMap;
@@ -6,21 +6,21 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-/// Longer than anything in these tests takes.
+/// A timeout that no passing test reaches.
 const LONG: Duration = Duration::from_secs(10);
 
-/// A disk in memory that counts syncs, and can be told to wait or to fail in the next one.
+/// An in-memory disk that counts syncs, and can block or fail them.
 #[derive(Clone, Default)]
 pub(crate) struct Memory {
     files: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,
     pub(super) syncs: Arc<AtomicUsize>,
     pub(super) broken: Arc<AtomicBool>,
-    /// No file can be created.
+    /// When set, creating a file fails as if the disk were full.
     pub(super) full: Arc<AtomicBool>,
     pub(super) hold: Arc<Hold>,
 }
 
-/// Makes syncs wait.
+/// A gate that blocks syncs.
 #[derive(Default)]
 pub(crate) struct Hold {
     /// Whether syncs must wait, and whether one is waiting.

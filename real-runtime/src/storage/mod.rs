@@ -1,4 +1,4 @@
-//! The interface between the loop and the disk, through which the core's records are stored.
+//! The interface through which the event loop persists the core's records and snapshots.
 
 #[cfg(test)]
 pub(crate) mod memory;
@@ -15,48 +15,50 @@ use broker_core::view::Latency;
 use std::fmt;
 use std::task::Context;
 
-/// Stores what the core wants persisted, and reports what is on disk. No call here blocks.
+/// Persists the core's records and snapshots, and reports when they are durable. No method blocks.
 pub trait Storage {
-    /// Appends `records`. They are synced soon, or at once if `urgent`.
+    /// Appends `records` to the log. They are synced immediately if `urgent`, otherwise after a
+    /// bounded delay.
     fn persist(&mut self, write: WriteId, records: Vec<Record>, urgent: bool);
 
     /// Stores `snapshot`.
     fn snapshot(&mut self, snapshot: Snapshot);
 
-    /// Reports what reached the disk since the last call. Wakes `context` when there is more to
-    /// report, or when [`Storage::is_full`] has become false.
+    /// Returns the writes and snapshots that became durable since the last call. Wakes `context`
+    /// when there is more to report, or when [`Storage::is_full`] has become false.
     ///
     /// # Errors
-    /// If the disk failed. Writes that were not reported must never be acknowledged then.
+    /// If the disk has failed. Unreported writes must then never be acknowledged.
     fn poll(&mut self, context: &mut Context<'_>) -> Result<Reports, StorageError>;
 
-    /// Whether so much waits for the disk that the node should take no more from clients.
+    /// The backpressure signal: whether the write queue is so long that the node should stop
+    /// reading from clients and members.
     fn is_full(&self) -> bool;
 
-    /// How much the disk can still take, beyond everything that waits. [`Storage::poll`] wakes its
-    /// context when there is more room than before.
+    /// The disk space available after all queued writes. [`Storage::poll`] wakes its context when
+    /// the space grows.
     fn room(&self) -> Room {
         Room::AMPLE
     }
 
-    /// How long syncs have taken.
+    /// Histogram of fsync latency.
     fn synced(&self) -> Latency {
         Latency::default()
     }
 
-    /// The last record of a snapshot that was given up for lack of room, if there was one since the
-    /// last call.
+    /// The last LSN covered by a snapshot that was abandoned for lack of disk space, if that has
+    /// happened since the last call.
     fn take_given_up(&mut self) -> Option<Lsn> {
         None
     }
 }
 
-/// What reached the disk.
+/// The writes and snapshots that have become durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reports {
-    /// The highest write that is on disk. All writes before it are on disk too.
+    /// The latest durable write. All earlier writes are durable too.
     pub persisted: Option<WriteId>,
-    /// The stored snapshots. Each is named by the last record whose effect it holds.
+    /// The stored snapshots, each identified by the last LSN that it covers.
     pub snapshots: Vec<Lsn>,
 }
 
@@ -67,12 +69,12 @@ impl Reports {
     }
 }
 
-/// Why nothing can be stored any more.
+/// A fatal storage error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StorageError {
     /// The log could not be written.
     Wal(WalError),
-    /// The thread that writes has ended, which is a bug.
+    /// The disk thread has panicked, which is a bug.
     ThreadGone,
 }
 

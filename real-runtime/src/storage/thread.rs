@@ -1,15 +1,15 @@
-//! The real disk's own thread. It collects all waiting writes, appends them together, and syncs
-//! once for all of them. While one sync runs, the next batch gathers. So the disk's speed decides
-//! how often it is synced, not the number of messages.
+//! The disk thread, which implements group commit. It appends all queued writes and syncs once for
+//! the whole batch, while the next batch accumulates. The fsync rate therefore depends on the
+//! disk's speed, not on the number of messages.
 //!
 //! ```text
-//!            urgent, much, or old                no more                   idle
+//!            urgent, large, or due               queue empty               idle
 //!   waiting ──────────────────────► append+sync ────────► (snapshot part) ──────► attest, prepare
 //!      ▲                                │ report              │                       │
 //!      └────────────────────────────────┴─────────────────────┴───────────────────────┘
 //! ```
-//! Writes that the disk has no room for keep waiting, in their order. The thread asks the disk
-//! again every second. Everything else goes on.
+//! Writes that do not fit on the disk stay queued in order, and the thread checks for free space
+//! every second. The rest of the node keeps running.
 
 use super::{Reports, Storage, StorageError};
 use broker_core::face::{Record, Room, Snapshot};
@@ -24,30 +24,29 @@ use std::task::{Context, Waker};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// After this long without work, the log is prepared for the next burst.
+/// Idle time after which the log is marked as fully durable and its next segment is preallocated.
 pub(super) const IDLE_AFTER: Duration = Duration::from_millis(500);
-/// How long to leave a disk alone when it has no room for the next segment.
+/// Interval between checks of the free disk space.
 pub(super) const ROOM_AGAIN: Duration = Duration::from_secs(1);
-/// When writes that nobody waits for fill one part in this many of the queue, they are written
-/// early.
+/// Non-urgent writes are flushed early once they fill `1 / LAZY_SHARE` of the queue.
 pub(super) const LAZY_SHARE: u64 = 4;
 
-/// The bounds of the queue to the disk.
+/// Limits of the disk write queue.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskBounds {
-    /// Bytes that may wait before [`Storage::is_full`].
+    /// Queued bytes above which [`Storage::is_full`] signals backpressure.
     pub queue_bytes_max: u64,
     /// How long a write that is not urgent may stay unsynced.
     pub sync_delay_max: Duration,
 }
 
-/// The loop's end of the queue to the disk.
+/// The event loop's handle to the disk write queue.
 #[derive(Debug)]
 pub struct DiskQueue {
     shared: Arc<Shared>,
 }
 
-/// The thread, to be closed at the end.
+/// The handle to the disk thread. Call `close` at shutdown.
 #[derive(Debug)]
 pub struct DiskThread {
     shared: Arc<Shared>,
@@ -65,18 +64,18 @@ struct Shared {
 struct ThreadState {
     writes: Backlog,
     snapshots: VecDeque<Snapshot>,
-    /// `writes` must be written at once.
+    /// Whether `writes` must be written immediately.
     urgent: bool,
-    /// When the oldest of `writes` must be synced.
+    /// The deadline for syncing the oldest of `writes`.
     due: Option<Instant>,
     /// Bytes in `writes`, and bytes that the thread has taken but not written yet.
     bytes: u64,
-    /// How much room the log had when the thread last looked. `bytes` still have to be subtracted.
+    /// The log's available space at the last check, before subtracting `bytes`.
     room: Room,
     given_up: Option<Lsn>,
     full: bool,
     closing: bool,
-    /// The thread sleeps. It must be woken for anything that it would not notice by itself.
+    /// Whether the thread is waiting on the condition variable and must be notified of new work.
     asleep: bool,
     reports: Reports,
     synced: Latency,
@@ -84,10 +83,10 @@ struct ThreadState {
     waker: Waker,
 }
 
-/// What the thread does next.
+/// The disk thread's next task.
 enum Work {
     Write(Backlog),
-    /// The disk may have room by now.
+    /// Check whether disk space has become available.
     LookForRoom,
     Snapshot(Snapshot),
     ContinueSnapshot,
@@ -99,7 +98,7 @@ impl DiskThread {
     /// Starts the thread that owns `wal`.
     ///
     /// # Errors
-    /// If the system has no thread left.
+    /// If the thread cannot be spawned.
     pub fn start<D: Disk + Send + 'static>(
         wal: Wal<D>,
         bounds: DiskBounds,
@@ -140,7 +139,7 @@ impl DiskThread {
         Ok((DiskQueue { shared: shared.clone() }, DiskThread { shared, handle }))
     }
 
-    /// Writes and syncs everything that waits, and ends the thread.
+    /// Writes and syncs all queued writes that fit on the disk, then joins the thread.
     ///
     /// # Errors
     /// If the disk failed, now or before.
@@ -170,7 +169,7 @@ impl Storage for DiskQueue {
         if first && !state.urgent {
             state.due = Some(Instant::now() + bounds.sync_delay_max);
         }
-        // Do not wake the thread for what it will notice anyway: a wake-up is a system call.
+        // Notify only if the thread's deadline changes, because each wake-up is a system call.
         if state.asleep && (state.urgent || first) {
             state.asleep = false;
             self.shared.work.notify_one();
@@ -220,8 +219,8 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for something to do. `rested`: the log is ready for a burst. `writing`: a snapshot is
-    /// half written. `look_at`: when to ask the disk for room again.
+    /// Blocks until there is work. `rested`: the idle maintenance is done. `writing`: a snapshot is
+    /// partly written. `look_at`: when to check the free disk space again.
     fn next(&self, rested: bool, writing: bool, look_at: Option<Instant>) -> Work {
         let idle_from = Instant::now();
         let mut state = self.lock();
@@ -244,8 +243,8 @@ impl Shared {
             if state.closing {
                 return Work::End;
             }
-            // The snapshot's records were handed out before it, but may still wait to be written
-            // lazily.
+            // Records that the snapshot covers may still be queued as non-urgent writes, so flush
+            // the queue first.
             if !state.snapshots.is_empty() {
                 if !state.writes.is_empty() {
                     state.urgent = true;
@@ -269,8 +268,8 @@ impl Shared {
         }
     }
 
-    /// Notes that `bytes` bytes were written, with all writes up to `last`, and that `room` is
-    /// left. The sync took so long.
+    /// Records a completed batch: `bytes` bytes up to write `last` are durable, `room` is the
+    /// remaining disk space, and the fsync took `synced`.
     fn written(&self, last: Option<WriteId>, bytes: u64, room: Room, synced: Duration) {
         let mut state = self.lock();
         state.synced.add(synced);
@@ -286,14 +285,14 @@ impl Shared {
     }
 }
 
-/// Wakes the loop. Releases the lock before, because the loop takes it first thing.
+/// Wakes the event loop. Unlocks first, because the loop takes the lock immediately.
 fn wake(state: MutexGuard<'_, ThreadState>) {
     let waker = state.waker.clone();
     drop(state);
     waker.wake();
 }
 
-/// Tells the loop when the thread ends, however it ends.
+/// A guard that wakes the event loop when the thread exits, and reports a panic as a failure.
 struct EndNotice(Arc<Shared>);
 
 impl Drop for EndNotice {
@@ -309,14 +308,14 @@ impl Drop for EndNotice {
 struct Writer<'a, D> {
     wal: Wal<D>,
     shared: &'a Shared,
-    /// Writes that the log has no room for yet.
+    /// Writes that are waiting for disk space.
     waiting: Backlog,
     job: Option<(SnapshotJob, Lsn)>,
-    /// Nothing was written since the log was last made ready for a burst.
+    /// Whether nothing has been written since the last idle maintenance.
     rested: bool,
-    /// When to ask the disk for room again, if it has little.
+    /// When to check the free disk space again. Set while space is low.
     look_at: Option<Instant>,
-    /// When the disk was last asked how much room it has.
+    /// When the free disk space was last checked after a write.
     looked_at: Instant,
 }
 
@@ -360,7 +359,7 @@ impl<D: Disk> Writer<'_, D> {
         }
     }
 
-    /// Writes and syncs the writes that there is room for.
+    /// Appends and syncs the waiting writes that fit on the disk.
     fn write(&mut self) -> Result<(), StorageError> {
         let bytes = self.waiting.bytes();
         let last = self.waiting.append_to(&mut self.wal)?;
@@ -380,7 +379,7 @@ impl<D: Disk> Writer<'_, D> {
 
     fn begin_snapshot(&mut self, snapshot: Snapshot) -> Result<(), StorageError> {
         let upto = snapshot.upto;
-        // The snapshot may cover records that still wait for room.
+        // The snapshot may cover records that are still waiting for disk space.
         if !self.waiting.is_empty() {
             self.give_up(upto);
             return Ok(());
@@ -409,7 +408,7 @@ impl<D: Disk> Writer<'_, D> {
         Ok(())
     }
 
-    /// Reports that there was no room for the snapshot up to this record.
+    /// Reports that the snapshot up to `upto` was abandoned for lack of disk space.
     fn give_up(&mut self, upto: Lsn) {
         let mut state = self.shared.lock();
         state.given_up = Some(upto);

@@ -1,9 +1,9 @@
-//! A log for simulated disks, under engines without threads. The calls of a simulated disk take no
-//! time. The loop itself writes to the log, and syncs it later, in the loop's own time. A
-//! crash in between loses what was not synced.
+//! Storage for simulators without threads, where disk calls take no time. The event loop appends to
+//! the log directly and syncs it after a simulated delay. A crash in between loses the unsynced
+//! writes.
 //!
-//! The log does one thing at a time, in the same order as the real disk's thread (`thread.rs`).
-//! Each piece of work takes effect at the end of the time that it takes.
+//! Operations run one at a time, in the same order as on the real disk thread (`thread.rs`). Each
+//! takes effect at the end of its simulated duration.
 
 use super::thread::{IDLE_AFTER, LAZY_SHARE, ROOM_AGAIN};
 use super::{DiskBounds, Reports, Storage, StorageError};
@@ -17,19 +17,19 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A log whose syncs take time.
+/// A write-ahead log with simulated fsync latency.
 pub struct TimedStorage<D> {
     wal: Wal<D>,
-    /// Writes that wait for the end of a sync, or for room in the log.
+    /// Writes that are waiting for the current sync to finish, or for disk space.
     backlog: Backlog,
     bounds: DiskBounds,
     sync_takes: Box<dyn FnMut() -> Duration>,
     alarm: Alarm,
-    /// The current work, and when it ends.
+    /// The operation in progress, and when it completes.
     under_way: Option<(TimedWork, Instant)>,
-    /// The last write that no sync covers yet.
+    /// The latest appended write that no sync covers yet.
     waiting: Option<WriteId>,
-    /// The writes up to `waiting` must be synced at once.
+    /// Whether the writes up to `waiting` must be synced immediately.
     urgent: bool,
     /// When the oldest write up to `waiting` must be synced.
     due: Option<Instant>,
@@ -38,9 +38,10 @@ pub struct TimedStorage<D> {
     full: bool,
     snapshots: VecDeque<Snapshot>,
     job: Option<(SnapshotJob, Lsn)>,
-    /// When to prepare the log for the next burst, unless work comes first.
+    /// When to mark the log as fully durable and preallocate its next segment, unless more work
+    /// arrives first.
     rest_at: Option<Instant>,
-    /// When to ask the disk for room again, if it has little.
+    /// When to check the free disk space again. Set while space is low.
     look_at: Option<Instant>,
     given_up: Option<Lsn>,
     reports: Reports,
@@ -81,7 +82,7 @@ impl<D: Disk> TimedStorage<D> {
         }
     }
 
-    /// Does everything that is due, and sets the alarm for the rest.
+    /// Completes all operations that are due, and arms the timer for the next one.
     fn go_on(&mut self, context: &mut Context<'_>) -> Result<(), WalError> {
         loop {
             if self.under_way.is_none()
@@ -113,7 +114,7 @@ impl<D: Disk> TimedStorage<D> {
         }
     }
 
-    /// The work to begin now, if there is any.
+    /// The operation to start now, if any.
     fn next(&mut self, now: Instant) -> Result<Option<TimedWork>, WalError> {
         // Sync before a snapshot begins, because it covers records that must be on disk.
         let is_first = self.job.is_none() && !self.snapshots.is_empty();
@@ -127,7 +128,7 @@ impl<D: Disk> TimedStorage<D> {
             && let Some(snapshot) = self.snapshots.pop_front()
         {
             let upto = snapshot.upto;
-            // The snapshot may cover records that still wait for room.
+            // The snapshot may cover records that are still waiting for disk space.
             if self.backlog.is_empty() {
                 let begun = self.wal.begin_snapshot(snapshot);
                 self.job = self.unless_refused(begun, upto)?.map(|job| (job, upto));
@@ -162,9 +163,10 @@ impl<D: Disk> TimedStorage<D> {
         Ok(())
     }
 
-    /// Appends the writes that there is room for.
+    /// Appends the queued writes that fit on the disk.
     fn append(&mut self) -> Result<(), WalError> {
-        // The running sync would save them too. On a real disk it does not.
+        // Wait for the running sync. It would make these writes durable too, which a real disk does
+        // not guarantee.
         if matches!(self.under_way, Some((TimedWork::Sync { .. }, _))) {
             return Ok(());
         }
@@ -182,7 +184,7 @@ impl<D: Disk> TimedStorage<D> {
         }
     }
 
-    /// If there was no room for the snapshot up to `upto`, gives it up.
+    /// Turns an out-of-space error into `None`, and records the snapshot up to `upto` as abandoned.
     fn unless_refused<T>(&mut self, result: Result<T, WalError>, upto: Lsn) -> Result<Option<T>, WalError> {
         match result {
             Err(error) if error.is_refusal() => {

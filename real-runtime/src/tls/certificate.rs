@@ -1,4 +1,4 @@
-//! What a certificate says.
+//! Extracts fields from X.509 certificates.
 
 use crate::auth::check_name;
 use rustls::pki_types::CertificateDer;
@@ -6,11 +6,11 @@ use std::time::{Duration, SystemTime};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer as _, X509Version};
 
-/// The user whom a client's certificate names: the common name of its subject.
+/// The user name in a client certificate: the common name (CN) of its subject.
 ///
 /// # Errors
-/// Says why the certificate names no user. Several different common names are ambiguous: authorities
-/// order them either way, and one of them may be a group, as in `CN=Users,CN=carol`.
+/// If the certificate has no valid user name. Several different common names are ambiguous: CAs
+/// order them either way, and one may be a group, as in `CN=Users,CN=carol`.
 pub(super) fn user(certificate: &CertificateDer<'_>) -> Result<Box<str>, String> {
     let parsed = parse(certificate)?;
     let mut names = parsed.subject().iter_common_name().map(|name| name.as_str().ok());
@@ -32,12 +32,12 @@ pub(super) fn user(certificate: &CertificateDer<'_>) -> Result<Box<str>, String>
     Ok(name.into())
 }
 
-/// Whether it has the first version of X.509, which has no names of servers.
+/// Whether the certificate is X.509 version 1, which has no subject alternative names.
 pub(super) fn is_old(certificate: &CertificateDer<'_>) -> Result<bool, String> {
     Ok(parse(certificate)?.version() == X509Version::V1)
 }
 
-/// Whether it can be that of an authority. The first version does not say.
+/// Whether the certificate can be a CA's. Version 1 has no CA flag, so it is always accepted.
 pub(super) fn may_sign(certificate: &CertificateDer<'_>) -> Result<bool, String> {
     let parsed = parse(certificate)?;
     Ok(parsed.is_ca() || parsed.version() == X509Version::V1)

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::Waker;
 
-/// Closed connections are not pruned from a registry with fewer entries.
+/// Minimum registry size at which entries of closed connections are pruned.
 const PRUNE_AT_MIN: usize = 64;
 
 /// The verified certificate chain of one connection. It moves between threads with its stream.
@@ -53,8 +53,8 @@ impl PeerCertificate {
         self.id
     }
 
-    /// Verifies the chain against reloaded files. Expiry alone does not end an open connection, so the
-    /// time of the handshake counts.
+    /// Verifies the chain against reloaded CAs and CRLs. Validity is checked as of the handshake,
+    /// because expiry alone does not close an open connection.
     pub(super) fn verify_again(&self, verifier: &Verifier) -> Result<(), Error> {
         match verifier.roots.roots == self.roots.roots {
             true => verifier.check_revocation(&self.chain),
@@ -108,7 +108,8 @@ impl Registry {
         certificate
     }
 
-    /// Has a rejection of `certificate` call `disconnect` instead of failing the stream.
+    /// Registers `disconnect` to be called, instead of failing the stream, if `certificate` is
+    /// rejected.
     pub(super) fn on_rejection(&mut self, certificate: &PeerCertificate, disconnect: Box<dyn FnOnce()>) {
         // Without an entry the certificate is rejected already, and the first read fails.
         if let Some(entry) = self.entries.get_mut(&certificate.id) {

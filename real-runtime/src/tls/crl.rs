@@ -1,7 +1,8 @@
 //! Certificate revocation lists (CRLs, RFC 5280 section 5).
 //!
-//! A CRL counts if it is in one of the configured PEM files, or beside the file of a certificate
-//! authority (CA) with the extension `.crl`. A CRL that cannot be applied is an error.
+//! A CRL is loaded if it is in one of the configured PEM files, or in a file with the extension
+//! `.crl` next to the file of a certificate authority (CA). A CRL that cannot be applied is an
+//! error.
 //!
 //! rustls has a CRL check of its own, which is not used: it rejects version 1, the default of
 //! `openssl ca -gencrl`, and consults only the first CRL of each issuer.
@@ -102,8 +103,8 @@ impl Crl {
         }
     }
 
-    /// Checks the signature against the CA of the same name, and warns about doubtful lists. These
-    /// still apply, because a CRL can only take access away.
+    /// Checks the signature against the CA with the issuer's name. Warns about unverifiable or
+    /// outdated lists, which still apply because a CRL can only remove access.
     fn verify(
         &self,
         parsed: &CertificateRevocationList<'_>,

@@ -1,5 +1,5 @@
-//! A listener that may have load balancers in front of it. What it hands over comes from the client,
-//! and has the client's address.
+//! A listener that may be behind load balancers. It strips the PROXY protocol header and reports
+//! the real client's address.
 
 use super::handshakes::{HandshakeBounds, Upgrades};
 use super::proxied::client_of;
@@ -10,15 +10,15 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-/// A listener, with or without proxies.
+/// A listener with optional PROXY protocol support.
 pub enum Door<L>
 where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    /// Everybody speaks for himself.
+    /// No proxies are configured, so the peer address is the client's.
     Direct(L),
-    /// Connections from proxies begin with a client's address.
+    /// Connections from the configured proxies start with a PROXY protocol header.
     Behind(Box<Proxied<L>>),
 }
 
@@ -37,7 +37,7 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    /// Connections from `proxies` are those of clients behind them.
+    /// Wraps `listener`, expecting a PROXY protocol header on connections from `proxies`.
     pub(super) fn new(listener: L, bounds: HandshakeBounds, proxies: &Rc<[Network]>) -> Self {
         match proxies.is_empty() {
             true => Door::Direct(listener),
@@ -77,7 +77,7 @@ where
                 match client_of(&mut stream).await? {
                     Some(client) => Ok((Some(stream), client)),
                     None if L::speaks(&stream).await => Ok((Some(stream), peer)),
-                    // It only looked whether this node is there.
+                    // The proxy closed without sending data: a health check.
                     None => Ok((None, peer)),
                 }
             })

@@ -1,4 +1,4 @@
-//! Handshakes of TLS and WebSocket, many at once: a slow one holds up no other.
+//! Runs TLS and WebSocket handshakes concurrently, so that a slow one does not block others.
 
 use super::door::Door;
 use super::keys::Keys;
@@ -19,24 +19,24 @@ use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 
-/// Handshakes of one listener at the same time, at most. Further connections wait in the system's
-/// queue.
+/// Maximum number of concurrent handshakes per listener. Further connections wait in the listen
+/// backlog.
 pub const HANDSHAKES_MAX: usize = 128;
-/// While half of them or more are taken, a handshake has no longer than this: clients that say
-/// nothing must not keep others out.
+/// The handshake timeout while at least half of the handshake slots are in use, so that idle
+/// connections cannot lock out other clients.
 const PATIENCE_IN_A_CROWD: Duration = Duration::from_secs(1);
 
-/// What bounds the handshakes of one listener.
+/// Limits on the handshakes of one listener.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HandshakeBounds {
     pub(super) at_once_max: usize,
-    /// How long one may take.
+    /// The handshake timeout.
     pub(super) patience: Duration,
 }
 
 type Done<T> = io::Result<(T, SocketAddr)>;
 
-/// A listener, and the connections that it accepted and that are not ready yet.
+/// A listener and its accepted connections whose handshake is still in progress.
 pub(super) struct Upgrades<L: Listener, T> {
     listener: L,
     bounds: HandshakeBounds,
@@ -58,9 +58,9 @@ impl<L: Listener, T: 'static> Upgrades<L, T> {
         self.listener.local_addr()
     }
 
-    /// The next connection that is ready. `begin` begins the handshake of a new one, or refuses it. A
-    /// handshake ends with the connection and the address of its client. An error that is an [`Unserved`] is about one connection, any other about the listener.
-    /// Nothing is lost if the future is dropped.
+    /// Returns the next connection that has completed its handshake, with the client's address.
+    /// `begin` starts the handshake of a new connection or refuses it. An error that wraps an
+    /// [`Unserved`] concerns one connection, and any other concerns the listener. Cancel safe.
     pub(super) async fn next<F>(&mut self, begin: impl Fn(L::Stream, SocketAddr) -> io::Result<F>) -> Done<T>
     where
         F: Future<Output = Result<(T, SocketAddr), String>> + 'static,
@@ -90,7 +90,7 @@ impl<L: Listener, T: 'static> Upgrades<L, T> {
             if let Poll::Ready(Some(done)) = running.poll_join_next(context) {
                 return Poll::Ready(Next::Done(done));
             }
-            // With as many as there may be, one that ends wakes this task.
+            // At the limit, stop accepting. The next handshake to finish wakes this task.
             if running.len() >= bounds.at_once_max {
                 return Poll::Pending;
             }
@@ -100,7 +100,7 @@ impl<L: Listener, T: 'static> Upgrades<L, T> {
     }
 }
 
-/// Ends with the connection, or says why there is none.
+/// Runs `handshake` with the timeout `patience`, which is cut short while the listener is crowded.
 async fn in_time<T>(
     handshake: impl Future<Output = Result<T, String>>,
     patience: Duration,
@@ -119,7 +119,7 @@ async fn in_time<T>(
     Err("its handshake took too long".to_owned())
 }
 
-/// Accepts connections with TLS.
+/// A listener that performs TLS handshakes.
 pub struct Handshakes<L>
 where
     L: Listener + 'static,
@@ -128,7 +128,7 @@ where
     upgrades: Upgrades<Door<L>, SecureStream<L::Stream>>,
     keys: Keys,
     whose: Whose,
-    /// Counts the connections, those in their handshake included.
+    /// Admission control, which also counts connections that are still in their handshake.
     admission: Option<Admission>,
 }
 
@@ -188,7 +188,7 @@ async fn shake_hands<S: Stream>(
     Ok(Accepted { stream, user, peer_certificate, seat: None })
 }
 
-/// Accepts connections of browsers.
+/// A listener that performs WebSocket upgrades.
 pub struct WebSockets<L>
 where
     L: Listener + 'static,
@@ -216,7 +216,7 @@ where
         &self.upgrades.listener
     }
 
-    /// The next connection that speaks WebSocket.
+    /// The next connection that has completed its WebSocket upgrade.
     pub(super) async fn next(&mut self) -> Done<SecureStream<L::Stream>> {
         let WebSockets { upgrades, web } = self;
         let begin = |stream, peer| {

@@ -1,9 +1,10 @@
-//! Parses the `Host` and `Origin` headers for the guards against DNS rebinding and foreign pages.
+//! Parses the `Host` and `Origin` headers for the checks against DNS rebinding and cross-origin
+//! requests.
 
 use std::net::IpAddr;
 
-/// The host of `authority` (`HOST` or `HOST:PORT`), if it is an IP address or `localhost`. Anybody
-/// can register any other name and point it at this machine.
+/// The host of `authority` (`HOST` or `HOST:PORT`), if it is an IP address or `localhost`. Other
+/// names are not trusted, because anybody can register one and point it at this host.
 pub(crate) fn literal_host(authority: &str) -> Option<&str> {
     let host = match authority.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,

@@ -1,4 +1,4 @@
-//! The node's certificate and key, and the authorities of its clients and of other members.
+//! The node's certificate and private key, and the CAs that it trusts for clients and members.
 
 use super::certified::{PeerCertificate, Registry};
 use super::crl::{Crl, FILE_BYTES_MAX, Revocations};
@@ -27,7 +27,7 @@ use tokio::task::{JoinError, spawn_blocking};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::certificate::X509Certificate;
 
-/// With less time left, a certificate is told to expire.
+/// A warning is logged if the certificate expires within this time.
 const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The certificates in use, shared by all listeners and links.
@@ -37,13 +37,13 @@ pub struct Keys {
     certified: Rc<RefCell<Registry>>,
 }
 
-/// What the files of certificates and keys said when they were read.
+/// The TLS configurations built from one load of the certificate and key files.
 #[derive(Clone, Default)]
 pub struct KeyFiles {
     clients: Option<Server>,
-    /// For members that dial, and for those that are dialled.
+    /// The server and client configurations for links between members.
     members: Option<(Server, Arc<ClientConfig>)>,
-    /// Until when the node's own certificate is valid.
+    /// When the node's own certificate expires.
     valid_until: Option<SystemTime>,
 }
 
@@ -55,7 +55,7 @@ struct Server {
 }
 
 impl Keys {
-    /// The certificates that `config` names; none if there is no `[tls]`.
+    /// Loads the certificates that `config` names. Empty if there is no `[tls]` section.
     ///
     /// # Errors
     /// As [`KeyFiles::read`].
@@ -64,17 +64,17 @@ impl Keys {
             .map(|files| Keys { files: Rc::new(RefCell::new(files)), certified: Rc::default() })
     }
 
-    /// Uses others from now on. Connections that are there last.
+    /// Uses `files` for new handshakes. Existing connections stay open.
     pub fn replace(&self, files: KeyFiles) {
         *self.files.borrow_mut() = files;
     }
 
-    /// For how long the node's own certificate is still valid; `None` if there is none.
+    /// Time until the node's own certificate expires. `None` without a certificate.
     pub(crate) fn time_left(&self) -> Option<Duration> {
         Some(self.valid_until()?.duration_since(SystemTime::now()).unwrap_or_default())
     }
 
-    /// Until when that is.
+    /// When the node's own certificate expires. `None` without a certificate.
     pub(crate) fn valid_until(&self) -> Option<SystemTime> {
         self.files.borrow().valid_until
     }
@@ -101,7 +101,7 @@ impl Keys {
 
     pub(super) fn acceptor(&self, whose: Whose) -> TlsAcceptor {
         let files = self.files.borrow();
-        // The configuration that is read anew is the one with which the listener was made.
+        // A reload uses the same options as the original load, so the server configuration exists.
         TlsAcceptor::from(files.server(whose).expect("who listens with TLS has certificates").config.clone())
     }
 
@@ -128,7 +128,7 @@ impl Keys {
         Ok(Some(self.certified.borrow_mut().add(whose, address, chain, verifier)))
     }
 
-    /// Has `disconnect` end the connection of `certificate` if a reload rejects the certificate.
+    /// Registers `disconnect` to be called if a reload rejects `certificate`.
     pub(super) fn on_rejection(&self, certificate: &PeerCertificate, disconnect: Box<dyn FnOnce()>) {
         self.certified.borrow_mut().on_rejection(certificate, disconnect);
     }
@@ -140,7 +140,7 @@ impl Keys {
         checked.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    /// Connects with other members; `None` if they do not encrypt.
+    /// The connector for dialling other members. `None` if the cluster does not use TLS.
     pub(super) fn to_members(&self) -> Option<TlsConnector> {
         self.files.borrow().members.as_ref().map(|(_, dial)| TlsConnector::from(dial.clone()))
     }
@@ -150,7 +150,7 @@ impl KeyFiles {
     /// Reads the files that `config` names. Warns of a certificate that expires soon.
     ///
     /// # Errors
-    /// Names the file, and says what to do.
+    /// A message that names the unusable file and the remedy.
     pub fn read(config: &Config) -> Result<Self, String> {
         let Some(tls) = &config.tls else { return Ok(KeyFiles::default()) };
         let pair = Pair::read(&tls.certificate, &tls.key)?;
@@ -194,11 +194,11 @@ impl KeyFiles {
     }
 }
 
-/// A certificate with those above it, and its key.
+/// A certificate chain and its private key.
 struct Pair<'a> {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-    /// The files.
+    /// The paths of the certificate file and the key file.
     from: (&'a Path, &'a Path),
 }
 
@@ -209,7 +209,8 @@ impl<'a> Pair<'a> {
         Ok(Pair { chain, key: private_key(key)?, from: (certificate, key) })
     }
 
-    /// Accepts connections. With a verifier, peers can prove a name with a certificate.
+    /// Builds the server configuration. With a verifier, peers can authenticate with a client
+    /// certificate.
     fn accept(&self, verifier: Option<Arc<Verifier>>) -> Result<Server, String> {
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -220,13 +221,14 @@ impl<'a> Pair<'a> {
         };
         let config = builder.with_single_cert(self.chain.clone(), self.key.clone_key());
         let mut config = config.map_err(|error| self.unusable(&error))?;
-        // A client that comes back gives its ticket and needs no whole handshake. Without tickets
-        // only the last 256 sessions could be resumed.
+        // Session tickets let a reconnecting client skip the full handshake. Without them, only the
+        // last 256 sessions could be resumed.
         config.ticketer = ring::Ticketer::new().map_err(|error| error.to_string())?;
         Ok(Server { config: Arc::new(config), verifier })
     }
 
-    /// Connects to nodes with a certificate of `authority`, for the address that is dialled.
+    /// Builds the client configuration for dialling members whose certificates chain to
+    /// `authority`.
     fn dial(&self, authority: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, String> {
         let config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -258,7 +260,8 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// The authorities in the file at `path`, without those that are revoked or below a revoked one.
+/// Loads the CAs in the file at `path`, except those that are revoked or were issued under a
+/// revoked CA.
 pub(super) fn authority(path: &Path, revocations: &Revocations) -> Result<Arc<RootCertStore>, String> {
     let unusable = |why: &dyn fmt::Display| {
         format!(
@@ -294,7 +297,7 @@ pub(super) fn authority(path: &Path, revocations: &Revocations) -> Result<Arc<Ro
     Ok(Arc::new(roots))
 }
 
-/// Reads the CRLs in all configured files, and beside those of the authorities.
+/// Reads the CRLs in all configured PEM files and in the `.crl` files next to the CA files.
 fn revocations(pair: &Pair<'_>, ca_files: &BTreeSet<&Path>) -> Result<Revocations, String> {
     let (mut lists, mut cas) = (Vec::new(), pair.chain[1..].to_vec());
     for path in ca_files.union(&BTreeSet::from([pair.from.0, pair.from.1])) {
@@ -355,7 +358,8 @@ fn pem(path: &Path) -> Result<String, String> {
     })
 }
 
-/// Refuses a certificate that no client would take, and warns of what somebody should see to.
+/// Rejects an X.509 version 1 certificate, and warns if the certificate is not valid now or expires
+/// soon.
 fn check(certificate: &CertificateDer<'_>, path: &Path) -> Result<(), String> {
     let file = path.display();
     let unusable = |why: String| format!("cannot use the certificate in {file}: {why}");

@@ -1,16 +1,16 @@
 //! TLS between clients and a node, and between members of a cluster.
 //!
-//! [`SecureNet`] stands around another network. What listens through it hands a connection over
-//! when its handshake is done, so that the node sees bytes in the clear either way:
+//! [`SecureNet`] wraps another network. Its listeners yield a connection only once the handshake is
+//! complete, so the node always reads plaintext:
 //!
 //! ```text
 //!   port 1883 ─────────────────────────────► SecureStream::Plain ───┐
-//!   port 8883 ─► handshakes, many at once ─► SecureStream::Accepted ┴─► Node
-//!                       └─ one line in the log for each that fails
+//!   port 8883 ─► concurrent handshakes ────► SecureStream::Accepted ┴─► Node
+//!                       └─ failures are logged
 //! ```
-//! Connections from load balancers begin with the address of a client, which is read before all that
-//! ([`Door`]). [`Keys`] are the node's certificates. They can be read anew while connections last. All members
-//! of a cluster encrypt, or none does.
+//! Connections from load balancers start with a PROXY protocol header, which is read before the
+//! handshake ([`Door`]). [`Keys`] holds the node's certificates, which can be reloaded without
+//! closing connections. Either all members of a cluster use TLS between them, or none does.
 
 mod certificate;
 mod certified;
@@ -45,45 +45,45 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a proxy may take to name its client, where nothing else is bounded.
+/// Timeout for the PROXY protocol header on listeners that have no handshake timeout of their own.
 const PROXY_PATIENCE: Duration = Duration::from_secs(10);
 
-/// A network with TLS where there are certificates for it.
+/// A network that adds TLS where certificates are configured.
 #[derive(Clone, Debug)]
 pub struct SecureNet<N> {
     net: N,
     keys: Keys,
     handshakes_max: usize,
-    /// For clients without TLS, and for those with it.
+    /// Admission control for plaintext clients and for TLS clients.
     admissions: (Admission, Admission),
-    /// Those in front of the listeners for clients.
+    /// The networks of trusted proxies in front of the client listeners.
     proxies: Rc<[Network]>,
 }
 
-/// Whose connections a listener accepts.
+/// The kind of peer that a listener accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Whose {
     Clients,
     Members,
 }
 
-/// Accepts connections, in the clear or with TLS.
+/// A listener for plaintext, TLS or WebSocket connections.
 #[derive(Debug)]
 pub enum SecureListener<L>
 where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    /// In the clear. Members are not counted.
+    /// Plaintext. The admission control is `None` on the cluster port.
     Plain(Door<L>, Option<Admission>),
-    /// With TLS.
+    /// TLS.
     Tls(Handshakes<L>),
-    /// From browsers, with TLS or without.
+    /// WebSocket, over plaintext or TLS.
     Web(Box<WebSockets<L>>),
 }
 
 impl<N: Net> SecureNet<N> {
-    /// With these certificates.
+    /// Wraps `net`, using the certificates in `keys`.
     pub fn new(net: N, keys: Keys) -> Self {
         SecureNet {
             net,
@@ -94,18 +94,18 @@ impl<N: Net> SecureNet<N> {
         }
     }
 
-    /// Each listener has at most so many handshakes at the same time.
+    /// Limits the number of concurrent handshakes per listener.
     pub fn with_handshakes(self, handshakes_max: usize) -> Self {
         SecureNet { handshakes_max: handshakes_max.clamp(1, HANDSHAKES_MAX), ..self }
     }
 
-    /// Lets in what `admission` allows, and through TLS at most so many connections together; 0 is
-    /// no limit.
+    /// Applies `admission` to client listeners, and limits the total number of TLS client
+    /// connections. 0 means no limit.
     pub fn admitting(self, admission: &Admission, tls_connections_max: u32) -> Self {
         SecureNet { admissions: (admission.clone(), admission.for_listeners(tls_connections_max)), ..self }
     }
 
-    /// Takes the address of a client from these proxies.
+    /// Expects a PROXY protocol header on client connections from these networks.
     pub fn behind(self, proxies: &[Network]) -> Self {
         SecureNet { proxies: proxies.into(), ..self }
     }
@@ -115,10 +115,10 @@ impl<N: Net> SecureNet<N> {
         &self.keys
     }
 
-    /// Listens on `address` for clients with TLS. A handshake may take as long as `patience`.
+    /// Listens on `address` for TLS clients. `patience` is the handshake timeout.
     ///
     /// # Errors
-    /// If the network does not allow it.
+    /// If the address cannot be bound.
     pub async fn bind_for_clients(
         &self,
         address: SocketAddr,
@@ -128,10 +128,10 @@ impl<N: Net> SecureNet<N> {
         Ok(self.shake_hands(door, Whose::Clients, patience))
     }
 
-    /// Listens on `address` for browsers. An upgrade may take as long as `patience`.
+    /// Listens on `address` for WebSocket clients. `patience` is the timeout of each handshake.
     ///
     /// # Errors
-    /// If the network does not allow it.
+    /// If the address cannot be bound.
     pub async fn bind_for_browsers(
         &self,
         address: SocketAddr,
@@ -146,10 +146,10 @@ impl<N: Net> SecureNet<N> {
         Ok(SecureListener::Web(Box::new(WebSockets::new(listener, self.bounds(patience), web))))
     }
 
-    /// Listens on `address` for other members, with TLS if members encrypt.
+    /// Listens on `address` for other members, with TLS if the cluster uses it.
     ///
     /// # Errors
-    /// If the network does not allow it.
+    /// If the address cannot be bound.
     pub async fn bind_for_members(
         &self,
         address: SocketAddr,
@@ -196,7 +196,7 @@ impl<N: Net> Net for SecureNet<N> {
     type Stream = SecureStream<N::Stream>;
     type Listener = SecureListener<N::Listener>;
 
-    /// In the clear.
+    /// Binds a plaintext listener.
     async fn bind(&self, address: SocketAddr) -> io::Result<Self::Listener> {
         self.bind_in_the_clear(address, PROXY_PATIENCE).await
     }
@@ -209,8 +209,8 @@ impl<N: Net> Net for SecureNet<N> {
         self.net.look_up(address).await
     }
 
-    /// Connects to another member, with TLS if members encrypt. Its certificate has to be for
-    /// `address`, whatever the number is.
+    /// Connects to another member, with TLS if the cluster uses it. The member's certificate is
+    /// verified against `address`, not the resolved `number`.
     async fn connect_to(&self, address: &Address, number: SocketAddr) -> io::Result<Self::Stream> {
         let stream = self.net.connect_to(address, number).await?;
         let Some(connector) = self.keys.to_members() else { return Ok(SecureStream::Plain(stream, None)) };
@@ -244,7 +244,7 @@ where
                 Ok((SecureStream::Plain(stream, admit(admission.as_ref(), peer)?), peer))
             }
             SecureListener::Tls(handshakes) => handshakes.next().await,
-            // A listener for browsers has another listener within.
+            // Boxed because the future is recursive: a WebSocket listener wraps another listener.
             SecureListener::Web(sockets) => Box::pin(sockets.next()).await,
         }
     }
@@ -275,7 +275,7 @@ where
     }
 }
 
-/// The cryptography of all TLS connections.
+/// The crypto provider for all TLS connections.
 #[expect(
     deprecated,
     reason = "it has no key exchange that withstands quantum computers; the provider that has one takes minutes to build"
@@ -284,7 +284,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// What a certificate has to name.
+/// The server name against which the certificate of `address` is verified.
 fn server_name(address: &Address) -> io::Result<ServerName<'static>> {
     match address.host() {
         Host::Number(number) => Ok(ServerName::from(number)),
@@ -295,7 +295,8 @@ fn server_name(address: &Address) -> io::Result<ServerName<'static>> {
     }
 }
 
-/// Gives a new connection its place, if connections are counted.
+/// Applies admission control to a new connection. Returns its permit, or `None` if no limits are
+/// configured.
 fn admit(admission: Option<&Admission>, peer: SocketAddr) -> io::Result<Option<Seat>> {
     let limited = admission.filter(|admission| admission.has_limits());
     let seat = limited.map(|admission| admission.admit(peer)).transpose();

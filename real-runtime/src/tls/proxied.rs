@@ -1,13 +1,13 @@
-//! The PROXY protocol: a load balancer begins each connection with the address of the client behind
-//! it. Versions 1 and 2 are read.
+//! Parses the PROXY protocol, versions 1 and 2, in which a load balancer starts each connection
+//! with the address of the real client.
 //!
 //! ```text
 //! version 1     PROXY TCP4 192.0.2.7 192.0.2.1 51000 1883\r\n      the client's address is the first
 //! version 2     12 bytes   \r\n\r\n\0\r\nQUIT\n
 //!               1 byte     0x20: of the proxy itself (LOCAL)   0x21: for a client (PROXY)
-//!               1 byte     0x11: TCP over IPv4   0x21: TCP over IPv6   others: no address for us
-//!               2 bytes    how much follows, big-endian
-//!               addresses, then ports: source, destination. What comes after them is skipped
+//!               1 byte     0x11: TCP over IPv4   0x21: TCP over IPv6   others: no usable address
+//!               2 bytes    length of the rest, big-endian
+//!               addresses, then ports: source, destination. Trailing TLVs are skipped
 //! ```
 
 use std::io::{self, ErrorKind};
@@ -15,20 +15,21 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
-/// The longest line of version 1, with its end.
+/// Maximum length of a version 1 header, including CRLF.
 const LINE_BYTES_MAX: usize = 107;
-/// More than the addresses and what proxies say beside them, such as the name in a certificate.
+/// Limit on the variable part of a version 2 header: the addresses plus TLVs, such as a certificate
+/// name.
 const REST_BYTES_MAX: usize = 4 << 10;
 
-/// Reads the beginning of a connection from a proxy, and nothing behind it. Returns the client's
-/// address; `None` if the proxy speaks for itself, as when it looks whether this node is there.
+/// Reads the PROXY header and no bytes beyond it. Returns the client's address, or `None` if the
+/// header has none or the connection is empty, as with a health check.
 ///
 /// # Errors
-/// Says what is wrong.
+/// If the header is missing, malformed or truncated.
 pub(super) async fn client_of(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, String> {
     let mut start = [0; SIGNATURE.len()];
     match stream.read(&mut start[..1]).await {
-        // It only looks whether it can connect.
+        // Closed without any data: a TCP health check.
         Ok(0) => return Ok(None),
         Ok(_) => stream.read_exact(&mut start[1..]).await.map_err(|error| cut_off(&error))?,
         Err(error) => return Err(cut_off(&error)),
@@ -74,17 +75,18 @@ async fn version_2(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<Socke
     }
 }
 
-/// The first of two ports. Both have to be there.
+/// The source port. `None` unless both ports are present.
 fn port(ports: &[u8]) -> Option<u16> {
     ports.first_chunk::<4>().map(|[high, low, ..]| u16::from_be_bytes([*high, *low]))
 }
 
-/// `line` is what was read of it so far, behind its first word.
+/// Reads the rest of a version 1 header. `line` holds the bytes already read after the `PROXY`
+/// keyword.
 async fn version_1(
     stream: &mut (impl AsyncRead + Unpin),
     mut line: Vec<u8>,
 ) -> Result<Option<SocketAddr>, String> {
-    // What follows the line belongs to the client, so it must not be read here.
+    // Read byte by byte, because the data after the line belongs to the client.
     while !line.ends_with(b"\r\n") {
         if line.len() + b"PROXY ".len() >= LINE_BYTES_MAX {
             return Err("its PROXY header has no end".to_owned());
@@ -115,7 +117,7 @@ mod tests {
     use super::{REST_BYTES_MAX, SIGNATURE, client_of};
     use tokio::runtime::Builder;
 
-    /// What is said of the client, and how many bytes are left to be read.
+    /// Parses `bytes` and returns the client address and the number of unread bytes.
     fn read(mut bytes: &[u8]) -> (Result<Option<String>, String>, usize) {
         let runtime = Builder::new_current_thread().build().expect("a runtime");
         let client = runtime.block_on(client_of(&mut bytes));

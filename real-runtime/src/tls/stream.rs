@@ -1,4 +1,4 @@
-//! A connection that is encrypted, or is not.
+//! The stream type that covers all transports.
 
 use super::certified::PeerCertificate;
 use super::web::WebStream;
@@ -13,25 +13,25 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{client, server};
 
-/// A connection.
+/// A plaintext, TLS or WebSocket connection.
 #[derive(Debug)]
 pub enum SecureStream<S> {
-    /// In the clear.
+    /// Plaintext, with the connection's admission permit.
     Plain(S, Option<Seat>),
-    /// With TLS, accepted here.
+    /// TLS, accepted by this node.
     Accepted(Box<Accepted<S>>),
-    /// From a browser.
+    /// WebSocket, over plaintext or TLS.
     Web(Box<WebStream<SecureStream<S>>>),
-    /// With TLS, dialled by this node.
+    /// TLS, dialled by this node.
     Dialled(Box<client::TlsStream<S>>),
-    /// In the clear, and served by another thread.
+    /// A proxy for a plaintext or TLS socket that is offloaded to an I/O thread.
     Distant(Distant, Option<Seat>),
 }
 
-/// A connection with TLS that was accepted, and who is at the other end.
+/// An accepted TLS connection and the peer's identity.
 pub struct Accepted<S> {
     pub(crate) stream: server::TlsStream<S>,
-    /// The name in the client's certificate, if it has one.
+    /// The user name from the client's certificate, if it presented one.
     pub(crate) user: Option<Box<str>>,
     /// Set if the peer has presented a certificate.
     pub(crate) peer_certificate: Option<Arc<PeerCertificate>>,
@@ -39,7 +39,7 @@ pub struct Accepted<S> {
 }
 
 impl<S: Stream> SecureStream<S> {
-    /// The user that the client has proved to be, with a certificate.
+    /// The user authenticated by the client's certificate.
     pub fn user(&self) -> Option<&str> {
         match self {
             SecureStream::Accepted(accepted) => accepted.user.as_deref(),
@@ -58,7 +58,7 @@ impl<S: Stream> SecureStream<S> {
     }
 }
 
-/// Hands a call on to the stream that is there.
+/// Forwards a call to the underlying stream. Fails if the peer's certificate has been rejected.
 macro_rules! delegate {
     ($self:expr, $stream:ident => $call:expr) => {
         match $self.get_mut() {
@@ -99,8 +99,8 @@ impl<S: Stream> AsyncRead for SecureStream<S> {
             certificate.wake_on_rejection(context.waker());
         }
         match ready!(delegate!(self, stream => stream.poll_read(context, buffer))) {
-            // Many devices close the socket without the farewell of TLS. MQTT's packets and members'
-            // frames say how long they are, so nothing that was cut off is taken for whole.
+            // Many devices close the socket without a TLS `close_notify`. That is safe to accept:
+            // MQTT packets and cluster frames are length-prefixed, so truncation is detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             read => Poll::Ready(read),
         }
@@ -140,7 +140,7 @@ impl<S: Stream> AsyncWrite for SecureStream<S> {
 }
 
 impl<S> fmt::Debug for Accepted<S> {
-    /// Without the state of the encryption.
+    /// Omits the TLS session state.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Accepted").field("user", &self.user).field("seat", &self.seat).finish_non_exhaustive()
     }

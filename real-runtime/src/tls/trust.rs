@@ -1,4 +1,4 @@
-//! Connections to servers that prove who they are, and ask for no proof.
+//! TLS client configurations that verify the server and present no client certificate.
 
 use super::crl::Revocations;
 use super::{keys, provider};
@@ -9,20 +9,20 @@ use std::path::Path;
 use std::sync::Arc;
 use tokio_rustls::TlsConnector;
 
-/// Trusts the authorities that this machine trusts.
+/// A connector that trusts the system's root certificates.
 ///
 /// # Errors
-/// If it trusts none.
+/// If the system has no usable root certificates.
 pub(crate) fn like_this_machine() -> Result<TlsConnector, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(system_roots()?);
     config(Arc::new(roots)).map(|config| TlsConnector::from(Arc::new(config)))
 }
 
-/// The certificates of the authorities that this machine trusts.
+/// Loads the system's root certificates.
 ///
 /// # Errors
-/// If it trusts none.
+/// If the system has no usable root certificates.
 pub(crate) fn system_roots() -> Result<Vec<CertificateDer<'static>>, String> {
     let found = rustls_native_certs::load_native_certs().certs;
     if RootCertStore::empty().add_parsable_certificates(found.iter().cloned()).0 == 0 {
@@ -32,11 +32,11 @@ pub(crate) fn system_roots() -> Result<Vec<CertificateDer<'static>>, String> {
     Ok(found)
 }
 
-/// Trusts the authorities in the file at `path`. Every connection makes a full handshake, as after a
-/// restart of the server.
+/// A connector that trusts only the CAs in the file at `path`. Session resumption is disabled, so
+/// every connection makes a full handshake.
 ///
 /// # Errors
-/// Names the file, and says what to do.
+/// A message that names the unusable file and the remedy.
 pub(crate) fn only(path: &Path) -> Result<TlsConnector, String> {
     let mut config = config(keys::authority(path, &Revocations::default())?)?;
     config.resumption = Resumption::disabled();

@@ -11,7 +11,7 @@ use rustls::{
 };
 use std::sync::Arc;
 
-/// Accepts certificates that lead to one of `roots` and are not revoked.
+/// Accepts certificates that chain to one of `roots` and are not revoked.
 #[derive(Debug)]
 pub(super) struct Verifier {
     paths: Arc<dyn ClientCertVerifier>,
@@ -20,7 +20,7 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    /// Unless a certificate `is_required`, peers without one pass too.
+    /// Creates a verifier. If `is_required` is false, peers without a certificate are accepted too.
     pub(super) fn new(
         roots: Arc<RootCertStore>,
         revocations: Arc<Revocations>,

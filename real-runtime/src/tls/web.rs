@@ -1,8 +1,8 @@
 //! MQTT over WebSocket, for browsers. \[MQTT-6\]
 //!
-//! A connection is upgraded first, then its binary messages are a stream of bytes like any other.
-//! Pages of other origins are refused: a browser lets every page connect to every address that its
-//! user reaches, also to a broker without passwords on the same machine.
+//! After the HTTP upgrade, the binary messages form an ordinary byte stream. Cross-origin
+//! connections are refused unless configured, because a browser lets any page connect to any
+//! address that the user can reach, including a broker without passwords on the same host.
 
 use super::host_header::literal_host;
 use crate::net::Stream;
@@ -20,37 +20,39 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, accept_hdr_async_with_config};
 
-/// Bytes that are sent in one message.
+/// Maximum payload of an outgoing WebSocket message, in bytes.
 const GATHERED_MOST: usize = 64 << 10;
-/// The buffer that each connection keeps for reading, in bytes.
+/// Size of each connection's read buffer, in bytes.
 const READ_BYTES: usize = 4 << 10;
-/// How much longer than a packet a message may be: it can hold the ends of others.
+/// How far an incoming message may exceed the maximum packet size, since it can also hold parts of
+/// other packets.
 const SLACK_BYTES: usize = 64 << 10;
 
-/// What browsers may do.
+/// Restrictions on WebSocket clients.
 #[derive(Clone, Debug, Default)]
 pub struct WebBounds {
-    /// Pages that may connect, beside those from the host that the browser has asked.
+    /// Allowed origins, in addition to the request's own host if that is an IP address or
+    /// `localhost`.
     pub origins: Vec<String>,
-    /// The longest MQTT packet, in bytes.
+    /// Maximum MQTT packet size in bytes.
     pub packet_bytes_max: u32,
 }
 
 /// A connection that carries bytes in WebSocket messages.
 pub struct WebStream<S> {
     socket: WebSocketStream<S>,
-    /// What has come and was not read yet.
+    /// The unread remainder of the last message.
     rest: Bytes,
-    /// Whether an answer to a ping has to be sent before anything else is read. Otherwise a client
-    /// that takes none of them would fill the memory.
+    /// Whether a pong must be flushed before reading on. Otherwise a client that sends pings but
+    /// never reads could exhaust memory.
     owes_pong: bool,
 }
 
 impl<S: Stream> WebStream<S> {
-    /// Accepts the upgrade that a browser asks for.
+    /// Performs the server side of the WebSocket upgrade.
     ///
     /// # Errors
-    /// Says why there is no connection.
+    /// A message that explains why the upgrade failed or was refused.
     pub async fn accept(stream: S, bounds: &WebBounds) -> Result<Self, String> {
         let mut why = None;
         let judge = |request: &Request, response: Response| {
@@ -70,13 +72,14 @@ impl<S: Stream> WebStream<S> {
         }
     }
 
-    /// The connection below.
+    /// The underlying stream.
     pub fn below(&self) -> &S {
         self.socket.get_ref()
     }
 }
 
-/// Accepts the protocol `mqtt` from a page that may connect.
+/// Validates an upgrade request: the origin must be allowed, and an MQTT subprotocol must be
+/// offered.
 fn judge(headers: &HeaderMap, origins: &[String], mut response: Response) -> Result<Response, ErrorResponse> {
     let refuse = |status: StatusCode, why: String| {
         let mut refusal = ErrorResponse::new(Some(why));
@@ -92,7 +95,7 @@ fn judge(headers: &HeaderMap, origins: &[String], mut response: Response) -> Res
             return refuse(StatusCode::FORBIDDEN, why);
         }
     }
-    // Old clients of MQTT 3.1 name their version.
+    // Older clients include the MQTT version in the subprotocol name.
     let offered = text(header::SEC_WEBSOCKET_PROTOCOL).unwrap_or_default();
     let Some(protocol) =
         offered.split(',').map(str::trim).find(|name| matches!(*name, "mqtt" | "mqttv3.1" | "mqttv3.1.1"))
@@ -104,9 +107,9 @@ fn judge(headers: &HeaderMap, origins: &[String], mut response: Response) -> Res
     Ok(response)
 }
 
-/// Whether a page may connect: it is in the list, or it is from the host that it connects to,
-/// whatever the port. That host must be an address or `localhost`: anybody can have a name that leads
-/// to any address.
+/// Whether `origin` is allowed: it is listed in `origins`, or has the same host as the `Host`
+/// header `own`, on any port. That host must be an IP address or `localhost`, to prevent DNS
+/// rebinding.
 fn is_welcome(origin: &str, own: &str, origins: &[String]) -> bool {
     let from = origin.split_once("://").map_or(origin, |(_, rest)| rest);
     let is_own =
@@ -122,7 +125,7 @@ impl<S: Stream> AsyncRead for WebStream<S> {
     ) -> Poll<io::Result<()>> {
         while self.rest.is_empty() {
             if self.owes_pong {
-                // If it fails, so does the next read.
+                // If the flush fails, the next read fails too.
                 let _ = ready!(Pin::new(&mut self.socket).poll_flush(context));
                 self.owes_pong = false;
             }
@@ -183,7 +186,7 @@ impl<S: Stream> AsyncWrite for WebStream<S> {
     }
 }
 
-/// Browsers often go without a farewell. What they had sent counts.
+/// Treats a close without the closing handshake, common with browsers, as a normal end of stream.
 fn as_end(error: Error) -> io::Result<()> {
     match error {
         Error::ConnectionClosed

@@ -1,4 +1,4 @@
-//! Why a handshake failed, in words that say what to do.
+//! Translates TLS handshake errors into actionable log messages.
 
 use super::Whose;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
@@ -6,7 +6,7 @@ use std::io;
 
 const ALL_OR_NONE: &str = "set `cluster.ca` on all members or on none";
 
-/// Says why a client or a member that dialled has no connection.
+/// Describes a failed inbound handshake with a client or member.
 pub(super) fn not_accepted(whose: Whose, error: &io::Error) -> String {
     match tls_error(error) {
         Some(error) => refused(whose, error),
@@ -17,7 +17,7 @@ pub(super) fn not_accepted(whose: Whose, error: &io::Error) -> String {
     }
 }
 
-/// Says why this node has no connection with another member.
+/// Describes a failed outbound handshake with another member.
 pub(super) fn not_connected(error: &io::Error) -> String {
     match tls_error(error) {
         Some(Error::InvalidCertificate(CertificateError::Revoked)) => {
@@ -40,7 +40,7 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref().and_then(|inner| inner.downcast_ref())
 }
 
-/// Says why the TLS session of a client or a member that dialled is refused.
+/// Describes a TLS error on an inbound connection from a client or member.
 pub(super) fn refused(whose: Whose, error: &Error) -> String {
     match error {
         Error::InvalidMessage(
@@ -57,7 +57,7 @@ pub(super) fn refused(whose: Whose, error: &Error) -> String {
         Error::AlertReceived(AlertDescription::CertificateRevoked) => {
             "it says that this node's certificate is revoked: make a new one, and send SIGHUP".to_owned()
         }
-        // Programs say so in different ways, some as an error of their own.
+        // TLS libraries use different alerts for a rejected certificate, some even `InternalError`.
         Error::AlertReceived(
             alert @ (AlertDescription::UnknownCA
             | AlertDescription::BadCertificate
@@ -97,5 +97,5 @@ fn of_certificate(error: &CertificateError) -> String {
     text.to_owned()
 }
 
-/// What openssl makes without extensions.
+/// The message for an X.509 version 1 certificate, which openssl creates when given no extensions.
 pub(super) const OLD_VERSION: &str = "it has version 1 of X.509; make one of version 3, with the names as subjectAltName, as `quorate certs` does";

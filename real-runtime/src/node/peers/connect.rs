@@ -1,5 +1,5 @@
-//! Makes the connections that the state machine asks for, and accepts those of members and
-//! operators.
+//! Dials the connections that the link state machine requests, and accepts connections from members
+//! and admin clients.
 
 use super::Peers;
 use super::connection::{Connection, serve};
@@ -20,48 +20,47 @@ use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-/// How many connections may be in their handshake or belong to operators, together. Any further
-/// connection is closed at once.
+/// Limit on inbound handshakes and admin connections combined. Further connections are closed
+/// immediately.
 const GREETINGS_MAX: usize = 64;
-/// How long to pause when the system cannot provide another connection.
+/// Backoff after an accept fails with an operating system error.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-/// What a node is told about the cluster that it is a member of.
+/// A node's configuration as a cluster member.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    /// Who this node is.
+    /// This node's identity.
     pub identity: Identity,
-    /// Where the members listen for each other, according to the configuration. Until the core
-    /// knows who the members are, they are the ones listed here. After that, an address listed here
-    /// only replaces the one that the core names for the same member. This node's own address is
-    /// not used.
+    /// The configured cluster addresses of the members. They define the membership until the core
+    /// knows it. After that, an address here only overrides the one that the core reports for the
+    /// same member. This node's own address is ignored.
     pub addresses: BTreeMap<NodeId, SocketAddr>,
-    /// How many shards the cluster has. 0 if each member holds everything itself.
+    /// Number of shards in the cluster. 0 if the architecture is not sharded.
     pub shards: u16,
-    /// When more than this many bytes wait to be sent to one member, the link with it is closed.
+    /// The link to a member is closed when its send queue exceeds this many bytes.
     pub queue_bytes_max: u64,
-    /// The seed for the random part of the waits between attempts to connect.
+    /// Seed for the jitter of the reconnect backoff.
     pub seed: u64,
 }
 
 impl<S: Stream> Node<S> {
-    /// Has members dialled at these addresses, which may be names. Each replaces the one in
-    /// [`Membership::addresses`]. To be called before [`Node::join`].
+    /// Sets the addresses at which to dial members; they may be host names. Each overrides the
+    /// entry in [`Membership::addresses`]. Call this before [`Node::join`].
     pub fn reach_members_at(&mut self, addresses: BTreeMap<NodeId, Address>) {
         self.peers.configured = addresses;
     }
 
-    /// Connects this node with the other members from now on. It dials them over `net` and accepts
-    /// their connections through `listener`. It follows changes of the membership.
+    /// Starts maintaining links to the other members: dials them over `net`, accepts their
+    /// connections on `listener`, and follows membership changes.
     ///
-    /// This goes on for as long as the node's thread runs, even while the node stops, because
-    /// keeping what was promised to clients may need the other members.
+    /// This continues as long as the node's thread runs, even during shutdown, because completing
+    /// clients' pending operations may need the other members.
     pub fn join<N>(shared: &SharedNode<S>, net: &N, listener: N::Listener, membership: Membership)
     where
         N: Net<Stream = S> + Clone + 'static,
     {
         let Membership { identity, addresses, shards, queue_bytes_max, seed } = membership;
-        // A task may already wait for the leaders.
+        // A task may already be waiting in `leaders_known`, so keep its waker.
         let waits_for_leaders = shared.borrow().peers.waits_for_leaders.clone();
         let mut addresses: BTreeMap<NodeId, Address> =
             addresses.into_iter().map(|(node, address)| (node, address.into())).collect();
@@ -75,7 +74,7 @@ impl<S: Stream> Node<S> {
         spawn_local(start_dials(net.clone(), shared.clone()));
     }
 
-    /// Runs the timer of the state machine. Ready with the next dial that needs a task.
+    /// Drives the timer of the link state machine. Ready with the next dial to spawn a task for.
     fn poll_dial(&mut self, alarm: &mut Alarm, context: &mut Context<'_>) -> Poll<(ConnectionId, Address)> {
         self.drive_links(Links::on_timer);
         if let Some(dial) = self.peers.dials.pop_front() {
@@ -93,7 +92,7 @@ impl<S: Stream> Node<S> {
     /// Begins the handshake of an accepted connection. Returns `None` if the connection is closed
     /// instead.
     fn accept_peer(&mut self, stream: S, from: SocketAddr) -> Option<ConnectionId> {
-        // Only members have business here, and they dial again.
+        // Dropping is safe: legitimate members redial.
         if self.peers.links.inbound_handshakes() + self.peers.released_inbound >= GREETINGS_MAX {
             return None;
         }
@@ -104,7 +103,7 @@ impl<S: Stream> Node<S> {
     }
 }
 
-/// Starts a task for each dial, forever.
+/// Spawns a task for each dial. Never returns.
 async fn start_dials<N: Net + Clone + 'static>(net: N, node: SharedNode<N::Stream>) {
     let mut alarm = Alarm::new();
     loop {
@@ -117,10 +116,11 @@ async fn start_dials<N: Net + Clone + 'static>(net: N, node: SharedNode<N::Strea
     }
 }
 
-/// Connects to `address` and reports the result, unless the state machine gives up first.
+/// Connects to `address` and reports the result, unless the link state machine cancels the dial
+/// first.
 async fn dial<N: Net>(net: &N, node: &SharedNode<N::Stream>, id: ConnectionId, address: &Address) {
     let mut connecting = pin!(async {
-        // A lookup has a time limit of its own, and goes on in the background when it is given up.
+        // The DNS lookup has its own timeout, and continues in the background if cancelled.
         let numbers = net.look_up(address).await?;
         node.borrow_mut().drive_links(|links, now| links.on_resolved(now, id));
         let stream = connect_to_any(net, address, &numbers).await?;
@@ -144,7 +144,7 @@ async fn dial<N: Net>(net: &N, node: &SharedNode<N::Stream>, id: ConnectionId, a
     .await;
 }
 
-/// Accepts connections, forever.
+/// Accepts connections on the cluster port. Never returns.
 async fn let_in<L>(mut listener: L, node: SharedNode<L::Stream>)
 where
     L: Listener,

@@ -1,4 +1,4 @@
-//! The socket of one connection with a member, its send queue, and the task that moves its bytes.
+//! One connection with a member: its socket, its send queue, and its I/O task.
 
 use crate::alarm::Alarm;
 use crate::net::Stream;
@@ -17,19 +17,20 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncWriteExt as _, ReadBuf};
 
-/// Frames up to this size are copied into one buffer. Larger ones are sent from where they are.
+/// Frames up to this size are copied into a shared batch buffer. Larger ones are queued without
+/// copying.
 const COPIED_MAX: usize = 4 << 10;
 
-/// How many reads one connection gets before the others have their turn.
+/// Maximum number of reads per poll before the task yields to other connections.
 const READS_A_POLL: usize = 4;
 
-/// The driver's state of a connection.
+/// The I/O state of one connection with a member.
 pub(super) struct Connection<S> {
     /// `None` until a dial has connected, and after [`Release::Abort`].
     stream: Option<S>,
     /// The remote address of an accepted connection.
     from: Option<SocketAddr>,
-    /// Frames that are not in the outbox yet.
+    /// Batched frames that have not been moved to the outbox yet.
     batch: BytesMut,
     outbox: Outbox,
     released: Option<Release>,
@@ -58,7 +59,7 @@ impl<S: Stream> Connection<S> {
         self.from
     }
 
-    /// Takes the stream of a dial that has connected, unless the dial was cancelled.
+    /// Attaches the stream of a successful dial, unless the dial was cancelled.
     pub(super) fn attach(&mut self, stream: S) {
         self.stream = self.released.is_none().then_some(stream);
     }
@@ -67,7 +68,7 @@ impl<S: Stream> Connection<S> {
         self.waker.wake_by_ref();
     }
 
-    /// Has the task dispose of the connection.
+    /// Signals the connection's task to dispose of the connection as `how` specifies.
     pub(super) fn release(&mut self, how: Release) {
         if how == Release::Abort {
             self.stream = None;
@@ -78,8 +79,8 @@ impl<S: Stream> Connection<S> {
 
     /// Queues `frame` until the next flush.
     ///
-    /// A frame that alone exceeds `queue_bytes_max` is still accepted if nothing else waits.
-    /// Otherwise it could never be sent.
+    /// A frame larger than `queue_bytes_max` is accepted if the queue is empty, since it could
+    /// never be sent otherwise.
     pub(super) fn push_frame(&mut self, frame: Bytes, queue_bytes_max: usize) -> Result<(), Ending> {
         let waiting = self.batch.len() + self.outbox.len();
         if waiting > 0 && waiting + frame.len() > queue_bytes_max {
@@ -95,7 +96,7 @@ impl<S: Stream> Connection<S> {
         Ok(())
     }
 
-    /// Sends `bytes` behind everything that is queued.
+    /// Appends `bytes` to the queue and flushes it.
     pub(super) fn send(&mut self, bytes: Bytes) -> Result<(), Ending> {
         self.seal();
         self.outbox.push(bytes);
@@ -106,8 +107,8 @@ impl<S: Stream> Connection<S> {
         if self.outbox.is_empty() { self.send(Bytes::from_static(&KEEP_ALIVE)) } else { Ok(()) }
     }
 
-    /// Writes until everything is written or the socket is full. A full socket wakes the
-    /// connection's own task when it has room again, and the task sends the rest.
+    /// Writes until the queue is empty or the socket would block. In the latter case, the
+    /// connection's task is woken when the socket becomes writable, and sends the rest.
     pub(super) fn flush(&mut self) -> Result<(), Ending> {
         self.seal();
         let Some(stream) = &mut self.stream else { return Ok(()) };
@@ -128,8 +129,8 @@ impl<S: Stream> Connection<S> {
     }
 }
 
-/// The task of a connection: moves bytes until the state machine releases the connection, and then
-/// disposes of it.
+/// The task of a connection: performs I/O until the link state machine releases the connection,
+/// then closes it or serves it as an admin connection.
 pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
     let mut alarm = Alarm::new();
     let how = poll_fn(|context| node.borrow_mut().poll_connection(id, &mut alarm, context)).await;
@@ -140,13 +141,13 @@ pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
     let flushed = in_time(async {
         poll_fn(|context| outbox.poll_send(&mut stream, context, &mut 0)).await?;
         if how == Release::Flush {
-            // The shutdown makes the refusal arrive before the end of the connection.
+            // Shut down gracefully, so that the peer receives the refusal before the close.
             stream.shutdown().await?;
         }
         Ok(())
     })
     .await;
-    // A refusal is in this node's log already, whether or not the other side gets it.
+    // A refusal has already been logged locally, so a failure to deliver it is ignored.
     if let (Release::Operator(who), Some(from)) = (how, from) {
         match flushed {
             Ok(()) => answer_operator(stream, from, who, node.clone()).await,
@@ -171,11 +172,11 @@ impl<S: Stream> Node<S> {
         connection.waker.clone_from(context.waker());
         self.peers.operate(id, Connection::flush);
         self.run_link_actions();
-        // The time is taken before the reads. So a process that was suspended reads the bytes that
-        // arrived meanwhile before it finds a member silent.
+        // Read the clock before the socket, so that a process that was suspended consumes the bytes
+        // that arrived meanwhile before it declares the member timed out.
         let now = self.peers.clock.now();
         if (0..READS_A_POLL).all(|_| self.poll_read_peer(id, context).is_ready()) {
-            // Let the other connections have their turn first.
+            // Yield to other connections.
             context.waker().wake_by_ref();
         }
         self.peers.links.on_connection_timer(now, id);
@@ -219,7 +220,7 @@ impl<S: Stream> Node<S> {
     }
 }
 
-/// Reads a part of a handshake message.
+/// Reads at most `bytes_max` bytes of a handshake message.
 fn poll_read_at_most<S: Stream>(
     stream: &mut S,
     bytes_max: usize,

@@ -1,5 +1,5 @@
-//! Log lines about links. A line that a misconfigured member would repeat forever is written only
-//! once in a while.
+//! Logging of link events. Rate-limited, because a misconfigured member would otherwise repeat the
+//! same line forever.
 
 use crate::address::Address;
 use crate::log::Seldom;
@@ -10,9 +10,9 @@ use broker_core::time::{Duration, Instant};
 use std::net::SocketAddr;
 use tracing::{info, warn};
 
-/// The least time between two log lines about the same failure to connect.
+/// Minimum interval between log lines about the same connection failure.
 const REFUSAL_EVERY: Duration = Duration::from_secs(10);
-/// The least time between two log lines about a link that comes and goes.
+/// Minimum interval between log lines about a flapping link.
 const CHANGE_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl PeerLog {
         let Some(unwritten) = self.refusals.admit(now, (Some(peer), kind)) else { return };
         let peer = peer.0;
         match error {
-            // This is common, because members start one after the other.
+            // Common at startup, because members do not start simultaneously.
             HandshakeError::Lost(error) => {
                 info!(
                     name: "peer_unreachable", target: "peers",
@@ -82,8 +82,7 @@ impl PeerLog {
     ) {
         let Some(unwritten) = self.refusals.admit(now, (who, kind(error))) else { return };
         match error {
-            // A member was stopped in the middle of the handshake, or somebody is scanning for open
-            // ports.
+            // Typically a member that was stopped during the handshake, or a port scan.
             HandshakeError::Lost(error) => {
                 info!(
                     name: "peer_connection_lost", target: "peers",
@@ -106,7 +105,7 @@ impl PeerLog {
     }
 }
 
-/// The kind of an error. How often one kind is logged does not depend on the others.
+/// The rate-limiting key of an error. Each kind is limited independently.
 fn kind(error: &HandshakeError) -> &'static str {
     match error {
         HandshakeError::Lost(_) => "lost",

@@ -1,8 +1,8 @@
-//! Keeps track of who the other members are. At first, they are the members in the configuration.
-//! As soon as the core knows the members, its list replaces those.
+//! Tracks the cluster membership. The configured members are used until the core reports its own
+//! list.
 //!
-//! A former member is not dialled and not let in again. But its links stay open for a moment,
-//! because the last thing it is told over them is that it has left.
+//! A removed member is no longer dialled or accepted. Its existing link stays open briefly, so that
+//! it can still receive the notice of its removal.
 
 use super::{Member, Peers};
 use crate::address::Address;
@@ -14,7 +14,7 @@ use broker_core::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl<S> Peers<S> {
-    /// The members in the configuration.
+    /// Creates the initial state from the configured members.
     pub(super) fn configured(
         mut links: Links,
         mut addresses: BTreeMap<NodeId, Address>,
@@ -32,8 +32,8 @@ impl<S> Peers<S> {
         }
     }
 
-    /// Where to dial the members that the core has named. An address in the configuration takes
-    /// precedence, because an operator has corrected it since.
+    /// Determines the dial addresses of the members reported by the core. A configured address
+    /// takes precedence, so that an operator can correct a stale one.
     fn addresses(&self, told: &BTreeMap<NodeId, String>) -> BTreeMap<NodeId, Address> {
         let mut addresses = BTreeMap::new();
         for (node, address) in told.iter().filter(|(node, _)| **node != self.links.own()) {
@@ -58,8 +58,8 @@ impl Member {
 }
 
 impl<S: Stream> Node<S> {
-    /// Takes over the core's list of the members. At version 0 the core does not know them yet, so
-    /// the members in the configuration remain.
+    /// Adopts the core's member list. Version 0 means that the core does not know the membership
+    /// yet, so the configured members remain.
     pub(in crate::node) fn set_members(&mut self, version: u64, told: &BTreeMap<NodeId, String>) {
         if version == 0 {
             return;
@@ -80,12 +80,12 @@ impl<S: Stream> Node<S> {
         self.dial_at(wanted);
     }
 
-    /// Whether the core knows the members, and not only the configuration.
+    /// Whether the core knows the membership, as opposed to only the configured list.
     pub(crate) fn knows_members(&self) -> bool {
         self.broker.directory().is_some_and(|directory| directory.version() > 0)
     }
 
-    /// Takes these for the members, until the core knows them.
+    /// Dials the discovered members in `found`, unless the core already knows the membership.
     pub(crate) fn meet(&mut self, mut found: BTreeMap<NodeId, Address>) {
         if !self.knows_members() {
             found.remove(&self.peers.links.own());
@@ -93,7 +93,7 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    /// Dials these members, each at its address.
+    /// Adds these members, or updates their addresses, and wakes the dial task.
     fn dial_at(&mut self, wanted: BTreeMap<NodeId, Address>) {
         for (peer, address) in wanted {
             self.peers.links.add_member(peer);
@@ -106,8 +106,8 @@ impl<S: Stream> Node<S> {
         self.peers.dialler.wake_by_ref();
     }
 
-    /// The members that are not connected, and for how many seconds. `None` for those that never
-    /// were connected.
+    /// The disconnected members, each with the seconds since its link was lost, or `None` if it was
+    /// never connected.
     pub(crate) fn lost_members(&self) -> BTreeMap<NodeId, Option<u64>> {
         let now = self.clock.now();
         let lost = self.peers.members.iter().filter(|(peer, _)| self.peers.links.carrier(**peer).is_none());

@@ -1,6 +1,6 @@
-//! The driver of this node's links with the other members. The state machine [`Links`] makes every
-//! decision about them. This module owns the sockets, reports their events to the state machine,
-//! and carries out its actions.
+//! The I/O driver for this node's links with other members. The sans-IO state machine [`Links`]
+//! makes all decisions. This module owns the sockets, reports their events to the state machine,
+//! and executes its actions.
 
 mod connect;
 mod connection;
@@ -30,33 +30,34 @@ use std::task::{Poll, Waker};
 /// All other members, and the connections with them.
 pub(super) struct Peers<S> {
     links: Links,
-    /// The time of `links`. It follows tokio's timers, which are cheaper to set than the node's.
+    /// The clock for `links`. It follows tokio's timers, which are cheaper to set than the node's.
     clock: Clock,
     /// The current members, without this node.
     members: BTreeMap<NodeId, Member>,
     /// The other members in the configuration, and their addresses.
     configured: BTreeMap<NodeId, Address>,
-    /// This node was told that it is no longer a member.
+    /// Whether this node has learned that it was removed from the cluster.
     has_left: bool,
-    /// Each connection stays here until its task takes it out.
+    /// Open connections. Only a connection's own task removes its entry.
     connections: BTreeMap<ConnectionId, Connection<S>>,
     /// Dials that have no task yet.
     dials: VecDeque<(ConnectionId, Address)>,
     /// Wakes the task that starts dials and runs the timer of `links`.
     dialler: Waker,
-    /// Accepted connections that `links` has released and that are still open, mostly operators'.
+    /// Number of inbound connections that `links` has released but that are still open, mostly
+    /// admin connections.
     released_inbound: usize,
     queue_bytes_max: usize,
-    /// Connections that the current turn writes to.
+    /// Connections to flush at the end of the current turn.
     touched: Vec<ConnectionId>,
-    /// Wakes the tasks that do not read until the disk has caught up.
+    /// Wakers of the tasks whose reads are paused by storage backpressure.
     stalled: Vec<Waker>,
     log: PeerLog,
     /// The shards whose leader this node has not learned yet. `None` before this node joins its
     /// cluster.
     leaderless: Option<BTreeSet<ShardId>>,
-    /// The members that this node still has to be linked with once before it is ready. If the
-    /// cluster has no shards, these are all others at first. Otherwise there are none.
+    /// Members that this node must link with at least once before it is ready. Initially all other
+    /// members if the cluster has no shards, otherwise empty.
     unmet: BTreeSet<NodeId>,
     waits_for_leaders: Waker,
 }
@@ -64,7 +65,7 @@ pub(super) struct Peers<S> {
 /// Another member.
 struct Member {
     address: Address,
-    /// When the link with it was last lost, if there ever was one.
+    /// When the link was last lost. `None` if that has never happened.
     lost_at: Option<Instant>,
 }
 
@@ -94,17 +95,18 @@ impl<S> Default for Peers<S> {
 }
 
 impl<S> Peers<S> {
-    /// Resumes reading, because the disk has caught up.
+    /// Resumes reading after storage backpressure has ended.
     pub(super) fn resume(&mut self) {
         self.stalled.drain(..).for_each(Waker::wake);
     }
 
-    /// Whether this node can serve everything that the cluster has.
+    /// Whether this node knows every shard's leader or, without shards, has linked with every
+    /// member.
     fn is_ready(&self) -> bool {
         self.leaderless.as_ref().is_some_and(BTreeSet::is_empty) && self.unmet.is_empty()
     }
 
-    /// Notes that this node knows the leader of `shard`.
+    /// Records that this node knows the leader of `shard`.
     pub(super) fn leader_known(&mut self, shard: ShardId) {
         if let Some(leaderless) = &mut self.leaderless
             && leaderless.remove(&shard)
@@ -146,8 +148,7 @@ impl<S: Stream> Node<S> {
     /// connected.
     pub(super) fn send_peer(&mut self, peer: NodeId, frame: Bytes) {
         let peers = &mut self.peers;
-        // When members come and go, the core may know of it a moment earlier or later than the
-        // links do.
+        // During a membership change, the core's view and that of `Links` can briefly differ.
         let Some(id) = peers.links.carrier(peer) else { return };
         if !peers.touched.contains(&id) {
             peers.touched.push(id);
@@ -167,7 +168,7 @@ impl<S: Stream> Node<S> {
         self.run_link_actions();
     }
 
-    /// Reports an event to the state machine, and carries out the resulting actions.
+    /// Reports an event to the link state machine and executes the resulting actions.
     fn drive_links<T>(&mut self, event: impl FnOnce(&mut Links, Instant) -> T) -> T {
         let result = event(&mut self.peers.links, self.peers.clock.now());
         self.run_link_actions();
@@ -231,8 +232,8 @@ impl<S: Stream> Node<S> {
 
     fn turned_away(&mut self, from: SocketAddr, error: &HandshakeError) {
         let who = match error {
-            // Each member that somebody claims to be has log lines of its own. All other refusals
-            // share theirs.
+            // Refusals are rate-limited per claimed member if that is a current member. All other
+            // refusals share one limit.
             HandshakeError::Refused { who, .. } => who.filter(|who| self.peers.members.contains_key(who)),
             _ => None,
         };

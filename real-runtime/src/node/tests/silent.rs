@@ -1,4 +1,4 @@
-//! Clients that say nothing, with a shelf that does what the test says.
+//! Tests the parking of idle sockets with a mock `Shelf`.
 
 use super::{Bench, LONG};
 use crate::node::{Put, Rounds, Shelf};
@@ -25,7 +25,7 @@ struct Inside {
 }
 
 impl Drawer {
-    /// Waits until these connections are in it.
+    /// Waits until exactly these connections are parked.
     async fn has(&self, conns: &[u64]) {
         let has_them = || self.0.borrow().streams.keys().map(|conn| conn.0).eq(conns.iter().copied());
         let wait = async {
@@ -63,7 +63,7 @@ impl Shelf<DuplexStream> for Drawer {
 #[test]
 fn a_silent_client_is_put_away_and_fetched_for_bytes_either_way() {
     run_in_leaps(async {
-        // Whatever somebody sends goes to the first client.
+        // The core forwards all received bytes to the first client.
         let bench = Bench::new(|_, input, out| {
             if let Input::ClientBytes { bytes, .. } = input {
                 out.push(Output::SendClient { conn: ConnId(1), bytes: bytes.clone() });

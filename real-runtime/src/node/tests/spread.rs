@@ -1,4 +1,4 @@
-//! When sockets are offered to other threads, and when those get their work.
+//! Tests when sockets are offered to I/O threads, and when those threads are woken.
 
 use super::{Bench, Bytes, ConnId, DuplexStream, Input, Instant, Output, duplex, run};
 use crate::node::Spread;
@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// Puts its stream in the place of the first one that is offered, and keeps that one open.
+/// A mock pool that swaps its own stream with the first one offered, and keeps the latter open.
 struct Exchange {
     stream: DuplexStream,
     is_done: bool,
@@ -49,7 +49,8 @@ fn a_client_that_only_listens_moves_after_some_messages_and_is_still_heard() {
     });
 }
 
-/// Serves every second stream that it is asked about. Notes which clients have news when it is woken.
+/// A mock pool that claims every second stream. Records which clients have readable data when it is
+/// woken.
 struct EverySecond {
     serves_next: Cell<bool>,
     clients: RefCell<Vec<DuplexStream>>,

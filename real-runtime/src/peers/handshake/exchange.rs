@@ -8,7 +8,7 @@ use crate::peers::secret::{PROOF_BYTES, Secret};
 use broker_core::ids::NodeId;
 use bytes::{Buf, BufMut as _};
 
-/// The first part of each role's proof.
+/// Domain separation labels that start the proof of each role.
 const DIALLER: &[u8] = b"quorate link: dialler";
 pub(super) const DIALLED: &[u8] = b"quorate link: dialled";
 
@@ -18,7 +18,7 @@ pub(crate) const READ_BYTES_MAX: usize = BODY_BYTES_MAX;
 /// A handshake in progress. Drop it after [`Step::Done`] or [`Step::Failed`].
 #[derive(Debug)]
 pub(crate) struct Exchange {
-    /// This side's random number.
+    /// This side's nonce.
     nonce: Nonce,
     state: State,
     /// The received part of the next message.
@@ -49,7 +49,8 @@ pub(crate) enum Step {
 }
 
 impl Exchange {
-    /// Begins the side that has dialled `wanted`. Also returns the first message to send.
+    /// Starts the dialler's side of a handshake with `wanted`. Also returns the first message to
+    /// send.
     pub(crate) fn dial(us: &Identity, wanted: NodeId, nonce: Nonce) -> (Self, Vec<u8>) {
         let cluster = us.cluster.as_bytes().to_vec();
         let hello =
@@ -58,7 +59,8 @@ impl Exchange {
         (Exchange { nonce, state, input: Vec::new() }, hello)
     }
 
-    /// Begins the side that was dialled. Invitations expire by `wall_s`, in seconds since 1970.
+    /// Starts the acceptor's side. `wall_s` is the current Unix time in seconds, for checking the
+    /// expiry of invitations.
     pub(crate) fn answer(nonce: Nonce, wall_s: u64) -> Self {
         Exchange { nonce, state: State::Hello { wall_s }, input: Vec::new() }
     }
@@ -69,8 +71,8 @@ impl Exchange {
         HEADER_BYTES + body_bytes - self.input.len()
     }
 
-    /// Consumes at most [`Exchange::bytes_wanted`] of `bytes`. `life_least` returns the highest life
-    /// ever seen of a member, or `None` for a node that is not a member.
+    /// Consumes at most [`Exchange::bytes_wanted`] of `bytes`. `life_least` returns the highest
+    /// boot epoch seen from a member, or `None` for a non-member.
     pub(crate) fn receive(
         &mut self,
         bytes: &mut impl Buf,
@@ -127,7 +129,7 @@ impl Exchange {
                 if !secret.verify(&[DIALLER, hello, challenge], &proof) {
                     return refuse(Some(node), Refusal::WrongSecret);
                 }
-                // A node's life is believed only once the node has proven to be a member.
+                // Check the claimed boot epoch only after the node has authenticated.
                 if life_least(node).is_some_and(|least| life < least) {
                     return refuse(Some(node), Refusal::OlderLife);
                 }
@@ -138,7 +140,7 @@ impl Exchange {
         }
     }
 
-    /// `is_known`: the sender claims the number of a member.
+    /// Handles the dialler's `Hello`. `is_known` is true if the claimed node ID is a member's.
     fn on_hello(&mut self, hello: Hello, us: &Identity, is_known: bool, wall_s: u64) -> Step {
         let peer = Peer { node: hello.from, life: hello.life };
         let is_invited = peer.node == INVITED && !is_known;
@@ -150,7 +152,7 @@ impl Exchange {
         }
         let secret = if is_invited { us.secret.invitation(peer.life) } else { us.secret.clone() };
         let met = Met { peer, talks_back: talk_back(&self.nonce, &hello.nonce) };
-        // A message has one encoding only, so these are the received bytes.
+        // The encoding is canonical, so re-encoding reproduces the received bytes.
         let hello = Message::Hello(hello).encode();
         let mut challenge = Challenge { life: us.life, nonce: self.nonce, proof: [0; PROOF_BYTES] };
         challenge.proof = secret.prove(&[DIALLED, &hello, &unproven(&challenge)]);
@@ -192,7 +194,7 @@ fn objection(us: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {
     }
 }
 
-/// Whether both members can send on a connection that they have not dialled.
+/// Whether both nonces advertise support for sending frames on an accepted connection.
 fn talk_back(one: &Nonce, other: &Nonce) -> bool {
     one.ends_with(&TALKS_BACK) && other.ends_with(&TALKS_BACK)
 }

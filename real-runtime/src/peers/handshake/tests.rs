@@ -30,12 +30,13 @@ fn secret(text: &str) -> Secret {
     Secret::read(&path).expect("long enough")
 }
 
-/// Member `node` of three, in life 5.
+/// The identity of member `node` in a cluster of three, with boot epoch 5.
 fn member(node: u32) -> Identity {
     Identity { cluster: "lab".to_owned(), node: NodeId(node), life: 5, secret: secret("sixteen bytes....") }
 }
 
-/// `one` dials `two` and asks for `wanted`. Both have seen life `life_least` of every member.
+/// Runs a handshake in which `one` dials `two`, expecting node `wanted`. Both have seen boot epoch
+/// `life_least` from every member.
 fn meet_as(one: &Identity, two: &Identity, wanted: u32, life_least: u64) -> (Outcome, Outcome) {
     let (mut near, mut far) = duplex(ROOM);
     run(async {
@@ -138,7 +139,8 @@ fn an_older_life_is_refused_by_whoever_has_seen_a_later_one() {
     assert!(to_one.is_ok() && to_two.is_ok(), "the same life again is a new connection");
 }
 
-/// What a dialler without the secret is told when it answers the challenge with `proof`.
+/// Answers the challenge with `proof`, without knowing the secret. Returns the acceptor's reply and
+/// outcome.
 async fn dial_with(proof: impl FnOnce(&Challenge) -> [u8; 32]) -> (Message, Outcome) {
     let (mut near, mut far) = duplex(ROOM);
     let two = member(2);
@@ -168,7 +170,7 @@ async fn next(stream: &mut DuplexStream) -> Message {
 #[test]
 fn whoever_does_not_know_the_secret_cannot_prove_it() {
     run(async {
-        // First a guessed proof, then the other side's own proof, sent back.
+        // First a guessed proof, then the acceptor's own proof reflected back.
         let (told, outcome) = dial_with(|_| [0; 32]).await;
         assert_eq!(told, Message::Refused(Some(Refusal::WrongSecret)));
         assert!(matches!(outcome, Err(HandshakeError::Refused { why: Refusal::WrongSecret, .. })));
@@ -177,7 +179,7 @@ fn whoever_does_not_know_the_secret_cannot_prove_it() {
     });
 }
 
-/// Lets two members meet, and returns everything that the dialler said.
+/// Runs a successful handshake and returns all bytes that the dialler sent.
 async fn overheard(nonces: (Nonce, Nonce)) -> Vec<u8> {
     let (near, mut far) = duplex(ROOM);
     let mut near = Overheard { inner: near, said: Vec::new() };
@@ -189,7 +191,7 @@ async fn overheard(nonces: (Nonce, Nonce)) -> Vec<u8> {
     near.said
 }
 
-/// Records everything that is written.
+/// A stream that records everything written to it.
 struct Overheard {
     inner: DuplexStream,
     said: Vec<u8>,
@@ -227,7 +229,7 @@ impl AsyncWrite for Overheard {
     }
 }
 
-/// Runs both futures to their ends.
+/// Polls both futures concurrently to completion.
 async fn both<A: Future, B: Future>(one: A, two: B) -> (A::Output, B::Output) {
     let (mut one, mut two) = (pin!(one), pin!(two));
     let (mut of_one, mut of_two) = (None, None);
@@ -248,7 +250,7 @@ async fn both<A: Future, B: Future>(one: A, two: B) -> (A::Output, B::Output) {
     (of_one.expect("it has ended"), of_two.expect("it has ended"))
 }
 
-/// Sends the overheard bytes to member 2.
+/// Replays recorded handshake bytes to member 2.
 async fn replay(heard: &[u8], nonce: Nonce) -> Outcome {
     let (mut near, mut far) = duplex(ROOM);
     near.write_all(heard).await.expect("room");

@@ -23,13 +23,13 @@ pub(crate) enum Action {
     KeepAlive { id: ConnectionId },
     /// The connection is no longer [`Interest::Paused`].
     Resume { id: ConnectionId },
-    /// The state machine has forgotten the connection.
+    /// The state machine is done with the connection, and the driver must dispose of it.
     Release { id: ConnectionId, how: Release },
-    /// Tell the core `PeerUp`.
+    /// Report `PeerUp` to the core.
     Up { peer: NodeId },
     /// Pass a frame to the core.
     Frame { peer: NodeId, frame: Bytes },
-    /// Tell the core `PeerDown`.
+    /// Report `PeerDown` to the core.
     Down { peer: NodeId, why: Ending },
     /// Log that dialling `peer` has not led to a link.
     DialFailed { peer: NodeId, error: HandshakeError },
@@ -44,14 +44,15 @@ pub(crate) enum Release {
     Abort,
     /// Send the queued refusal, then close it.
     Flush,
-    /// Send the queued bytes, then answer the questions of this operator or invited machine.
+    /// Send the queued bytes, then serve the requests of this admin client or invited node.
     Operator(NodeId),
 }
 
 /// How the driver reads from a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interest {
-    /// Read at most this many bytes, because later bytes may belong to an operator.
+    /// Read at most this many bytes, because bytes after the handshake may belong to the admin
+    /// protocol.
     Handshake(usize),
     /// Read. The connection carries frames for the core, so backpressure may defer the read.
     Frames,

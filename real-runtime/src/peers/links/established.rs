@@ -29,7 +29,7 @@ pub(super) const EARLY_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug)]
 pub(super) struct Established {
     pub(super) peer: NodeId,
-    /// Whether both programs can send on a connection that they have not dialled.
+    /// Whether both sides can send frames on a connection that they accepted.
     pub(super) talks_back: bool,
     /// Whether the member sends its frames on this connection.
     brings_frames: bool,
@@ -41,9 +41,9 @@ pub(super) struct Established {
 
 #[derive(Debug)]
 enum Direction {
-    /// This node has dialled. `pair_by` applies while the connection is unpaired.
+    /// Dialled by this node. The deadline `pair_by` applies while the connection is unpaired.
     Outbound { keep_alive_at: Instant, pair_by: Instant },
-    /// The member has dialled.
+    /// Dialled by the member. `heard_at` is when the keep-alive timeout last restarted.
     Inbound { heard_at: Instant },
 }
 
@@ -111,7 +111,7 @@ impl Established {
         early.bytes += bytes.len();
         self.splitter.push(bytes, |frame| early.frames.push(frame)).map_err(Ending::TooLong)?;
         if early.frames.is_empty() && self.splitter.is_empty() {
-            // Keep-alives take no memory.
+            // Keep-alives are not buffered, so they do not count towards the limit.
             early.bytes = 0;
         }
         Ok(())

@@ -8,19 +8,19 @@ use broker_core::time::{Duration, Instant};
 /// A link that was up this long resets the backoff.
 const STABLE: Duration = Duration::from_secs(1);
 
-/// Another member.
+/// The link state for one other member.
 #[derive(Debug)]
 pub(super) struct Member {
-    /// The highest life ever seen. Both established connections belong to it.
+    /// The highest boot epoch seen from the member. Both established connections belong to it.
     pub(super) life: u64,
     pub(super) outbound: Outbound,
     /// The established connection that the member has dialled.
     pub(super) inbound: Option<ConnectionId>,
-    /// The latest connection that has been `inbound`.
+    /// The most recent value of `inbound`, kept after that connection closes.
     pub(super) inbound_latest: ConnectionId,
     /// `Some` while the link is up.
     pub(super) up: Option<Up>,
-    /// `Some` for a former member, which is neither dialled nor let in.
+    /// When to drop this entry. `Some` for a removed member, which is neither dialled nor accepted.
     pub(super) forget_at: Option<Instant>,
     pub(super) backoff: Backoff,
     rng: Rng,
@@ -61,7 +61,7 @@ impl Member {
         self.forget_at.is_some()
     }
 
-    /// When to forget a former member, or to dial a current one.
+    /// When to drop a removed member, or to dial a current one.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.outbound {
             _ if self.is_former() => self.forget_at,

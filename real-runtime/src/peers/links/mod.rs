@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Safety: frames are delivered only between `Up` and `Down`, a connection belongs to at most one
-//! such period, and both connections of a link belong to the same life of the member.
+//! such period, and both connections of a link lead to the same boot epoch of the member.
 //!
 //! Liveness: every connection that is not part of a link has a timeout or proves that its dialler
 //! is alive, and every dial that ends is followed by another one after a backoff.
@@ -40,8 +40,8 @@ use member::{Member, Outbound, Up};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
-/// How long the link with a former member stays open, so that it can learn that it has left. This
-/// is shorter than the silence after which a link is given up.
+/// How long the link with a removed member stays open, so that the member can learn of its removal.
+/// Shorter than the keep-alive timeout.
 const PARTING: Duration = Duration::from_secs(2);
 
 /// The links of one node.
@@ -62,7 +62,8 @@ pub(crate) struct Links {
 
 #[derive(Debug)]
 enum Connection {
-    /// The resolver has a timeout of its own.
+    /// The address is being resolved. No deadline is needed, since the resolver has its own
+    /// timeout.
     Resolving(Dial),
     Connecting {
         dial: Dial,
@@ -85,7 +86,7 @@ struct Dial {
 }
 
 impl Links {
-    /// A node without other members. `seed` determines the jitter of the backoff.
+    /// Creates the state of a node without other members. `seed` determines the backoff jitter.
     pub(crate) fn new(us: Identity, seed: u64) -> Self {
         Links {
             us,
@@ -97,7 +98,7 @@ impl Links {
         }
     }
 
-    /// This node.
+    /// This node's ID.
     pub(crate) fn own(&self) -> NodeId {
         self.us.node
     }
@@ -119,14 +120,14 @@ impl Links {
         self.actions.pop_front()
     }
 
-    /// Dials `peer` and lets it in from now on, also if it was removed a moment ago.
+    /// Starts dialling `peer` and accepting its connections. Cancels a pending removal.
     pub(crate) fn add_member(&mut self, peer: NodeId) {
         let member =
             self.members.entry(peer).or_insert_with(|| Member::new(self.rng.fork(&peer.to_string())));
         member.forget_at = None;
     }
 
-    /// Stops dialling `peer` and letting it in. Its link stays open for a moment.
+    /// Stops dialling `peer` and accepting its connections. Its link stays open for `PARTING`.
     pub(crate) fn remove_member(&mut self, now: Instant, peer: NodeId) {
         self.cancel_dial(now, peer);
         if let Some(member) = self.members.get_mut(&peer) {
@@ -149,7 +150,8 @@ impl Links {
         self.members.values().filter_map(Member::deadline).min()
     }
 
-    /// Dials the members that are due, and forgets former members.
+    /// Dials the members whose backoff has elapsed, and drops removed members after their grace
+    /// period.
     pub(crate) fn on_timer(&mut self, now: Instant) {
         let due = self.members.iter().filter(|(_, member)| member.deadline().is_some_and(|at| at <= now));
         let due: Vec<(NodeId, bool)> = due.map(|(peer, member)| (*peer, member.is_former())).collect();
@@ -185,8 +187,8 @@ impl Links {
         }
     }
 
-    /// The listener has accepted a connection. `nonce` must be fresh and random. `wall_s` is the
-    /// time in seconds since 1970.
+    /// Reports an accepted connection. `nonce` must be fresh and random. `wall_s` is the current
+    /// Unix time in seconds.
     pub(crate) fn on_accepted(&mut self, now: Instant, wall_s: u64, nonce: Nonce) -> ConnectionId {
         let exchange = Exchange::answer(nonce, wall_s);
         self.insert(Connection::Handshaking { dial: None, exchange, deadline: now + HANDSHAKE_TIMEOUT })
@@ -221,7 +223,8 @@ impl Links {
         }
     }
 
-    /// The driver has deferred a read because of backpressure. That time is not silence.
+    /// Reports that backpressure has deferred a read. Restarts the keep-alive timeout, so that the
+    /// pause is not blamed on the peer.
     pub(crate) fn on_read_deferred(&mut self, now: Instant, id: ConnectionId) {
         if let Some(Connection::Established(established)) = self.connections.get_mut(&id) {
             established.restart_silence_timer(now);
@@ -253,8 +256,8 @@ impl Links {
         }
     }
 
-    /// Handles the deadline of a connection, if it has passed. The driver reads first, so that a
-    /// process that was suspended does not take unread bytes for silence.
+    /// Handles the deadline of a connection, if it has passed. The driver must read first, so that
+    /// a process that was suspended does not time out a peer whose bytes are still unread.
     pub(crate) fn on_connection_timer(&mut self, now: Instant, id: ConnectionId) {
         if self.connection_deadline(id).is_none_or(|deadline| now < deadline) {
             return;
@@ -297,8 +300,8 @@ impl Links {
         if dial.is_none() && (peer == OPERATOR || (peer == INVITED && member.is_none())) {
             return self.release(id, Release::Operator(peer));
         }
-        // A member dials one connection at a time, so it has given up any that was accepted before
-        // the latest one, even if that handshake completes only now.
+        // A member dials one connection at a time, so it has abandoned any connection accepted
+        // before the latest one, even if that older handshake completes only now.
         let is_superseded = |member: &Member| dial.is_none() && id < member.inbound_latest;
         let Some(member) = member.filter(|member| life >= member.life && !is_superseded(member)) else {
             return self.abandon(now, id, dial, Release::Abort);
@@ -405,7 +408,7 @@ impl Links {
     }
 }
 
-/// The member with this number, unless it is a former one.
+/// Looks up a member, unless it has been removed.
 fn current(members: &BTreeMap<NodeId, Member>, peer: NodeId) -> Option<&Member> {
     members.get(&peer).filter(|member| !member.is_former())
 }

@@ -1,4 +1,4 @@
-//! The disk's thread over an in-memory disk.
+//! Tests the disk thread with an in-memory disk.
 
 use super::{DiskBounds, DiskQueue, DiskThread, Reports, Storage, StorageError};
 use crate::storage::memory::Memory;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const LONG: Duration = Duration::from_secs(10);
 const LAZY: Duration = Duration::from_millis(100);
 
-/// Passes wake-ups on to the test's thread.
+/// A waker that signals the test thread through a channel.
 struct Ring(Sender<()>);
 
 impl Wake for Ring {
@@ -53,7 +53,7 @@ impl Bench {
         WriteId(self.next)
     }
 
-    /// Waits until there is something to report, and returns it. The bell rings when to look again.
+    /// Polls after each wake-up until there is a report, and returns it.
     fn report(&mut self) -> Result<Reports, StorageError> {
         let begun = Instant::now();
         loop {
@@ -162,7 +162,7 @@ fn what_finds_no_room_waits_in_its_order_and_is_written_when_there_is_some() {
     let disk = Memory::default();
     let mut bench = Bench::new(disk.clone(), 1 << 20);
     disk.full.store(true, Ordering::SeqCst);
-    // A segment holds three of these, and then still has room for the small one.
+    // A segment holds three of these records, with space left for the small one.
     for _ in 0..4 {
         bench.write(1_000, true);
     }

@@ -1,4 +1,4 @@
-//! The timed log over an in-memory disk, in time that jumps from one timer to the next.
+//! Tests `TimedStorage` with an in-memory disk and a simulated clock.
 
 use super::{DiskBounds, Reports, Storage, StorageError, TimedStorage};
 use crate::storage::memory::Memory;
@@ -129,7 +129,7 @@ fn what_finds_no_room_waits_in_its_order_and_is_written_when_there_is_some() {
         let disk = Memory::default();
         let mut bench = Bench::new(disk.clone(), 1 << 20);
         disk.full.store(true, Ordering::SeqCst);
-        // A segment holds three of these, and then still has room for the small one.
+        // A segment holds three of these records, with space left for the small one.
         for len in [1_000, 1_000, 1_000, 1_000, 10] {
             bench.write(len, true);
         }

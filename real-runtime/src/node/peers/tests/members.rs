@@ -1,4 +1,4 @@
-//! Tests members that come, go and move.
+//! Tests members that join, leave and change their address.
 
 use super::memory::{Line, Memory};
 use super::{LONG, Member, Told, addresses, count, identity, port, run};
@@ -15,7 +15,7 @@ use std::net::Ipv4Addr;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-/// Makes the core of `member` name the cluster's members. Each is given as its number and port.
+/// Makes the core of `member` report a member list, given as (node ID, port) pairs.
 fn name(member: &Member<Line>, version: u64, members: &[(u32, u16)]) {
     let address = |(node, port): &(u32, u16)| (NodeId(*node), format!("127.0.0.1:{port}"));
     let members: BTreeMap<NodeId, String> = members.iter().map(address).collect();
@@ -30,7 +30,7 @@ fn who_becomes_a_member_is_dialled_and_who_is_none_any_more_is_parted_from() {
         let one = Member::start(&net, 1, 1, &addresses(1)).await;
         let two = Member::start(&net, 2, 1, &addresses(2)).await;
         name(&one, 0, &[]);
-        // A core may know of a member before the links do.
+        // The core may learn of a member before `Links` does.
         one.say(2, &[Bytes::from_static(b"early")]);
         name(&one, 1, &[(1, port(1)), (2, port(2))]);
         one.until_up(2, 1).await;
@@ -97,7 +97,7 @@ fn an_operator_is_answered_until_it_says_what_cannot_be_read() {
         one.node.borrow_mut().mark();
         let frame = read_frame(&mut line).await.expect("a frame").expect("an answer");
         assert_eq!(decode(&frame), Some(Answer::Changed(Ok(5))));
-        // This core has no directory. The second frame is one that no operator sends.
+        // This core has no directory, and the second frame is malformed.
         for question in [&encode(&Question::Members)[..], b"\x01\0\0\0x"] {
             line.write_all(question).await.expect("room");
             let frame = read_frame(&mut line).await.expect("a frame").expect("an answer");

@@ -1,4 +1,4 @@
-//! An in-memory network whose paths can be cut, muted and clogged.
+//! An in-memory network that can cut connections, drop written bytes, and block writes.
 
 use super::port;
 use crate::net::{Listener, Net};
@@ -12,14 +12,14 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
-/// The path between a member and those that dial it.
+/// Fault switches for the network path to one member.
 #[derive(Clone, Default)]
 pub(super) struct Way {
     /// What the dialler writes is discarded.
     pub(super) muted: Rc<Cell<bool>>,
-    /// The dialler can write nothing more.
+    /// The dialler's writes block.
     pub(super) clogged: Rc<Cell<bool>>,
-    /// Every connection ends, and no new one can be made.
+    /// Existing connections are reset and new ones are refused.
     pub(super) cut: Rc<Cell<bool>>,
     waiting: Rc<RefCell<Vec<Waker>>>,
 }
@@ -84,8 +84,7 @@ struct Backlog {
     waker: Option<Waker>,
 }
 
-/// An in-memory network. Of an address only the port counts. Everyone who dials a port shares the
-/// same [`Way`].
+/// An in-memory network that addresses by port only. All connections to a port share one [`Way`].
 #[derive(Clone, Default)]
 pub(super) struct Memory {
     backlogs: Rc<RefCell<BTreeMap<u16, Rc<RefCell<Backlog>>>>>,
@@ -93,7 +92,7 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// The path between member `number` and those that dial it.
+    /// The network path to member `number`.
     pub(super) fn way_to(&self, number: u32) -> Way {
         self.ways.borrow_mut().entry(port(number)).or_default().clone()
     }
@@ -107,7 +106,7 @@ impl Net for Memory {
 
     async fn bind(&self, address: SocketAddr) -> io::Result<MemoryListener> {
         let backlog = Rc::<RefCell<Backlog>>::default();
-        // The last one to bind a port gets it, as after a restart.
+        // A later bind replaces an earlier one, as after a restart.
         self.backlogs.borrow_mut().insert(address.port(), backlog.clone());
         Ok(MemoryListener(backlog))
     }

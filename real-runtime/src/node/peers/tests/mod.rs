@@ -1,4 +1,4 @@
-//! Tests members over an in-memory network that can be cut, muted and clogged, and over the
+//! Tests links between members over an in-memory network with fault injection, and over the
 //! loopback interface.
 
 mod members;
@@ -38,22 +38,22 @@ use tokio::time::{sleep, timeout};
 const LONG: Duration = Duration::from_secs(15);
 const QUEUE_BYTES_MAX: usize = 100_000;
 
-/// What the core of a member was told, in order.
+/// An input that a member's core received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Told {
     Up(u32),
     Frame(u32, Bytes),
     Down(u32),
-    /// An operator's request with this number.
+    /// A membership change with this request number.
     Asked(u64),
 }
 
-/// A core that records what it is told, and outputs what the test wants.
+/// A mock core that records its inputs and emits the outputs that the test queues.
 #[derive(Clone, Default)]
 struct Core {
     told: Rc<RefCell<Vec<Told>>>,
     outputs: Rc<RefCell<Vec<Output>>>,
-    /// Sends every frame back.
+    /// Whether to echo every frame to its sender.
     echoes: Rc<Cell<bool>>,
 }
 
@@ -82,7 +82,7 @@ impl Broker for Core {
     }
 }
 
-/// A disk that stores nothing, and can pretend to be behind.
+/// A mock storage that stores nothing and can signal backpressure.
 #[derive(Clone, Default)]
 struct Disk {
     full: Rc<Cell<bool>>,
@@ -165,7 +165,7 @@ impl<S: Stream> Member<S> {
         self.core.told.borrow().clone()
     }
 
-    /// Lets all members run until `reached` is true of what this member's core was told.
+    /// Runs all members until the inputs of this member's core satisfy `reached`.
     async fn until(&self, what: &str, reached: impl Fn(&[Told]) -> bool) {
         let wait = async {
             while !reached(&self.core.told.borrow()) {
@@ -207,7 +207,7 @@ async fn pair(net: &Memory) -> (Member<Line>, Member<Line>) {
     (one, two)
 }
 
-/// Frames of many sizes; each begins with its number.
+/// Frames of various sizes, each filled with its index.
 fn frames() -> Vec<Bytes> {
     let sizes = [1, 2, 100, 4_096, 4_097, 5_000, 1, 70_000];
     let frames = sizes.iter().zip(0_u8..).map(|(size, number)| Bytes::from(vec![number; *size]));
@@ -239,8 +239,7 @@ fn members_meet_over_loopback_sockets_too() {
         let one = Member::start_on(&TokioNet, first, 1, 1, &addresses);
         let two = Member::start_on(&TokioNet, second, 2, 1, &addresses);
         one.until_up(2, 1).await;
-        // The link may be up on this side before it is up on the other. Frames that are sent then
-        // wait.
+        // The link may come up on this side first. Frames sent in that interval are buffered.
         one.say(2, &frames());
         two.until("all frames", |told| told.len() > frames().len()).await;
         assert_eq!(two.told()[0], Told::Up(1), "never a frame before");
@@ -276,7 +275,7 @@ fn a_silent_member_is_given_up_and_an_idle_one_is_not() {
         assert_eq!(one.told(), [Told::Up(2)], "keep-alives are enough");
         let way = net.way_to(1);
         way.set(&way.muted, true);
-        // No connection was closed, so only the silence tells.
+        // No connection was closed, so only the timeout can detect the failure.
         one.until("down", |told| told.contains(&Told::Down(2))).await;
         two.until("down", |told| told.contains(&Told::Down(1))).await;
     });
@@ -338,7 +337,7 @@ fn a_link_that_ends_is_noticed_at_once_while_the_disk_is_behind() {
                 way.set(&way.cut, true);
             }
             behind.until("down", |told| told.iter().any(|told| matches!(told, Told::Down(_)))).await;
-            // A keep-alive that cannot be sent would tell a second later.
+            // Detection through a failed keep-alive write would take a second.
             assert!(begun.elapsed() < Duration::from_millis(100), "after {:?}", begun.elapsed());
         });
     }
@@ -353,7 +352,7 @@ fn a_later_life_takes_the_place_of_an_earlier_and_not_the_other_way() {
         later.until_up(1, 1).await;
         one.until_up(2, 2).await;
         assert_eq!(one.told(), [Told::Up(2), Told::Down(2), Told::Up(2)]);
-        // The earlier life still dials, and is refused.
+        // A dial with the older boot epoch is refused.
         let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("it listens");
         let refused = dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await;
         assert!(format!("{refused:?}").contains("OlderLife"), "{refused:?}");
@@ -361,7 +360,7 @@ fn a_later_life_takes_the_place_of_an_earlier_and_not_the_other_way() {
     });
 }
 
-/// The random number of a member that can talk back.
+/// A handshake nonce that advertises support for frames in both directions on one connection.
 const TALKBACK: [u8; 32] = *b"as random as any other. talkback";
 
 #[test]
@@ -374,7 +373,7 @@ fn frames_of_both_go_over_the_connection_of_the_lower_number_if_both_can() {
             let (mut theirs, _) = listener.accept().await.expect("it dials");
             answer(&mut theirs, &identity(other, 1), TALKBACK, |_| Some(0)).await.expect("a member");
             if tested < other {
-                // It comes before the link is up.
+                // This frame arrives before the link is up.
                 theirs.write_all(b"\x05\0\0\0early").await.expect("room");
                 sleep(Duration::from_millis(5)).await;
                 assert_eq!(one.told(), []);
@@ -393,8 +392,8 @@ fn frames_of_both_go_over_the_connection_of_the_lower_number_if_both_can() {
     }
 }
 
-/// Something that a member does wrong. It gets the connection that the member dialled, and the one
-/// that the node under test dialled.
+/// A protocol violation by a member. Takes the connection that the member dialled and the one that
+/// the node under test dialled.
 type Misdeed = fn(Line, Line) -> Pin<Box<dyn Future<Output = (Line, Option<Line>)>>>;
 
 #[test]

@@ -17,7 +17,7 @@ async fn dial_one(net: &Memory) -> Line {
     line
 }
 
-/// Answers the next dial of member 1.
+/// Accepts the next connection from member 1 and completes its handshake.
 async fn answer_one(listener: &mut impl Listener<Stream = Line>) -> Line {
     let (mut line, _) = timeout(LONG, listener.accept()).await.expect("in time").expect("it dials");
     answer(&mut line, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");

@@ -14,9 +14,10 @@ const DIALS_A_SECOND_MAX: u64 = 7;
 pub(super) enum Invariant {
     /// `Up` and `Down` alternate, and frames come only in between.
     Alternation,
-    /// A connection belongs to one period of being up, and both of a link to one life.
+    /// A connection belongs to one period of being up, and both connections of a link to one boot
+    /// epoch.
     Pairing,
-    /// The frames read in one period are, without gaps, the first ones sent in one period.
+    /// The frames received in one period are a prefix of the frames sent in one period.
     Prefix,
     /// A connection that its dialler still uses is not replaced by another one.
     NoStaleReplacement,
@@ -47,7 +48,7 @@ impl Invariant {
     }
 }
 
-/// A node, and the member that it links with.
+/// A directed link: the indices of a node and its peer.
 pub(super) type Link = (usize, usize);
 
 /// A period in which a link is up, at one node.
@@ -64,7 +65,7 @@ pub(super) struct Checker {
     periods: BTreeMap<Link, Period>,
     last_period: u64,
     paired: BTreeSet<SocketId>,
-    /// The period that reads the frames of each period.
+    /// Maps each sending period to the period that receives its frames.
     readers: BTreeMap<u64, u64>,
     /// The dials of the last second.
     dials: BTreeMap<Link, VecDeque<Instant>>,
@@ -82,7 +83,7 @@ impl Checker {
             .require(holds, || format!("{link:?} was dialled {} times in a second", dials.len()))
     }
 
-    /// The backoff of `link` begins anew, because of a change of the members.
+    /// Resets the dial count of `link`, because a membership change has restarted its backoff.
     pub(super) fn forget_dials(&mut self, link: Link) {
         self.dials.remove(&link);
     }
@@ -92,7 +93,8 @@ impl Checker {
         self.dials.retain(|link, _| link.0 != node);
     }
 
-    /// `sockets` are the outbound and the inbound one. `lives` are those at their other ends.
+    /// Records that `link` came up. `sockets` are its outbound and inbound socket, and `lives` are
+    /// the boot epochs at their remote ends.
     pub(super) fn on_up(
         &mut self,
         now: Instant,
@@ -110,7 +112,7 @@ impl Checker {
         Invariant::Pairing.require(lives[0] == lives[1], || format!("{link:?} pairs the lives {lives:?}"))
     }
 
-    /// Returns the inbound socket of the link.
+    /// Records that `link` went down, and returns its inbound socket.
     pub(super) fn on_down(&mut self, now: Instant, link: Link) -> Result<SocketId, Violation> {
         self.changed_at = now;
         self.period(link)?;

@@ -1,4 +1,4 @@
-//! The programs that a simulated node can run, behind one interface.
+//! The implementations that a simulated node can run, behind one interface.
 
 use super::released::Released;
 use crate::peers::Secret;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Program {
-    /// [`Links`].
+    /// The current implementation, [`Links`].
     Current,
     /// A model of commit 0726505, which sends the frames of both members on one connection.
     TalkBack,
@@ -41,7 +41,7 @@ impl Program {
     }
 }
 
-/// The interface of [`Links`], with one timer for everything.
+/// The interface of [`Links`], with all timers merged into one.
 pub(super) trait Endpoint {
     fn poll_action(&mut self) -> Option<Action>;
     fn next_deadline(&self) -> Option<Instant>;
@@ -55,7 +55,7 @@ pub(super) trait Endpoint {
     fn carrier(&self, peer: NodeId) -> Option<ConnectionId>;
     /// The outbound and the inbound connection of a link that is up.
     fn connections(&self, peer: NodeId) -> Option<[ConnectionId; 2]>;
-    /// `None` for a model, which has no membership changes.
+    /// The real state machine. `None` for a model, which does not support membership changes.
     fn as_links(&mut self) -> Option<&mut Links>;
 }
 

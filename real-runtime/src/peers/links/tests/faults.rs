@@ -10,7 +10,7 @@ pub(super) enum FaultSet {
     Restarts,
 }
 
-/// A fault that strikes at one moment.
+/// A fault injected at one point in time.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
     /// The process ends, and its host closes its sockets.
@@ -19,7 +19,7 @@ pub(super) enum Fault {
     PowerLoss,
     /// A connection is reset.
     Reset,
-    /// A connection drops everything from now on, and neither end is told.
+    /// A connection silently drops all packets from now on.
     BlackHole,
     /// One direction between two nodes holds all packets for a while.
     Stall,
@@ -34,12 +34,12 @@ pub(super) enum Fault {
 /// The chance of each fault for one packet, in percent.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PacketFaults {
-    /// Longer than the handshake timeout at worst, so connections overtake each other.
+    /// A delay can exceed the handshake timeout, so connections can overtake each other.
     pub(super) delay: u64,
     pub(super) refuse: u64,
     pub(super) reset: u64,
     pub(super) black_hole: u64,
-    /// The other end is not told of a close, and stays half open.
+    /// The close is lost, and the other end stays half open.
     pub(super) lose_close: u64,
 }
 
@@ -74,7 +74,7 @@ impl FaultPlan {
         FaultPlan { end: Instant::from_millis(end_ms), packets, faults }
     }
 
-    /// Draws how long a fault lasts that begins `now`: mostly a short time, and at most `max_ms`.
+    /// Draws the duration of a fault that starts at `now`: usually short, and at most `max_ms`.
     pub(super) fn duration(&self, now: Instant, max_ms: u64, rng: &mut Rng) -> Duration {
         let max_us = 1_000 * max_ms / rng.pick(&[1, 1, 10, 100]);
         Duration::from_micros(rng.below(max_us)).min(self.end.saturating_since(now))

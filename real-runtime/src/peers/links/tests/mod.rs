@@ -1,8 +1,8 @@
-//! Deterministic simulation of the link state machine: real handshake bytes over a simulated TCP
-//! with faults, against nodes of this program and models of the released ones.
+//! Deterministic simulation of the link state machine. Real handshakes run over simulated TCP with
+//! fault injection, between the current implementation and models of released versions.
 //!
-//! `QUORATE_LINK_SEEDS` sets the number of seeds of each campaign. A failure prints its seed and
-//! the end of its trace.
+//! `QUORATE_LINK_SEEDS` sets the number of seeds per test. A failure prints its seed and the end of
+//! its trace.
 
 mod checker;
 mod endpoint;
@@ -31,7 +31,7 @@ fn scenario(programs: &'static [Program]) -> Scenario {
     Scenario { programs, faults: FaultSet::All, lookup: Duration::ZERO, recovery_max: RECOVERY_MAX }
 }
 
-/// Runs each seed on one of `scenarios`, in turn.
+/// Runs one simulation per seed, cycling through `scenarios`.
 fn campaign(default_seeds: u64, scenarios: &[Scenario]) {
     let mut slowest = Duration::ZERO;
     for (seed, scenario) in seeds(default_seeds).zip(scenarios.iter().cycle()) {
@@ -76,7 +76,8 @@ fn members_whose_lookups_take_longer_than_the_pairing_timeout_still_link() {
     campaign(100, &[Scenario { faults: FaultSet::Restarts, ..slow }]);
 }
 
-/// Shows that the faults reach the states that matter, and that the models have the defect.
+/// Shows that the injected faults trigger the reconnect loop of the released versions, and that the
+/// models reproduce it.
 #[test]
 fn two_released_programs_reconnect_forever_after_some_faults() {
     let mut violated = BTreeMap::new();

@@ -26,7 +26,7 @@ impl SocketId {
 pub(super) struct Socket {
     /// The index of its node.
     pub(super) node: usize,
-    /// The life of the process that has or had the socket.
+    /// The boot epoch of the process that owns or owned the socket.
     pub(super) life: u64,
     pub(super) state: SocketState,
     /// A reset has arrived, so the next write fails.
@@ -36,7 +36,8 @@ pub(super) struct Socket {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum SocketState {
-    /// No process has it: not accepted yet, or the source of a duplicate.
+    /// No process owns the socket: it is not accepted yet, or is the source of a replayed
+    /// handshake.
     #[default]
     Unowned,
     Connecting(ConnectionId),
@@ -49,8 +50,8 @@ struct Connection {
     /// Indexed by [`SocketId::is_dialler`].
     sockets: [Socket; 2],
     is_black_hole: bool,
-    /// Whether a black hole resets its writers once the faults have ended, as TCP's retransmissions
-    /// do in the end. Links with released programs depend on that.
+    /// Whether writes to a black hole cause a reset once the faults have ended, modelling TCP's
+    /// retransmission timeout. Links with released versions need this to recover.
     times_out: bool,
     /// The first two writes of the dialler.
     handshake: Vec<Bytes>,
@@ -79,19 +80,19 @@ impl Network {
         &mut self.connections[id.connection].sockets[usize::from(id.is_dialler)]
     }
 
-    /// A connection on which nothing was sent yet. Returns the dialler's end.
+    /// Creates an unused connection and returns the dialler's end.
     pub(super) fn create(&mut self, from: usize, to: usize, times_out: bool) -> SocketId {
         let sockets = [to, from].map(|node| Socket { node, ..Socket::default() });
         self.connections.push(Connection { sockets, times_out, ..Connection::default() });
         SocketId { connection: self.connections.len() - 1, is_dialler: true }
     }
 
-    /// Whether a packet fault with this chance strikes now.
+    /// Draws whether to inject a packet fault with a probability of `percent`.
     pub(super) fn strikes(&mut self, percent: u64) -> bool {
         percent > 0 && self.agenda.now < self.plan.end && self.rng.chance(percent, 100)
     }
 
-    /// The extra time that a packet or a lookup takes now.
+    /// Draws the extra delay of a packet or address lookup.
     pub(super) fn delay(&mut self, max_ms: u64) -> Duration {
         if !self.strikes(self.plan.packets.delay) {
             return Duration::ZERO;
@@ -127,7 +128,7 @@ impl Network {
         }
     }
 
-    /// Closes a socket. `is_silent`: its host is gone, so the other end is not told.
+    /// Closes a socket. If `is_silent`, its host is gone and the other end is not notified.
     pub(super) fn close(&mut self, id: SocketId, is_silent: bool) {
         self.socket(id).state = SocketState::Closed;
         if !is_silent && !self.strikes(self.plan.packets.lose_close) {
@@ -180,7 +181,7 @@ impl Network {
         messages.into_iter().for_each(|message| self.send(copy, Piece::Data(message)));
     }
 
-    /// One of the latest connections.
+    /// Picks one of the four most recent connections at random.
     pub(super) fn pick_connection(&mut self) -> Option<usize> {
         self.connections.len().checked_sub(1 + self.rng.index(4))
     }

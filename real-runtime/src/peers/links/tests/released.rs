@@ -1,7 +1,8 @@
-//! A model of the links of commits 9b8caab and 0726505, which differ only in their nonces here.
+//! A model of the link logic of the released versions (commits 9b8caab and 0726505). In this model
+//! they differ only in their nonces.
 //!
-//! Those programs do not read an unpaired inbound connection, never time out an unpaired connection,
-//! and skip the backoff whenever the member dials them.
+//! Those versions do not read an unpaired inbound connection, never time out an unpaired
+//! connection, and skip the backoff whenever the member dials them.
 
 use super::endpoint::Endpoint;
 use crate::peers::frames::Splitter;
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 const WAIT_MIN_MS: u64 = 50;
 const SECOND: Duration = Duration::from_secs(1);
-/// The handshake timeout, and the longest silence.
+/// Both the handshake timeout and the keep-alive timeout.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct Released {
@@ -32,7 +33,7 @@ struct Member {
     life: u64,
     outbound: Option<ConnectionId>,
     inbound: Option<ConnectionId>,
-    /// `None` while a dial or its connection lasts.
+    /// When to dial next. `None` while a dial is in progress or its connection is open.
     dial_at: Option<Instant>,
     dialled_at: Instant,
     wait_ms: u64,

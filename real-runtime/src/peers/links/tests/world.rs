@@ -23,7 +23,7 @@ const TRACE_LINES: usize = 200;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scenario {
-    /// The program of each node.
+    /// The implementation that each node runs.
     pub(super) programs: &'static [Program],
     pub(super) faults: FaultSet,
     /// How long each address lookup takes.
@@ -68,7 +68,7 @@ pub(super) struct World {
     trace: Option<Vec<String>>,
 }
 
-/// The number of the node with this index. 0 is the operator's.
+/// The ID of the node with this index. ID 0 is reserved for admin clients.
 fn node_id(node: usize) -> NodeId {
     NodeId(u32::try_from(node).expect("a few nodes") + 1)
 }
@@ -95,7 +95,7 @@ impl World {
         World { scenario, rng, network, hosts, checker: Checker::default(), trace: None }
     }
 
-    /// Returns how long after the last fault the links last changed.
+    /// Runs the simulation and returns the time from the end of the faults to the last link change.
     pub(super) fn run(&mut self) -> Result<Duration, Violation> {
         let (healed_at, recovery_max) = (self.network.plan.end, self.scenario.recovery_max);
         while let Some(event) = self.network.agenda.next(healed_at + recovery_max + QUIET) {
@@ -115,7 +115,7 @@ impl World {
         Ok(recovery)
     }
 
-    /// Runs, and returns the last faults and actions, and the verdict.
+    /// Runs the simulation and returns the end of its trace, the fault plan and the result.
     pub(super) fn trace(mut self) -> String {
         self.trace = Some(Vec::new());
         let verdict = self.run();
@@ -218,7 +218,7 @@ impl World {
         self.run_actions(node)
     }
 
-    /// Hands over the pieces that have arrived at `socket`, as far as its process reads them.
+    /// Delivers the data that has arrived at `socket`, as far as its process is willing to read.
     fn read(&mut self, socket: SocketId) -> Verdict {
         let (now, at, node) = (self.node_time(), self.network.agenda.now, self.network.socket(socket).node);
         loop {
@@ -343,8 +343,8 @@ impl World {
         (dialled.state, dialled.life) = (SocketState::Connecting(id), self.hosts[node].life);
         let lookup = self.scenario.lookup + self.network.delay(2_000);
         self.network.agenda.after(lookup, Event::Resolved(socket));
-        // A released program follows the dials of the other member. Beside this program, its rate is
-        // therefore only as low as this program's.
+        // A released version redials whenever its peer dials. Against the current version, its dial
+        // rate therefore depends on the peer's, and is not checked separately.
         if programs[0] != Program::Current && programs[1] == Program::Current {
             return Ok(());
         }
