@@ -1,4 +1,5 @@
-//! The facade: takes inputs to those who decide, and brings their outputs back.
+//! The broker facade: dispatches inputs to the gateway and the routing layer, and collects their
+//! outputs.
 
 use crate::auth::{AuthAnswer, AuthRequest, ClientIds, Permissions};
 use crate::base::level::Level;
@@ -30,23 +31,23 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Who hears of a deadline so much too late was not busy: its process was stopped, or its machine
-/// suspended.
+/// If a deadline is handled this late, the process is assumed to have been suspended rather than
+/// busy.
 const STOOD_STILL: Duration = Duration::from_secs(1);
 
-/// One node.
+/// A broker node.
 pub struct Node {
     id: NodeId,
     opened: Instant,
-    /// Shard time then; at a member of a cluster, whose shards have their own, what the wall clock
-    /// showed.
+    /// The shard time at startup. On a cluster member, where each shard has its own clock, the
+    /// wall-clock time at startup.
     time_at_opening: WallTime,
     now: Instant,
     gateway: Gateway,
     routing: Box<dyn Architecture>,
 }
 
-/// Why a node cannot open its data.
+/// An error from opening a node on its recovered data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpenError {
     /// The snapshot cannot be read.
@@ -55,14 +56,15 @@ pub enum OpenError {
     Record(RecordError),
     /// A record is missing.
     Gap {
-        /// The one that was expected.
+        /// The expected sequence number.
         expected: Lsn,
-        /// The one that came.
+        /// The sequence number that was found.
         found: Lsn,
     },
-    /// It is to be a member of a cluster and to acknowledge before the disk.
+    /// The node is configured as a cluster member with asynchronous durability, which Raft does not
+    /// allow.
     AsyncMember,
-    /// The data of a member of a cluster cannot be used.
+    /// The recovered data of a cluster member is unusable.
     Member(ownership::MemberOpenError),
 }
 
@@ -88,19 +90,19 @@ impl fmt::Display for OpenError {
 
 impl std::error::Error for OpenError {}
 
-/// Opens a node on what was recovered from its disk.
+/// Opens a node on the data recovered from its disk.
 ///
 /// # Errors
-/// If the recovered data cannot be read; nothing was changed then.
+/// If the recovered data cannot be read. Nothing is modified in that case.
 pub fn open(setup: Setup, recovered: Recovered, now: Instant) -> Result<Node, OpenError> {
     open_as(Level::NEWEST, setup, recovered, now)
 }
 
-/// Opens a node as a program would whose newest level is `program`: it reads, writes and says
-/// nothing newer. So a simulation has members of different versions.
+/// Opens a node that behaves like a build whose highest feature level is `program`: it reads,
+/// writes and sends no newer formats. The simulator uses this to test mixed-version clusters.
 ///
 /// # Errors
-/// As [`open`], and if the data is of a higher level.
+/// As for [`open`], and if the data has a higher feature level.
 pub fn open_as(program: Level, setup: Setup, recovered: Recovered, now: Instant) -> Result<Node, OpenError> {
     let wall = setup.wall;
     let mut node = match setup.cluster.clone() {
@@ -111,11 +113,11 @@ pub fn open_as(program: Level, setup: Setup, recovered: Recovered, now: Instant)
     Ok(node)
 }
 
-/// Opens a node of a federation: it holds everything itself, as one does that stands alone, and
-/// tells the members of [`Setup::cluster`] what is published, as `federation` says.
+/// Opens a federated node. It stores all its data locally, like a standalone node, and forwards
+/// publishes to the members of [`Setup::cluster`] as configured by `federation`.
 ///
 /// # Errors
-/// As [`open`].
+/// As for [`open`].
 pub fn open_federated(
     federation: Federation,
     setup: Setup,
@@ -168,7 +170,7 @@ fn open_alone(program: Level, setup: Setup, recovered: Recovered, now: Instant) 
     Ok(Node { id, opened: now, time_at_opening, now, gateway, routing: Box::new(routing) })
 }
 
-/// A node that holds everything itself.
+/// The components of a standalone broker, which is also the basis of a federated node.
 struct Home {
     routing: Centralized,
     gateway: Gateway,
@@ -205,8 +207,8 @@ fn open_home(program: Level, setup: Setup, recovered: Recovered, now: Instant) -
     let (sessions, messages) = machine.counts();
     let time_at_opening = machine.clock().time_at_start(machine.time(), setup.wall);
     let queue_limits = QueueLimits::from(&setup.limits);
-    // No two lives of a node draw the same numbers: an assigned client identifier must not be that
-    // of another session.
+    // Fork by log position so that a restart does not repeat random numbers: an assigned client
+    // identifier must not collide with that of a stored session.
     let rng = Rng::from_seed(setup.seed).fork("gateway").fork(&last.to_string());
     let mut gateway = Gateway::new(setup.limits, Parts::of(1), rng);
     gateway.set_time(now, time_at_opening);
@@ -219,9 +221,9 @@ fn open_home(program: Level, setup: Setup, recovered: Recovered, now: Instant) -
     Ok(Home { routing, gateway, time_at_opening })
 }
 
-/// What connected clients would have seen of a replayed entry, nobody is here to see. But why a
-/// message was dropped must be on record, and the process that wrote the entry may have died before
-/// it applied it; if it did not, it is told twice.
+/// Returns the event to emit for an effect of WAL replay. No clients are connected yet, so only
+/// message drops matter: the previous process may have crashed before applying the entry and
+/// reporting the drop. If it did not, the drop is reported twice.
 fn still_to_tell(effect: Effect) -> Option<Event> {
     match effect {
         Effect::Dropped { client_id, message, reason } => Some(drop_event(client_id, &message, reason)),
@@ -230,47 +232,47 @@ fn still_to_tell(effect: Effect) -> Option<Event> {
 }
 
 impl Node {
-    /// Has each user connect with client identifiers of its own only; to be called before the first
-    /// client is there. Otherwise everybody may have any.
+    /// Restricts each user to its own client identifiers. Call this before the first client
+    /// connects. By default any user may use any identifier.
     pub fn bind_client_ids(&mut self, client_ids: ClientIds) {
         self.gateway.bind_client_ids(client_ids);
     }
 
-    /// Whether clients may subscribe to more than they may read; they may not, if nobody says
-    /// otherwise. What they may not read is left out at delivery either way.
+    /// Sets whether clients may subscribe to filters that are wider than their read permissions
+    /// (off by default). Unauthorized messages are filtered out at delivery in either case.
     pub fn accept_wide_subscriptions(&mut self, accepted: bool) {
         self.gateway.accept_wide_subscriptions(accepted);
     }
 
-    /// Has clients prove who they are with these methods, if they want to. \[MQTT-4.12\]
+    /// Sets the enhanced authentication methods that clients may use. \[MQTT-4.12\]
     pub fn offer_auth_methods(&mut self, methods: &[&'static str]) {
         self.gateway.offer_auth_methods(methods.iter().copied().map(ByteString::from_static).collect());
     }
 
-    /// Limits what each client may send in a second.
+    /// Sets the per-client rate limits.
     pub fn limit_rates(&mut self, rates: Rates) {
         self.gateway.limit_rates(rates);
     }
 
-    /// The replicated state, to compare and to look at: one machine a shard that this node holds a
-    /// replica of.
+    /// Returns the state machine of each shard that this node replicates, for inspection and
+    /// comparison.
     pub fn machines(&self) -> Vec<&Machine> {
         self.routing.machines()
     }
 
-    /// Which life of a cluster's member this is: higher at each start on the same data. 0 for a
-    /// node that stands alone.
+    /// Returns the boot epoch of a cluster member, which increases at each start on the same data.
+    /// Always 0 for a standalone node.
     pub fn life(&self) -> u64 {
         self.routing.life()
     }
 
-    /// Whether clients without a user name may connect; they may, if nobody says otherwise. If not,
-    /// a session that one of them has made goes to the first user who resumes it.
+    /// Sets whether clients without a user name may connect (on by default). If not, an existing
+    /// anonymous session is claimed by the first user who resumes it.
     pub fn let_anonymous_in(&mut self, allowed: bool) {
         self.gateway.let_anonymous_in(allowed);
     }
 
-    /// Takes the time on to `now`, if it is not there yet.
+    /// Advances the clock to `now`, never backwards, and detects a suspension of the process.
     fn advance_to(&mut self, now: Instant) {
         let before = self.now;
         self.now = before.max(now);
@@ -284,8 +286,8 @@ impl Node {
         }
     }
 
-    /// Has the node tell of itself, if it is time to, and if what it told last is taken: it says
-    /// nothing twice while nobody hears it.
+    /// Publishes the `$SYS` statistics if they are due. The retained report is skipped while the
+    /// previous one is still pending, so that reports do not pile up.
     fn report(&mut self) {
         if !self.gateway.take_report_due() {
             return;
@@ -298,13 +300,13 @@ impl Node {
         }
     }
 
-    /// How many connections are open.
+    /// Returns the number of open connections.
     pub fn connections(&self) -> usize {
         self.gateway.len()
     }
 
-    /// Decides what clients asked for, applies what is committed, sends what may be sent, until
-    /// nothing is left to do.
+    /// Routes pending intents, applies committed entries and sends deliverable messages, until no
+    /// work is left.
     fn settle(&mut self) {
         loop {
             while let Some(intent) = self.gateway.next_intent() {
@@ -349,8 +351,8 @@ impl Broker for Node {
                 self.routing.stop(self.now);
             }
         }
-        // Not once a turn: what an input led to goes before what the next one brings, or publishes
-        // change their order.
+        // Settle after every input, not once per turn: the effects of one input must precede those
+        // of the next, or publishes could be reordered.
         self.settle();
     }
 

@@ -1,5 +1,5 @@
-//! Events of the core. They become log lines and counters, appear in timelines, and record why
-//! messages were dropped, which checkers read.
+//! Events emitted by the core. They feed logs, metrics and simulation timelines, and record the
+//! reasons for dropped messages, which the invariant checkers read.
 
 use crate::base::ids::{ConnId, Lsn, NodeId, ShardId, WriteId};
 use crate::base::level::Level;
@@ -8,19 +8,19 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use serde::Serialize;
 
-/// One thing that happened in the core.
+/// An event emitted by the core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Event {
-    /// A node has opened its data. A member of a cluster holds only its snapshot at first, until
-    /// leaders say what else is committed.
+    /// A node has recovered its data. A cluster member starts from its snapshot only, and applies
+    /// further entries once the leaders report them as committed.
     Recovered {
         /// Entries replayed after the snapshot.
         entries: u64,
         /// The last record read.
         last: Lsn,
-        /// Sessions held.
+        /// The number of recovered sessions.
         sessions: u64,
-        /// Messages held.
+        /// The number of recovered messages.
         messages: u64,
     },
     /// A client was accepted.
@@ -38,47 +38,47 @@ pub enum Event {
     Refused {
         /// The connection.
         conn: ConnId,
-        /// The client's address, as named by the driver.
+        /// The client's address, as reported by the driver.
         peer: String,
         /// The reason code (MQTT 5.0 numbering).
         code: u8,
-        /// Why, in words.
+        /// A human-readable reason.
         why: String,
     },
-    /// Another member sent a frame that this node cannot read, or that cannot be right.
+    /// A peer sent a frame that is malformed or invalid.
     PeerFrameRefused {
         /// The member.
         peer: NodeId,
     },
-    /// The node claiming to be this member lost its data, or a part of it. It is told nothing else,
-    /// and must be replaced by a node with another number.
+    /// The node that claims to be this member has lost some or all of its data. It receives only
+    /// the refusal, and must be replaced by a node with a new identifier.
     StrangerRefused {
-        /// The number that it claims.
+        /// The node identifier that the peer claims.
         peer: NodeId,
-        /// What is wrong with it.
+        /// The reason for the refusal.
         why: Stranger,
     },
     /// A member refuses this node, for the reason given at [`Event::StrangerRefused`].
     TakenForStranger {
         /// The member.
         peer: NodeId,
-        /// What is wrong with this node.
+        /// The reason for the refusal.
         why: Stranger,
     },
-    /// This cluster's directory has another number of shards, or of replicas of each, than this
-    /// node. So the node cannot be a member of that cluster. Nothing was changed.
+    /// The cluster's shard count or replication factor differs from this node's, so the node cannot
+    /// be a member. Nothing was modified.
     OtherShape {
-        /// Those of the directory.
+        /// The cluster's shard count and replication factor.
         cluster: (u16, u8),
-        /// Those of this node.
+        /// This node's shard count and replication factor.
         own: (u16, u8),
     },
-    /// This node holds a replica of the shard from now on.
+    /// This node has started a replica of the shard.
     ReplicaBegun {
         /// The shard.
         shard: ShardId,
     },
-    /// This node no longer holds a replica of the shard: others have taken its place.
+    /// This node has dropped its replica of the shard, which has moved to another member.
     ReplicaGivenUp {
         /// The shard.
         shard: ShardId,
@@ -91,10 +91,10 @@ pub enum Event {
         client_id: Option<ByteString>,
         /// The reason code (MQTT 5.0 numbering), 0 for a normal end.
         code: u8,
-        /// Why, in words.
+        /// A human-readable reason.
         why: String,
     },
-    /// A message does not reach a session, for this recorded reason.
+    /// A message was dropped instead of being delivered to a session.
     Dropped {
         /// The session's client identifier; `None` if the message reached no session at all.
         client_id: Option<ByteString>,
@@ -121,17 +121,17 @@ pub enum Event {
     },
     /// A will was published.
     WillSent {
-        /// The client that left it.
+        /// The client that registered the will.
         client_id: ByteString,
     },
-    /// This node leads a shard from now on, and serves it.
+    /// This node has become the leader of a shard and serves its requests.
     Leading {
         /// The shard.
         shard: ShardId,
         /// The term.
         term: u64,
     },
-    /// This node knows who leads and serves a shard.
+    /// This node has learned which member leads and serves a shard.
     LeaderKnown {
         /// The shard.
         shard: ShardId,
@@ -140,23 +140,23 @@ pub enum Event {
         /// The term.
         term: u64,
     },
-    /// This node asks another one to lead a shard in its place. Requests to the shard wait until
-    /// that one leads, or the attempt has failed.
+    /// This node has started to transfer the leadership of a shard. Requests to the shard wait
+    /// until the transfer has completed or failed.
     HandingOver {
         /// The shard.
         shard: ShardId,
-        /// The member that is asked.
+        /// The target of the transfer.
         to: NodeId,
     },
-    /// This node leads a shard, and has not heard of a gateway for the length of its lease. The
-    /// shard has dropped the gateway, and ended the connections of its sessions.
+    /// A gateway's lease expired at a shard that this node leads. The shard has discarded the
+    /// gateway's state and marked its sessions as disconnected.
     GatewayDropped {
         /// The shard.
         shard: ShardId,
         /// The node that is the gateway.
         node: NodeId,
     },
-    /// A write is on disk.
+    /// A WAL write is durable.
     Durable {
         /// The write.
         write: WriteId,
@@ -166,52 +166,53 @@ pub enum Event {
         /// The last record that it includes.
         upto: Lsn,
     },
-    /// The cluster has begun to use this level, because every member knows it. Programs that do not
-    /// know it cannot be members any more.
+    /// The cluster has upgraded to a feature level that all members support. Builds that do not
+    /// support this level can no longer be members.
     LevelRisen {
-        /// The level.
+        /// The new feature level.
         level: Level,
     },
-    /// The program of another member does not know the cluster's level. It is told nothing else.
+    /// A peer's build does not support the cluster's feature level. The peer receives only the
+    /// refusal.
     PeerProgramTooOld {
         /// The member.
         peer: NodeId,
-        /// The level that the cluster uses.
+        /// The cluster's feature level.
         level: Level,
-        /// The highest that the member knows.
+        /// The highest feature level that the peer supports.
         newest: Level,
     },
-    /// This program does not know the cluster's level, so this node cannot take part.
+    /// This build does not support the cluster's feature level, so this node cannot participate.
     ProgramTooOld {
-        /// The level that the cluster uses.
+        /// The cluster's feature level.
         level: Level,
-        /// The highest that this program knows.
+        /// The highest feature level that this build supports.
         newest: Level,
     },
-    /// This node's replica of a shard was too far behind, and continues with the state that its
-    /// leader has sent.
+    /// This node's replica of a shard was too far behind, and has installed a snapshot from the
+    /// leader.
     StateTaken {
         /// The shard.
         shard: ShardId,
         /// The leader.
         from: NodeId,
     },
-    /// A client was refused, cut off, or denied something.
+    /// A client was refused, disconnected by the broker, or denied an operation.
     ClientTrouble {
         /// The connection.
         conn: ConnId,
         /// The client.
         who: Box<Who>,
-        /// What happened.
+        /// The kind of incident.
         trouble: Trouble,
         /// The reason code.
         code: u8,
-        /// The reason, in words.
+        /// A human-readable reason.
         why: String,
     },
-    /// The disk has no room: whatever would have to be stored is refused from now on.
+    /// Disk space is low: requests that would store new data are refused from now on.
     NoRoom,
-    /// The disk has room again.
+    /// Enough disk space is available again.
     RoomAgain,
     /// This node started with an empty data directory, and a member reports that it once had
     /// another one. It neither votes nor serves, also after a restart, and must be replaced.
@@ -240,7 +241,7 @@ pub enum Event {
     },
 }
 
-/// A client, as far as it has given its names.
+/// The identity of a client, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Who {
     /// Its address.
@@ -251,14 +252,14 @@ pub struct Who {
     pub user: Option<ByteString>,
 }
 
-/// What happened to a client.
+/// The kind of a client incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Trouble {
-    /// It was not let in.
+    /// The connection attempt was refused.
     Refused,
-    /// Its connection was closed.
+    /// The broker closed an established connection.
     CutOff,
-    /// It may not do what it asked for, and stays connected.
+    /// An operation was not authorized. The client stays connected.
     Denied,
 }
 
@@ -269,24 +270,25 @@ pub enum DropReason {
     Expired,
     /// `queue_messages_max` or `queue_bytes_max` was reached.
     QueueFull,
-    /// QoS 0 towards a client that reads too slowly (`outbox_bytes_max`).
+    /// A QoS 0 message for a client that reads too slowly (`outbox_bytes_max`).
     SlowConsumer,
     /// The session ended.
     SessionEnded,
-    /// The access list does not let this client receive it.
+    /// The ACL does not allow the client to publish or receive the message.
     NotAuthorized,
     /// It is larger than the client's Maximum Packet Size. \[MQTT-3.1.2-25\]
     PacketTooLarge,
-    /// A retained message that a limit refused.
+    /// A retained message would have exceeded the limits of the retained store.
     RetainedFull,
-    /// A retained message for which the disk had no room.
+    /// A message could not be stored for lack of disk space or memory.
     NoRoom,
-    /// QoS 0, at a node that only serves while it can reach all others.
+    /// A QoS 0 message was published during a network partition, at a federated node that is
+    /// configured to refuse publishes then.
     Apart,
 }
 
 impl DropReason {
-    /// Every reason.
+    /// All drop reasons.
     pub const ALL: [DropReason; 9] = [
         DropReason::Expired,
         DropReason::QueueFull,
@@ -299,7 +301,7 @@ impl DropReason {
         DropReason::Apart,
     ];
 
-    /// Its name for programs.
+    /// Returns the machine-readable name of the reason.
     pub const fn name(self) -> &'static str {
         match self {
             DropReason::Expired => "expired",

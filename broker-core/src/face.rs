@@ -1,7 +1,8 @@
-//! The core's face: what goes in and what comes out.
+//! The API between the sans-IO core and its driver: inputs, outputs and configuration.
 //!
-//! A driver feeds inputs with the time, drains outputs at the end of each turn, and calls with
-//! [`Input::Wake`] when [`Broker::deadline`] is due. It decides nothing.
+//! A driver passes in inputs with the current time, drains the outputs at the end of each
+//! event-loop turn, and passes in [`Input::Wake`] when [`Broker::deadline`] is due. All protocol
+//! decisions are made in the core.
 
 use crate::auth::{AuthAnswer, AuthRequest, Credentials, Decision, Permissions};
 use crate::base::ids::{ConnId, Lsn, NodeId, ShardId, WriteId};
@@ -18,323 +19,329 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a node is told when it opens.
+/// The configuration that a node is opened with.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// The node's name in its cluster.
+    /// The node's identifier in its cluster.
     pub node: NodeId,
     /// The seed of all randomness in the core.
     pub seed: u64,
-    /// The bounds.
+    /// Resource limits.
     pub limits: Limits,
-    /// What an acknowledgement waits for.
+    /// Whether acknowledgements wait for fsync.
     pub durability: Durability,
-    /// Take a snapshot when this many bytes of records were handed out since the last one (and at
-    /// least twice its size).
+    /// A snapshot is taken once the WAL records emitted since the previous snapshot reach this many
+    /// bytes, and at least twice the size of that snapshot.
     pub snapshot_log_bytes: u64,
-    /// How often the node tells of itself, retained, under `$SYS/brokers/NODE/`; `None` is never.
+    /// The interval at which the node publishes its statistics as retained messages under
+    /// `$SYS/brokers/NODE/`. `None` disables them.
     pub report_every: Option<Duration>,
-    /// The wall clock at opening.
+    /// The wall-clock time at startup.
     pub wall: WallTime,
-    /// The cluster it is a member of; `None` is a node that holds everything itself.
+    /// The cluster configuration, or `None` for a standalone node.
     pub cluster: Option<ClusterSetup>,
 }
 
-/// What a node is told of its cluster.
+/// The cluster configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterSetup {
-    /// The members with which the cluster begins, this node among them; they count only at a node's
-    /// first start, and are the same at all of them. Empty: the node joins a cluster that is there,
-    /// when that is told to take it.
+    /// The founding members, including this node. Used only at a node's first start, and must be
+    /// identical on all founders. If empty, the node joins an existing cluster once that cluster
+    /// has been asked to add it.
     pub founders: BTreeMap<NodeId, Member>,
-    /// How many shards there are: the same number everywhere and for ever, 1 to [`SHARDS_MAX`].
+    /// The number of shards, from 1 to [`SHARDS_MAX`]. Must be the same on all nodes and never
+    /// change.
     pub shards: u16,
-    /// How many replicas a shard has; all members if they are fewer. The same number everywhere and
-    /// for ever.
+    /// The replication factor of each shard. With fewer members, every member holds a replica. Must
+    /// be the same on all nodes and never change.
     pub replicas: u8,
-    /// What each replica on this node holds and sends at a time.
+    /// Limits on the data that each replica on this node buffers and sends at a time.
     pub groups: GroupLimits,
 }
 
-/// How nodes work together that hold everything themselves, and tell each other what is published.
+/// The configuration of a federation: independent brokers that forward publishes to each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Federation {
-    /// Who is told.
+    /// Which nodes a publish is forwarded to.
     pub policy: Policy,
-    /// What becomes of a message for a node that cannot be reached.
+    /// Whether messages for an unreachable node are queued or dropped.
     pub forward: Forward,
-    /// What a node does for its clients while it cannot reach all others.
+    /// Which client requests are served during a network partition.
     pub apart: WhileApart,
 }
 
-/// What a node does for its clients while it cannot reach all others, by what they ask for. A node
-/// that refuses cannot contradict others; one that serves is of use.
+/// The partition policy: whether a node serves each kind of client request while some peer is
+/// unreachable. Refusing favours consistency; serving favours availability.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct WhileApart {
-    /// CONNECT.
+    /// The policy for CONNECT.
     pub register: Service,
-    /// PUBLISH.
+    /// The policy for PUBLISH.
     pub publish: Service,
-    /// SUBSCRIBE.
+    /// The policy for SUBSCRIBE.
     pub subscribe: Service,
-    /// UNSUBSCRIBE.
+    /// The policy for UNSUBSCRIBE.
     pub unsubscribe: Service,
 }
 
 impl WhileApart {
-    /// The same for everything.
+    /// Uses the same policy for all kinds of request.
     pub const fn all(service: Service) -> Self {
         WhileApart { register: service, publish: service, subscribe: service, unsubscribe: service }
     }
 }
 
-/// Whether a node does what a client asks for.
+/// Whether a node serves a kind of client request during a network partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Service {
-    /// As always.
+    /// The request is served normally.
     #[default]
     Serve,
-    /// The client is told to try again, or elsewhere.
+    /// The request is refused; the client should retry later or on another node.
     Refuse,
 }
 
-/// Which other nodes are told what is published at one.
+/// Which nodes of a federation a publish is forwarded to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Policy {
-    /// All of them, once. What came from a node is not passed on.
+    /// Forward directly to all other nodes. Messages received from a node are not forwarded again.
     #[default]
     Flooding,
-    /// Those with a client that has subscribed to it; retained messages go to all. What came from a
-    /// node is not passed on.
+    /// Forward to the nodes that have a matching subscriber; retained messages go to all nodes.
+    /// Messages received from a node are not forwarded again.
     Routes,
-    /// Those with which it has an edge of a tree, and these pass it on. Nothing waits for a node
-    /// that cannot be reached: [`Forward::Memory`].
+    /// Forward to the neighbours in a spanning tree, which forward in turn. Messages for an
+    /// unreachable node are not queued, as with [`Forward::Memory`].
     Tree,
-    /// All of them, and these pass it on to all but the one that has told them, as bridges between
-    /// brokers do. Where nodes form a ring, a message goes round for ever: this is there to be
-    /// looked at.
+    /// Forward to all peers, which forward to all their peers except the sender, as MQTT bridges
+    /// do. If the nodes form a cycle, a message loops forever; this policy exists to demonstrate
+    /// that.
     Bridges,
 }
 
-/// What becomes of a message for a node that cannot be reached.
+/// How a federation handles messages for an unreachable node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Forward {
-    /// It waits on disk, within the limits of a queue, and a message is acknowledged when it does.
+    /// They are queued on disk, subject to the queue limits. A publish is acknowledged once it is
+    /// queued.
     #[default]
     Durable,
-    /// It is lost for that node.
+    /// They are dropped; the unreachable node never receives them.
     Memory,
 }
 
-/// The most shards a cluster can have: each has a part of the packet identifier space.
+/// The maximum number of shards in a cluster. Each shard takes a range of the packet identifier
+/// space.
 pub const SHARDS_MAX: u16 = 64;
 
-/// What an acknowledgement waits for.
+/// Whether acknowledgements wait for fsync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Durability {
-    /// On disk (fdatasync) before it is acknowledged.
+    /// Data is synced to disk (fdatasync) before it is acknowledged.
     #[default]
     Sync,
-    /// Written in the background: a crash may lose what was acknowledged shortly before.
+    /// Data is written in the background. A crash may lose recently acknowledged messages.
     Async,
 }
 
-/// What a driver tells the core.
+/// An input from the driver to the core.
 #[derive(Debug)]
 pub enum Input {
     /// A deadline is due.
     Wake,
     /// A connection was accepted.
     ClientOpened {
-        /// Its number, never used before.
+        /// The connection's identifier, which must not have been used before.
         conn: ConnId,
-        /// Where it comes from, for logs and authentication.
+        /// The remote address, for logs and authentication.
         peer: String,
     },
-    /// Bytes arrived.
+    /// Bytes were received from a client.
     ClientBytes {
-        /// On this connection.
+        /// The connection.
         conn: ConnId,
-        /// Any part of the stream.
+        /// The next chunk of the byte stream; it need not end at a packet boundary.
         bytes: Bytes,
     },
-    /// The socket took bytes: credit for more.
+    /// Bytes were written to a client's socket, which frees space in the connection's send buffer.
     ClientSent {
-        /// On this connection.
+        /// The connection.
         conn: ConnId,
-        /// How many of the bytes handed out.
+        /// The number of bytes written.
         bytes: usize,
     },
-    /// A connection is gone, by reset, by end of stream or by the driver's shutdown.
+    /// A connection ended: by a reset, by end of stream, or because the driver is shutting down.
     ClientClosed {
-        /// This connection.
+        /// The connection.
         conn: ConnId,
     },
-    /// The answer to [`Output::Authenticate`].
+    /// The response to [`Output::Authenticate`].
     Authenticated {
-        /// For this connection (ignored if it is gone).
+        /// The connection. The input is ignored if the connection is already closed.
         conn: ConnId,
-        /// The answer.
+        /// The authentication result.
         decision: Decision,
     },
-    /// A write, and all before it, is on disk.
+    /// A WAL write and all earlier writes are durable.
     Persisted {
-        /// The write.
+        /// The identifier of the write.
         write: WriteId,
     },
-    /// A snapshot, handed out by [`Output::Snapshot`], is on disk.
+    /// A snapshot emitted by [`Output::Snapshot`] is durable.
     SnapshotStored {
-        /// It holds the effect of all records up to this one.
+        /// The last WAL record that the snapshot includes.
         upto: Lsn,
     },
-    /// There is a link to this member now, both ways. What was sent to it before and has not
-    /// arrived is lost.
+    /// A bidirectional link to a peer was established. Earlier frames for the peer that have not
+    /// arrived are lost.
     PeerUp {
-        /// Which member.
+        /// The peer.
         peer: NodeId,
     },
-    /// A frame arrived, in the order in which its sender handed it out.
+    /// A frame was received from a peer. Frames arrive in the order in which they were sent.
     PeerFrame {
-        /// From this member.
+        /// The sender.
         peer: NodeId,
         /// A whole frame.
         frame: Bytes,
     },
-    /// The link to this member is gone.
+    /// The link to a peer was lost.
     PeerDown {
-        /// Which member.
+        /// The peer.
         peer: NodeId,
     },
-    /// An operator wants the members of the cluster to change. It is answered with
-    /// [`Output::MembersChanged`] when that is decided. If there is no answer within 5 s it may be
-    /// decided or not, and can be asked for again, through any member.
+    /// An operator requests a membership change. [`Output::MembersChanged`] reports the outcome. If
+    /// there is no response within 5 s, the outcome is unknown and the request can be retried
+    /// through any member.
     ChangeMembers {
-        /// The number of the answer, never used before in this life of the node.
+        /// Correlates the response with this request. Must be unique since the process started.
         request: u64,
-        /// What is wanted.
+        /// The requested change.
         change: Change,
     },
-    /// The node is to stop: clients are told and closed (0x8B), what is pending is persisted first,
-    /// and other members of its cluster are asked to lead what it leads: it is not to end before
-    /// [`Broker::may_stop`].
+    /// Starts a graceful shutdown: clients are disconnected (0x8B), pending writes are persisted,
+    /// and shard leadership is transferred to other members. The process must not exit before
+    /// [`Broker::may_stop`] returns true.
     Shutdown,
 }
 
-/// What the core asks of a driver. Outputs are to be carried out in order.
+/// An action that the driver must perform. Outputs must be executed in order.
 #[derive(Debug)]
 pub enum Output {
     /// Send these bytes, after those of earlier outputs for the same connection.
     SendClient {
-        /// On this connection.
+        /// The connection.
         conn: ConnId,
         /// Whole packets or parts of them.
         bytes: Bytes,
     },
-    /// Close the connection once all that was handed out for it is sent (or the peer does not take
-    /// it in reasonable time). The core has forgotten it; no `ClientClosed` is needed.
+    /// Close the connection once its pending bytes are written, or after a timeout if the client
+    /// does not read them. The core has already dropped its state, so no `ClientClosed` is needed.
     CloseClient {
-        /// This connection.
+        /// The connection.
         conn: ConnId,
     },
-    /// Stop or go on reading from the connection: back-pressure towards a publisher that is ahead
-    /// of the disk. Bytes that were already read may still be handed in. Reading is on when a
-    /// connection opens.
+    /// Pause or resume reading from the connection. This applies backpressure, for example to a
+    /// publisher that is faster than the disk. Bytes that were already read may still be passed in.
+    /// Reading is enabled when a connection opens.
     ReadClient {
-        /// This connection.
+        /// The connection.
         conn: ConnId,
         /// Whether to read.
         on: bool,
     },
-    /// Send a frame to another member, after those of earlier outputs for it; lost if there is no
-    /// link.
+    /// Send a frame to a peer, after earlier frames for the same peer. The frame is dropped if
+    /// there is no link.
     SendPeer {
-        /// To this member.
+        /// The recipient.
         peer: NodeId,
         /// A whole frame.
         frame: Bytes,
     },
-    /// Answer with [`Input::Authenticated`].
+    /// Authenticate a client and respond with [`Input::Authenticated`].
     Authenticate {
-        /// For this connection.
+        /// The connection.
         conn: ConnId,
-        /// What the client said.
+        /// The credentials that the client presented.
         credentials: Credentials,
     },
-    /// Append `records` to the write-ahead log, sync, and answer with [`Input::Persisted`].
+    /// Append `records` to the write-ahead log, fsync, and respond with [`Input::Persisted`].
     Persist {
-        /// The number of this write.
+        /// The identifier of this write.
         write: WriteId,
-        /// The records, numbered on from the last ones.
+        /// The records. Their sequence numbers continue from the previous write.
         records: Vec<Record>,
-        /// False if nothing waits for the sync: it may be done later, with another write's.
+        /// False if nothing is waiting for the fsync, so it may be deferred and batched with a
+        /// later write.
         urgent: bool,
     },
-    /// Store this snapshot, answer with [`Input::SnapshotStored`]; records up to the older kept
-    /// snapshot may go.
+    /// Store this snapshot and respond with [`Input::SnapshotStored`]. WAL records up to the older
+    /// of the stored snapshots may then be deleted.
     Snapshot(Snapshot),
-    /// These are the members of the cluster now, as far as this node knows: links to all others are
-    /// to be kept, and to nobody else.
+    /// The current cluster membership as known to this node. The driver must maintain links to
+    /// exactly these peers.
     Members {
-        /// How often the directory was changed; 0 as long as nothing is known.
+        /// The version of the cluster directory; 0 until the directory is known.
         version: u64,
-        /// Where each is.
+        /// The address of each member.
         members: BTreeMap<NodeId, String>,
     },
-    /// The answer to [`Input::ChangeMembers`].
+    /// The response to [`Input::ChangeMembers`].
     MembersChanged {
-        /// Of that request.
+        /// The identifier of the request.
         request: u64,
-        /// The version of the directory by which it is so, or why it is not to be.
+        /// The directory version in which the change is in effect, or the reason for refusing it.
         result: Result<u64, Refusal>,
     },
-    /// Something happened.
+    /// An event for logs and metrics.
     Event(Event),
 }
 
-/// Why the core wants to be woken.
+/// The reason for a timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimerKind {
-    /// A new connection has not sent CONNECT.
+    /// A new connection has not completed its handshake in time.
     ConnectTimeout(ConnId),
     /// A client has been silent for 1.5 times its keep alive. \[MQTT-3.1.2-22\]
     KeepAlive(ConnId),
-    /// A client that has sent too much may be read again.
+    /// A rate-limited client may be read from again.
     Rate(ConnId),
-    /// A session expires, a will is due, queued messages expire; in a cluster also elections,
-    /// heartbeats and leases.
+    /// A timer of the routing layer: session expiry, will delay and message expiry; in a cluster
+    /// also elections, heartbeats and leases.
     Expiry,
-    /// Progress of consumers is to be written down.
+    /// The delivery progress of subscribers is due to be persisted.
     Progress,
-    /// The node is to tell of itself.
+    /// The node's `$SYS` statistics are due to be published.
     Report,
 }
 
-/// What a client may send in a second. 0 is no limit. A client that sends more is read more slowly.
+/// Per-client rate limits; 0 means unlimited. A client that exceeds them is throttled by pausing
+/// reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rates {
-    /// PUBLISH packets.
+    /// PUBLISH packets per second.
     pub publishes_per_s: u32,
-    /// Bytes of all packets.
+    /// Bytes per second, over all packet types.
     pub bytes_per_s: u32,
 }
 
-/// How much memory the process has left.
+/// The memory pressure of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Memory {
-    /// Enough.
+    /// No memory pressure.
     #[default]
     Ample,
-    /// Little: the core takes no new clients and subscriptions.
+    /// Memory is low: the core refuses new sessions and subscriptions.
     Short,
-    /// None: it also takes no messages that it would have to keep, and closes clients for which
-    /// much waits.
+    /// Memory is exhausted: the core also refuses messages that it would have to store, and
+    /// disconnects the clients with the largest backlogs.
     Full,
 }
 
-/// A connected client, as far as its rights depend on it.
+/// The identity of a connected client, from which its permissions are derived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connected {
     /// Its connection.
@@ -345,91 +352,94 @@ pub struct Connected {
     pub user: Option<ByteString>,
 }
 
-/// The broker as a driver sees it.
+/// The interface through which a driver runs the core.
 pub trait Broker {
-    /// Takes one input at `now`. Never fails: bad bytes close that client only.
+    /// Handles one input at time `now`. Never fails: malformed input closes only the offending
+    /// connection.
     fn handle(&mut self, now: Instant, input: Input);
-    /// Ends the turn: one write, and every output that may be released.
+    /// Ends the event-loop turn: appends the turn's WAL write and all releasable outputs to `out`.
     fn drain(&mut self, out: &mut Vec<Output>);
-    /// Tells what the wall clock shows at `now`. To be called in every turn, before it ends: a
-    /// clock that somebody sets is noticed only here, and has to be on record before the next
-    /// start, or that takes the correction for an absence.
+    /// Reports the wall-clock time at `now`. Call this in every event-loop turn, before draining.
+    /// It is the only place where a clock step is detected, and the step must be logged before the
+    /// next restart, which would otherwise mistake it for downtime.
     fn set_wall(&mut self, now: Instant, wall: WallTime) {
         let _ = (now, wall);
     }
-    /// The client of `conn` has proved with a certificate that it is `user`. That name counts,
-    /// whatever its CONNECT says. To be told after [`Input::ClientOpened`], before any bytes.
+    /// Reports that the client on `conn` has authenticated as `user` with a certificate. This
+    /// overrides the user name in CONNECT. Call it after [`Input::ClientOpened`] and before passing
+    /// in any bytes.
     fn prove_user(&mut self, conn: ConnId, user: &str) {
         let _ = (conn, user);
     }
-    /// The user that [`Broker::prove_user`] has named for `conn`, as long as the core knows it.
+    /// Returns the user set by [`Broker::prove_user`] for `conn`, while the connection exists.
     fn proven_user(&self, conn: ConnId) -> Option<&str> {
         let _ = conn;
         None
     }
-    /// What clients have said since the last call to prove who they are, in methods that the driver
-    /// has offered. To be taken at the end of each turn, and answered soon.
+    /// Takes the enhanced authentication steps that clients have sent since the last call. Call
+    /// this at the end of each event-loop turn, and respond promptly.
     fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
         Vec::new()
     }
-    /// Answers one of them. A new client that is proven is asked about with [`Output::Authenticate`]
-    /// next, with the name of its user and without a password.
+    /// Responds to an enhanced authentication step. If a connecting client is authenticated,
+    /// [`Output::Authenticate`] follows, with its user name and without a password.
     fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthAnswer) {
         let _ = (now, conn, answer);
     }
-    /// The clients that are connected, to give each its rights anew.
+    /// Lists the connected clients, so that the driver can recompute their permissions.
     fn connected(&self) -> Vec<Connected> {
         Vec::new()
     }
-    /// Gives a client other rights from now on. Without any it is disconnected (0x87).
+    /// Replaces a client's permissions. `None` disconnects the client (0x87).
     fn set_permissions(&mut self, conn: ConnId, permissions: Option<Arc<Permissions>>) {
         let _ = (conn, permissions);
     }
-    /// Tells how much memory is left. To be told again and again while there is none.
+    /// Reports the memory pressure. Call this repeatedly while memory is exhausted: each call sheds
+    /// more load.
     fn set_memory(&mut self, now: Instant, memory: Memory) {
         let _ = (now, memory);
     }
-    /// When, and why, it wants [`Input::Wake`].
+    /// Returns the time and reason of the next [`Input::Wake`].
     fn deadline(&self) -> Option<(Instant, TimerKind)>;
-    /// How much the log can still take, beside all that was drained. To be told at the end of a
-    /// turn, whenever it has changed. With little room the core refuses what it need not keep; what
-    /// it was told of before it knew may have to wait in the driver, in its order.
+    /// Reports the disk space left for the WAL, after subtracting all drained writes. Call this at
+    /// the end of an event-loop turn whenever the value has changed. When space is low the core
+    /// refuses new data; the driver may have to queue, in order, writes that the core accepted
+    /// before the report.
     fn set_room(&mut self, now: Instant, room: Room) {
         let _ = (now, room);
     }
-    /// There was no room for this snapshot, and it was given up. The core takes another one when it
-    /// thinks fit.
+    /// Reports that a snapshot was discarded for lack of disk space. The core takes another one
+    /// later.
     fn snapshot_given_up(&mut self, now: Instant, upto: Lsn) {
         let _ = (now, upto);
     }
-    /// Whether a node that was told to stop may end as far as other members of its cluster are
-    /// concerned: they lead what it led, or nobody is there who could, or 2 s have passed. It is
-    /// asked at the end of a turn.
+    /// Whether a node that is shutting down may exit: its shards have new leaders, no other member
+    /// can lead them, or 2 s have passed. Call this at the end of an event-loop turn.
     fn may_stop(&self) -> bool {
         true
     }
-    /// What this node holds of each shard, in words, for people who look for a mistake.
+    /// Returns a text dump of each local shard's state, for debugging.
     fn states(&self) -> BTreeMap<ShardId, String> {
         BTreeMap::new()
     }
-    /// Publishes a message of the node itself, QoS 1 and not retained, for clients that watch it.
-    /// Its topic should begin with `$SYS/`, where nobody else can publish.
+    /// Publishes a broker-generated message with QoS 1, not retained. The topic should start with
+    /// `$SYS/`, which is reserved for the broker.
     fn announce(&mut self, now: Instant, topic: &str, text: String) {
         let _ = (now, topic, text);
     }
-    /// What there is to see of the node, if it shows anything.
+    /// Returns a read-only view of the node for monitoring, if the implementation has one.
     fn view(&self) -> Option<&dyn View> {
         None
     }
-    /// Shows these packets of clients from now on, and no others.
+    /// Replaces the set of packet trace filters.
     fn trace(&mut self, wanted: Vec<TraceOf>) {
         let _ = wanted;
     }
-    /// The packets shown since the last call. They are kept until then, up to a bound.
+    /// Takes the packets traced since the last call. The trace buffer is bounded.
     fn take_traced(&mut self) -> Traced {
         Traced::default()
     }
-    /// The cluster's directory as far as this node knows it; `None` for a node that stands alone.
+    /// Returns this node's copy of the cluster directory, or `None` for a standalone node.
     fn directory(&self) -> Option<&Directory> {
         None
     }

@@ -1,9 +1,9 @@
 //! The sans-IO core of Quorate: an MQTT 3.1.1 and 5.0 broker as a deterministic function of its
 //! inputs.
 //!
-//! A driver (the simulator, or real sockets) feeds [`Input`]s with the time, and ends each turn by
-//! draining [`Output`]s. The core sees no socket, clock, thread, file or ambient randomness, so the
-//! list of inputs *is* the run.
+//! A driver (the simulator, or the runtime with real sockets) passes in [`Input`]s with the current
+//! time, and ends each event-loop turn by draining [`Output`]s. The core uses no socket, clock,
+//! thread, file or ambient randomness, so the sequence of inputs fully determines a run.
 
 pub mod auth;
 pub mod base;

@@ -1,4 +1,4 @@
-//! An application message, apart from any packet that carries it.
+//! An application message, independent of the packets that carry it.
 
 use crate::base::ids::NodeId;
 use crate::base::text;
@@ -10,25 +10,26 @@ use bytestring::ByteString;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::rc::Rc;
 
-/// What the client identifiers of nodes begin with. No client can have such a one. \[MQTT-1.5.4-2\]
+/// The prefix of the client identifiers of peer nodes. Real clients cannot use it, because MQTT
+/// strings must not contain U+0000. \[MQTT-1.5.4-2\]
 const NODE_MARK: char = '\0';
 
-/// What a user property costs beside its text.
+/// The memory overhead of one user property, in addition to its name and value.
 const USER_PROPERTY_BYTES: usize = 64;
 
-/// What a publisher published; held once, however many sessions want it.
+/// A published message. It is stored once and shared by all sessions that receive it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Message {
-    /// Where it was published.
+    /// The topic name.
     pub topic: TopicName,
-    /// What was published.
+    /// The payload.
     pub payload: Bytes,
     /// The QoS it was published with.
     pub qos: QoS,
     /// Whether RETAIN was set.
     pub retain: bool,
-    /// What travels with it unaltered (no alias, no expiry, no subscription identifiers).
-    /// \[MQTT-3.3.2-4, -15, -16, -17, -18, -20\]
+    /// The properties that are forwarded unaltered, which excludes the topic alias, the expiry
+    /// interval and subscription identifiers. \[MQTT-3.3.2-4, -15, -16, -17, -18, -20\]
     pub properties: PublishProperties,
     /// The client identifier of the publisher, for No Local.
     pub publisher: ByteString,
@@ -37,16 +38,17 @@ pub struct Message {
 }
 
 impl Message {
-    /// Reads a message that several are to share. `Rc` itself would read it into other memory first.
+    /// Deserializes a message into an `Rc`. The `Deserialize` impl of `Rc` would use an
+    /// intermediate allocation.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// If deserialization fails.
     pub(crate) fn read_shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Rc<Self>, D::Error> {
         Message::deserialize(deserializer).map(Rc::new)
     }
 
-    /// The same message in memory of its own: texts and small payloads are slices of what was read,
-    /// and something that is kept must not keep a whole read buffer alive.
+    /// Copies the message out of the read buffer. Its strings and small payloads are slices of that
+    /// buffer, and a stored message must not keep the whole buffer alive.
     #[must_use]
     pub fn owned(self) -> Self {
         let PublishProperties { user, extras, .. } = self.properties;
@@ -71,15 +73,16 @@ impl Message {
         self.expires_at.is_some_and(|at| at <= now)
     }
 
-    /// What is left of the expiry interval, in whole seconds, rounded up; at least 1, for one that
-    /// was due is not sent and one in flight cannot carry less. \[MQTT-3.3.2-6\]
+    /// Returns the remaining expiry interval in seconds, rounded up and at least 1. An expired
+    /// message is sent only as a retransmission, which then carries this minimum. \[MQTT-3.3.2-6\]
     pub fn expiry_left_s(&self, now: WallTime) -> Option<u32> {
         let left = self.expires_at?.saturating_since(now).as_millis().div_ceil(1_000);
         Some(u32::try_from(left).unwrap_or(u32::MAX).max(1))
     }
 
-    /// The memory it is counted with, in bytes: topic, payload and what else it carries. A user
-    /// property of five bytes costs many more to hold, so each is counted with those.
+    /// Returns the size in bytes that counts against limits: topic, payload and properties. Each
+    /// user property adds a fixed overhead, because even a tiny one takes much more memory than its
+    /// text.
     pub fn size(&self) -> u64 {
         let properties = &self.properties;
         let user = properties.user.iter().map(|(name, value)| name.len() + value.len() + USER_PROPERTY_BYTES);
@@ -97,32 +100,32 @@ pub fn expires_at(now: WallTime, seconds: Option<u32>) -> Option<WallTime> {
     seconds.map(|seconds| now + Duration::from_secs(u64::from(seconds)))
 }
 
-/// The client identifier under which another node has a session here.
+/// Returns the client identifier of a peer node's session on this node.
 pub fn name_of_node(node: NodeId) -> ByteString {
     ByteString::from(format!("{NODE_MARK}node {node}"))
 }
 
-/// The client identifier under which another node has a session here that is to pass on what it is
-/// told.
+/// Returns the client identifier of a peer node's session for multi-hop forwarding, where received
+/// messages are forwarded on to other peers.
 pub fn name_of_edge(node: NodeId) -> ByteString {
     ByteString::from(format!("{NODE_MARK}edge {node}"))
 }
 
-/// The node that has told what `publisher` has published; `None` for a client.
+/// Returns the peer node that the client identifier `publisher` denotes, or `None` for a real
+/// client.
 pub fn node_of(publisher: &str) -> Option<NodeId> {
     let (_, node) = publisher.strip_prefix(NODE_MARK)?.split_once(' ')?;
     node.parse().ok().map(NodeId)
 }
 
-/// Whether a client identifier is that of a node.
+/// Whether a client identifier denotes a peer node.
 pub fn is_node(client_id: &str) -> bool {
     client_id.starts_with(NODE_MARK)
 }
 
-/// Whether `subscriber` is a node that is not to get what `publisher` has published. That is what
-/// it has told itself; and what any other node has told, unless it is on the way along an edge:
-/// each node tells all others, and nodes that passed on what they are told would never come to an
-/// end.
+/// Prevents forwarding loops: whether `subscriber` is a peer node that must not receive messages
+/// from `publisher`. A message never returns to the node that forwarded it. In a full mesh it is
+/// not forwarded a second time at all, because the origin sends it to every node directly.
 pub fn is_second_hop(subscriber: &str, publisher: &str) -> bool {
     let tells_all =
         |client_id: &str| client_id.strip_prefix(NODE_MARK).is_some_and(|name| name.starts_with("node"));

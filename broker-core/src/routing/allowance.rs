@@ -1,7 +1,7 @@
 //! Admission control while disk space is low.
 //!
 //! ```text
-//!   room left      ├──────────── reserve ────── client floor ────── consumer floor ───── 0
+//!   free space     ├──────────── reserve ────── client floor ────── consumer floor ───── 0
 //!   messages       │ accepted   │ refused ───────────────────────────────────────────────►
 //!   other clients  │ admitted                  │ refused ────────────────────────────────►
 //!   consumers      │ admitted                                      │ refused ────────────►
@@ -20,8 +20,7 @@ use crate::message::Message;
 use crate::shard::Machine;
 use crate::storage::Room;
 
-/// What an entry has beside its texts and its payload, and what its record has beside the entry, at
-/// most.
+/// Upper bound on the WAL overhead of one entry, beyond its strings and payload.
 pub(super) const ENTRY_BYTES: u64 = 256;
 /// Upper bounds on the two floors. They lie within the log's reserve file, so they hold even if
 /// another program has taken all free space.
@@ -30,7 +29,7 @@ const CONSUMER_FLOOR_BYTES_MAX: u64 = 32 << 10;
 /// The forwarding headroom is at least this fraction of the reserve.
 const HEADROOM_SHARE: u64 = 8;
 
-/// The room in the log, and whether it is short.
+/// The free disk space for the WAL, and whether new data is being refused.
 #[derive(Debug, Default)]
 pub(super) struct Allowance {
     room: Room,
@@ -43,8 +42,8 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
-    /// The driver says how much room there is, apart from everything handed out. Returns an event
-    /// if that changes something.
+    /// Updates the free space, which already accounts for all writes passed to the driver. Returns
+    /// an event if the node starts or stops refusing data.
     pub(super) fn set(&mut self, room: Room) -> Option<Event> {
         self.room = room;
         let room = room.less(self.headroom(0));
@@ -55,8 +54,9 @@ impl Allowance {
         if room.bytes < room.reserve { self.run_short() } else { None }
     }
 
-    /// Whether `bytes` of something new may be stored, with so many bytes `pending` (proposed, not
-    /// handed out). If not, returns an event unless it was told before.
+    /// Checks whether `bytes` of new data may be stored. `pending` bytes are proposed but not yet
+    /// passed to the driver. The error carries an event if this call makes the node start refusing
+    /// data.
     pub(super) fn admit(&mut self, bytes: u64, pending: u64) -> Result<(), Option<Event>> {
         let left = self.room.less(pending);
         if !self.is_short && left.less(self.headroom(bytes)).unreserved() >= bytes {
@@ -64,7 +64,7 @@ impl Allowance {
             return Ok(());
         }
         let left = left.less(self.headroom(0));
-        // One message that is too large is no reason to refuse small ones.
+        // One oversized message must not cause smaller ones to be refused.
         Err(if left.has_margin() { None } else { self.run_short() })
     }
 
@@ -73,7 +73,7 @@ impl Allowance {
         self.keeps_headroom = true;
     }
 
-    /// Whether `bytes` that another node forwards fit into the headroom or above it.
+    /// Whether `bytes` forwarded by a peer node fit above the reserve. They may use the headroom.
     pub(super) fn admits_forwarded(&self, bytes: u64, pending: u64) -> bool {
         self.keeps_headroom && self.room.less(pending).unreserved() >= bytes
     }
@@ -93,15 +93,15 @@ impl Allowance {
         self.room.less(pending).bytes.saturating_sub(floor)
     }
 
-    /// Whether there is room for `bytes` of work that frees space or is under way: a consumer's
-    /// connect, or entries that other members have accepted.
+    /// Whether there is space for `bytes` of work that frees space or is already in progress: a
+    /// consumer's connect, or entries that other members have accepted.
     pub(super) fn may_go_on(&self, bytes: u64, pending: u64) -> bool {
         let floor = (self.room.reserve / 16).min(CONSUMER_FLOOR_BYTES_MAX);
         self.room.less(pending).bytes.saturating_sub(bytes) >= floor
     }
 
-    /// Whether a client may connect, which takes `bytes`. A client whose session may have queued
-    /// messages is admitted longest, so that publishers that keep reconnecting cannot lock it out.
+    /// Whether a connect that writes `bytes` is admitted. A client whose session may have queued
+    /// messages is refused last, so that reconnecting publishers cannot lock it out.
     pub(super) fn may_connect(&self, machine: &Machine, client_id: &str, bytes: u64, pending: u64) -> bool {
         let is_consumer = || {
             let session = machine.session_of(client_id);
@@ -110,12 +110,12 @@ impl Allowance {
         self.for_clients(pending) >= bytes || (self.may_go_on(bytes, pending) && is_consumer())
     }
 
-    /// Whether nothing new is kept.
+    /// Whether new data is being refused for lack of disk space.
     pub(super) fn is_short(&self) -> bool {
         self.is_short
     }
 
-    /// What there is room for.
+    /// Returns the free space that the driver last reported.
     pub(super) fn room(&self) -> Room {
         self.room
     }

@@ -1,8 +1,8 @@
-//! One node that holds everything.
+//! The `centralized` architecture: a standalone node with a single shard.
 //!
-//! All sessions are in its one shard, and all publishes are handled here. A publish is acknowledged
-//! when its entry is on this disk, or at once if nothing durable depends on it. What is on this
-//! disk survives a crash.
+//! The node holds all sessions and handles all publishes. A publish is acknowledged once its log
+//! entry is on the local disk, or immediately if no durable state depends on it. Data on that disk
+//! survives a crash.
 
 mod attach;
 mod held_for;
@@ -34,19 +34,20 @@ use attach::PendingWills;
 use room::NO_ROOM;
 use std::rc::Rc;
 
-/// While an expiry depends on the end of a connection, an entry is written at least this often: a
-/// second before the machine would assume that the node was dead.
+/// The interval of heartbeat entries in the log while a session expiry or will delay depends on
+/// when a connection ends. It must be shorter than `ALIVE_INTERVAL`, which recovery uses to
+/// estimate the crash time.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
 
-/// What a node has recovered from its disk.
+/// The state that a standalone node has recovered from its disk.
 pub struct LoneNode {
-    /// The state.
+    /// The shard state.
     pub machine: Machine,
-    /// The last record that it includes.
+    /// The last WAL record applied to the state.
     pub last: Lsn,
-    /// Bytes of records after the snapshot.
+    /// The size in bytes of the WAL records after the snapshot.
     pub log_bytes: u64,
-    /// Bytes of the snapshot.
+    /// The size of the snapshot in bytes.
     pub snapshot_bytes: u64,
 }
 
@@ -54,44 +55,44 @@ pub struct LoneNode {
 #[deprecated(note = "`LoneNode` says what it is")]
 pub type Opened = LoneNode;
 
-/// The single node.
+/// The routing layer of a standalone node.
 pub struct Centralized {
-    /// The newest level of this program.
+    /// The highest feature level that this build supports.
     program: Level,
     group: LocalGroup<Ticket>,
-    /// The last record that was found on disk.
+    /// The last WAL record found on disk at startup.
     opened_at: Lsn,
     machine: Machine,
     effects: Vec<Effect>,
-    /// The offset of the wall clock that is, or will be, on record.
+    /// The wall-clock offset most recently proposed to the log.
     clock: ClockOffset,
-    /// Chooses members of shared subscriptions for messages that leave no trace in the state.
+    /// A round-robin counter that picks shared subscription members for unlogged messages.
     rotation: u64,
     last_entry_at: Instant,
     tick_proposed: bool,
-    /// SUBSCRIBEs that are not committed yet.
+    /// The number of SUBSCRIBE entries that are not committed yet.
     pending_subscribes: u32,
-    /// Values of the node's own report that are not committed yet.
+    /// The number of `$SYS` statistics entries that are not committed yet.
     reports_pending: u32,
     snapshots: Snapshots,
     /// The last record included in the last snapshot.
     snapshot_upto: Lsn,
-    /// That snapshot, while it is being encoded.
+    /// The snapshot that is being encoded, if any.
     encoding: Option<Encoding>,
     allowance: Allowance,
-    /// The last connection that was closed because its publish could not be stored. What it sent
-    /// after that does not count either.
+    /// The last connection that was closed because a publish had to be refused. Its later publishes
+    /// are ignored too.
     cut_off: Option<ConnId>,
     pending_wills: PendingWills,
 }
 
 impl Centralized {
-    /// Continues from what was on disk.
+    /// Creates the routing layer from the recovered state.
     pub fn new(opened: LoneNode, durability: Durability, snapshot_log_bytes: u64, now: Instant) -> Self {
         Centralized::new_as(Level::NEWEST, opened, durability, snapshot_log_bytes, now)
     }
 
-    /// Continues as a program would whose newest level is `program`.
+    /// Like `new`, but behaves like a build whose highest feature level is `program`.
     pub fn new_as(
         program: Level,
         opened: LoneNode,
@@ -120,8 +121,9 @@ impl Centralized {
         }
     }
 
-    /// A new process begins. Connections of the previous one have ended, and these limits apply.
-    /// The node uses everything that its program can: no other node has to understand it.
+    /// Logs the start of a new process, which ends the previous process's connections and applies
+    /// `limits`. Also raises the feature level to this build's highest, since there are no peers to
+    /// stay compatible with.
     pub fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
         self.propose(gateway, Op::Boot(limits), Ticket::Silent, true);
         if self.machine.level() < self.program {
@@ -132,7 +134,7 @@ impl Centralized {
         }
     }
 
-    /// The wall clock shows `wall`. A step of the clock is recorded.
+    /// Compares the wall clock with shard time, and logs a clock step if there is one.
     pub fn set_wall(&mut self, wall: WallTime, gateway: &Gateway) {
         let offset = ClockOffset::between(wall, gateway.wall());
         if self.program >= Level::OWNED_SESSIONS && offset.is_step_from(self.clock) {
@@ -141,22 +143,22 @@ impl Centralized {
         }
     }
 
-    /// The applied state.
+    /// Returns the shard state, with all committed entries applied.
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
 
-    /// What the node holds, for its report.
+    /// Returns the storage totals for the `$SYS` statistics.
     pub fn led(&self) -> Led {
         Led::of(&self.machine)
     }
 
-    /// Whether an earlier report is not on disk yet.
+    /// Whether the previous `$SYS` report is still uncommitted.
     pub fn is_reporting(&self) -> bool {
         self.reports_pending > 0
     }
 
-    /// Publishes the node's counters.
+    /// Publishes broker-generated messages, such as `$SYS` statistics, unless disk space is low.
     pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
         if self.allowance.is_short() {
             return;
@@ -210,13 +212,14 @@ impl Centralized {
         }
     }
 
-    /// A write, and all before it, is on disk.
+    /// Handles the completion of a WAL write, which makes it and all earlier writes durable.
     pub fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
         self.group.persisted(write);
         self.advance(gateway);
     }
 
-    /// Handles what is due, and writes a sign of life if the log was silent for long.
+    /// Proposes a tick entry if an expiry is due or a heartbeat entry is needed, and closes
+    /// connections if the disk has stalled.
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         let due = self.machine.next_due().is_some_and(|at| at <= gateway.wall());
         let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
@@ -232,15 +235,15 @@ impl Centralized {
         }
     }
 
-    /// When to close connections whose end starts a clock, because nothing reaches the disk. After
-    /// a crash they would count as lost at this moment, and a clock that has started cannot be
-    /// stopped.
+    /// While the disk is stalled, returns when to close the connections whose end starts a session
+    /// expiry or will delay. Crash recovery would treat them as closed at that time, so they must
+    /// not stay open longer.
     fn stall_ends(&self) -> Option<Instant> {
         let stalled = self.group.stalled_since().filter(|_| self.machine.timed_sessions().len() > 0)?;
         Some(stalled + ALIVE_INTERVAL)
     }
 
-    /// Applies what is committed, and sends out its effects.
+    /// Applies the committed entries and delivers their effects.
     pub fn advance(&mut self, gateway: &mut Gateway) {
         while let Some(commit) = self.group.next_commit() {
             let mut effects = std::mem::take(&mut self.effects);
@@ -248,14 +251,14 @@ impl Centralized {
             self.on_commit(commit.ticket, verdict, commit.committed, &mut effects, gateway);
             self.effects = effects;
         }
-        // Without a sync to wait for, the released attaches are committed already.
+        // With asynchronous durability, the released attaches are already committed.
         if self.release_attaches(gateway) {
             self.advance(gateway);
         }
     }
 
-    /// Ends the turn: sets the next deadline, hands out what must be written, and begins a snapshot
-    /// if the log has grown, or goes on with one.
+    /// Ends the event-loop turn: emits the WAL write, starts or continues a snapshot if the log has
+    /// grown enough, and sets the next deadline.
     pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         let alive = self.last_entry_at + ALIVE_PERIOD;
         let due = self.machine.next_due().filter(|_| !self.tick_proposed);
@@ -292,8 +295,8 @@ impl Centralized {
         message: Rc<Message>,
         gateway: &mut Gateway,
     ) {
-        // A subscription that is not committed yet may match: whoever gets SUBACK first must get
-        // what is acknowledged later.
+        // An uncommitted subscription may match, so log the message: a subscriber must receive
+        // every publish that is acknowledged after its SUBACK.
         let wanted = message.qos > QoS::AtMostOnce
             && (self.pending_subscribes > 0 || self.machine.wants_message(&message));
         if self.cut_off == Some(conn) {
@@ -327,7 +330,8 @@ impl Centralized {
         }
     }
 
-    /// Hands a message on which no durable state depends to connected subscribers, now.
+    /// Delivers a message that needs no log entry to the connected subscribers, and acknowledges
+    /// it.
     fn publish_volatile(
         &mut self,
         receipt: Option<Receipt>,
@@ -407,8 +411,8 @@ impl Centralized {
         }
     }
 
-    /// Sends out the effects of a committed entry: first to those who wait for it, then to
-    /// everybody else.
+    /// Handles a committed entry: responds to the client that caused it, and delivers its effects
+    /// to other clients.
     fn on_commit(
         &mut self,
         ticket: Ticket,
@@ -417,7 +421,7 @@ impl Centralized {
         effects: &mut Vec<Effect>,
         gateway: &mut Gateway,
     ) {
-        // The old connection is told that it has lost the session, before the new one is answered.
+        // On a takeover, disconnect the old connection before sending CONNACK to the new one.
         for effect in effects.iter() {
             if let Effect::Evicted { session, .. } = effect {
                 gateway.evict(*session);
@@ -439,7 +443,7 @@ impl Centralized {
                 if let Some(receipt) = receipt {
                     gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
                 }
-                // Messages behind the end of the span may be sent now.
+                // Committed progress moves the send limit forward, so more messages may be sent.
                 gateway.set_ready(session, SHARD);
             }
             (Ticket::Answer { receipt, reason, unless_taken }, _) => {
@@ -469,7 +473,7 @@ impl Centralized {
             (Ticket::Unsubscribe { receipt, filters }, Some(Verdict::Unsubscribed(existed))) => {
                 effects::confirm_unsubscribe(receipt, committed, filters, existed, gateway);
             }
-            // The connection that asked has lost its session, and was told so.
+            // The requesting connection has lost its session and was already disconnected.
             (Ticket::Publish { .. } | Ticket::Release { .. } | Ticket::Unsubscribe { .. }, _) => {}
         }
         effects::carry_out(effects, gateway);

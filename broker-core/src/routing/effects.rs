@@ -1,4 +1,4 @@
-//! What clients get to see of a committed entry, in every architecture.
+//! Turns the results of a committed entry into responses, deliveries and events.
 
 use super::SHARD;
 use super::ticket::{AskedFilter, GivenUpFilter};
@@ -11,8 +11,8 @@ use crate::session::confirm::Answer;
 use crate::session::outbound::{drop_event, limit_behind};
 use crate::shard::{Effect, Machine, Verdict};
 
-/// Sends the effects of an entry to connected clients. True if a connected clean session got a
-/// message.
+/// Delivers the effects of an entry to connected clients. Returns true if a message matched a
+/// connected clean session.
 pub(super) fn carry_out(effects: &mut Vec<Effect>, gateway: &mut Gateway) -> bool {
     let mut heard = false;
     for effect in effects.drain(..) {
@@ -23,8 +23,8 @@ pub(super) fn carry_out(effects: &mut Vec<Effect>, gateway: &mut Gateway) -> boo
                 gateway.deliver_volatile(session, &message, retain, &subscription_ids);
             }
             Effect::Bound(session) => gateway.set_ready(session.incarnation, SHARD),
-            // Connections that lost their session were told before. A single shard has no hub, and
-            // no other shard to tell.
+            // Evicted connections were already closed. The other effects concern gateway queues and
+            // other shards, which a standalone node does not have.
             Effect::Evicted { .. }
             | Effect::Unbound { .. }
             | Effect::HubReady(_)
@@ -43,7 +43,7 @@ pub(super) fn carry_out(effects: &mut Vec<Effect>, gateway: &mut Gateway) -> boo
     heard
 }
 
-/// Sends PUBACK or PUBREC. QoS 0 has neither; if it was refused, the reason is on record.
+/// Sends PUBACK or PUBREC. QoS 0 has no acknowledgement; its refusal is reported only as an event.
 pub(super) fn confirm_publish(
     receipt: Option<Receipt>,
     committed: Committed,
@@ -55,7 +55,7 @@ pub(super) fn confirm_publish(
         Verdict::Accepted { matched } => accepted(*matched || live),
         Verdict::Duplicate => ReasonCode::Success,
         Verdict::RetainedFull => ReasonCode::QuotaExceeded,
-        // The connection that asked has lost its session, and was told so.
+        // The requesting connection has lost its session and was already disconnected.
         _ => return,
     };
     if let Some(receipt) = receipt {
@@ -63,13 +63,14 @@ pub(super) fn confirm_publish(
     }
 }
 
-/// The filters of a SUBSCRIBE, and the identifier of all of them.
+/// The filters of a SUBSCRIBE and their common subscription identifier.
 pub(super) struct Asked {
     pub(super) subscription_id: Option<u32>,
     pub(super) filters: Vec<AskedFilter>,
 }
 
-/// Sends SUBACK, and then retained messages for subscriptions of the hub.
+/// Sends SUBACK, followed by the retained messages for a clean session's gateway-local
+/// subscriptions.
 pub(super) fn confirm_subscribe(
     machine: &Machine,
     receipt: Receipt,
@@ -135,12 +136,12 @@ pub(super) fn confirm_unsubscribe(
     gateway.confirm(receipt, committed, Answer::Reasons(reasons));
 }
 
-/// The reason code for a subscription that was given up.
+/// Returns the UNSUBACK reason code for one filter.
 pub(super) fn unsubscribed(existed: bool) -> ReasonCode {
     if existed { ReasonCode::Success } else { ReasonCode::NoSubscriptionExisted }
 }
 
-/// The reason code for a message that was accepted.
+/// Returns the PUBACK or PUBREC reason code for an accepted message.
 pub(super) fn accepted(matched: bool) -> ReasonCode {
     if matched { ReasonCode::Success } else { ReasonCode::NoMatchingSubscribers }
 }

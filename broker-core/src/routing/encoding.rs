@@ -1,8 +1,9 @@
-//! Encodes machines as they were, a piece a turn, so that nobody waits for long while much is held.
+//! Incremental snapshot encoding, one slice per event-loop turn, so that a large state does not
+//! stall the node.
 //!
-//! A snapshot of the node and a copy for another replica both begin with machines that were frozen
-//! ([`Machine::freeze`](crate::shard::Machine::freeze)). Between two pieces the node has time for
-//! everything else.
+//! Snapshots for the local disk and for lagging replicas both start from frozen copies of the shard
+//! states ([`Machine::freeze`](crate::shard::Machine::freeze)). The node handles other work between
+//! slices.
 
 use crate::base::ids::ShardId;
 use crate::base::time::{Duration, Instant};
@@ -10,29 +11,30 @@ use crate::shard::FrozenMachine;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// The pause between two pieces.
+/// The delay between two slices.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// A piece has so many bytes at most: less than a millisecond's work.
+/// The maximum size of a slice, which takes less than a millisecond to encode.
 const PIECE_BYTES_MAX: u64 = 128 << 10;
 
-/// A smaller state is encoded in about so many pieces. They would take no time together, but so
-/// every test sees what happens between pieces.
+/// A small state is still split into about this many slices. It could be encoded at once, but
+/// splitting makes every test exercise the interleaving with other work.
 const PIECES: u64 = 8;
 const PIECE_BYTES_MIN: u64 = 128;
 
-/// Machines that are being encoded, one after the other.
+/// An encoding in progress, which processes frozen shard states one after another.
 #[derive(Debug)]
 pub(super) struct Encoding {
     machines: VecDeque<(ShardId, FrozenMachine)>,
     encoded: Vec<(ShardId, Vec<Bytes>)>,
     piece_bytes: usize,
-    /// When the next piece is due.
+    /// When the next slice is due.
     next_at: Instant,
 }
 
 impl Encoding {
-    /// Begins with `machines`, which have about `bytes` together. The first piece is due at once.
+    /// Starts encoding the shard states, whose total size is about `bytes`. The first slice is due
+    /// immediately.
     pub(super) fn new(
         machines: impl IntoIterator<Item = (ShardId, FrozenMachine)>,
         bytes: u64,
@@ -47,7 +49,7 @@ impl Encoding {
         }
     }
 
-    /// Encodes a piece, if one is due. Returns whether everything is encoded.
+    /// Encodes one slice if it is due. Returns whether the encoding is complete.
     pub(super) fn go_on(&mut self, now: Instant) -> bool {
         if self.next_at <= now
             && let Some((_, machine)) = self.machines.front_mut()
@@ -62,12 +64,12 @@ impl Encoding {
         self.machines.is_empty()
     }
 
-    /// When the next piece is due.
+    /// Returns when the next slice is due.
     pub(super) fn next_at(&self) -> Instant {
         self.next_at
     }
 
-    /// The chunks of each machine.
+    /// Returns the encoded chunks of each shard.
     pub(super) fn into_encoded(self) -> Vec<(ShardId, Vec<Bytes>)> {
         self.encoded
     }

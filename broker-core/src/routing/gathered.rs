@@ -1,11 +1,11 @@
-//! Gathers what several shards hold.
+//! Aggregates the monitoring views of several shards.
 
 use crate::shard::Machine;
 use crate::topic::TopicFilter;
 use crate::view::{Found, SessionView, SubscriptionView, TopicsView, Wanted};
 use std::collections::BTreeMap;
 
-/// Sessions with what waits for them in all these shards; the longest queues first.
+/// Lists sessions with their backlogs summed over the shards, longest queue first.
 pub(crate) fn sessions(machines: &[&Machine], wanted: &Wanted) -> Found<SessionView> {
     let mut sessions: BTreeMap<_, SessionView> = BTreeMap::new();
     for session in machines.iter().flat_map(|machine| machine.sessions_view(wanted)) {
@@ -24,7 +24,8 @@ pub(crate) fn sessions(machines: &[&Machine], wanted: &Wanted) -> Found<SessionV
     Found::first_of(sessions.into_values(), wanted.limit, order)
 }
 
-/// Retained messages and subscriptions of all these shards, and the subscriptions of clean sessions.
+/// Lists the retained messages and subscriptions of the shards, including the `clean` sessions'
+/// filters.
 pub(crate) fn topics<'f>(
     machines: &[&'f Machine],
     clean: impl Iterator<Item = &'f TopicFilter>,
@@ -32,7 +33,7 @@ pub(crate) fn topics<'f>(
 ) -> TopicsView {
     let retained = machines.iter().flat_map(|machine| machine.retained_view(wanted));
     let retained = Found::first_of(retained, wanted.limit, |one, other| {
-        // What nodes publish about themselves comes last.
+        // System topics (starting with `$`) sort last.
         let is_system = |topic: &str| topic.starts_with('$');
         (is_system(&one.topic), &one.topic).cmp(&(is_system(&other.topic), &other.topic))
     });

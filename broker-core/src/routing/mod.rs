@@ -1,8 +1,9 @@
-//! The architectures. Each decides where a session lives, who gets a publish, when it is
-//! acknowledged, and what survives a crash.
+//! The routing layer, with one implementation for each architecture. An architecture decides where
+//! a session lives, which nodes receive a publish, when it is acknowledged, and what survives a
+//! crash.
 //!
-//! Each is an [`Architecture`]. [`crate::broker`] opens the right one, and does not ask again which
-//! it is.
+//! [`crate::broker`] selects the implementation at startup, and afterwards uses it only through the
+//! [`Architecture`] trait.
 
 mod allowance;
 pub mod centralized;
@@ -27,17 +28,17 @@ use crate::view::health::Health;
 use crate::view::{ShardHeld, ShardView};
 use bytes::Bytes;
 
-/// The only shard of a node that stands alone.
+/// The only shard of a standalone node.
 const SHARD: ShardId = ShardId(0);
 
-/// What a node does in its architecture. The gateway has the connections. Everything that concerns
-/// more than one of them is decided here.
+/// The architecture-specific behaviour of a node. The gateway owns the connections; the
+/// architecture makes all decisions about routing, storage and replication.
 pub trait Architecture {
-    /// The replicated state: one machine for each shard that this node holds a replica of.
+    /// Returns the state machine of each shard that this node replicates.
     fn machines(&self) -> Vec<&Machine>;
 
-    /// The number of this life of a cluster's member, higher at each start on the same data. 0 for
-    /// a node that stands alone.
+    /// Returns the node's boot epoch, which increases at each start on the same data. Always 0 for
+    /// a standalone node.
     fn life(&self) -> u64 {
         0
     }
@@ -50,68 +51,68 @@ pub trait Architecture {
     /// Handles a client's request.
     fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway);
 
-    /// A write, and all before it, is on disk.
+    /// Handles the completion of a WAL write, which makes it and all earlier writes durable.
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway);
 
-    /// A snapshot is on disk, or there was no room for it.
+    /// Handles the outcome of a snapshot: stored, or discarded for lack of disk space.
     fn on_snapshot(&mut self, is_stored: bool);
 
-    /// A deadline that [`Architecture::drain`] has set is due.
+    /// Handles the expiry of the deadline set by [`Architecture::drain`].
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway);
 
-    /// There is a link to this member.
+    /// Handles a newly established link to a peer.
     fn on_peer_up(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let _ = (peer, gateway);
     }
 
-    /// A frame came from a member.
+    /// Handles a frame from a peer.
     fn on_peer_frame(&mut self, peer: NodeId, frame: &Bytes, gateway: &mut Gateway) {
         let _ = (peer, frame, gateway);
     }
 
-    /// The link to a member is lost.
+    /// Handles the loss of the link to a peer.
     fn on_peer_down(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let _ = (peer, gateway);
     }
 
-    /// An operator asks for a change of members.
+    /// Handles an operator's request for a membership change.
     fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
         let _ = (request, change, gateway);
     }
 
-    /// The wall clock shows `wall`.
+    /// Reports the wall-clock time at `now`.
     fn set_wall(&mut self, now: Instant, wall: WallTime, gateway: &Gateway);
 
-    /// How much the log can still take.
+    /// Updates the free disk space for the WAL.
     fn set_room(&mut self, now: Instant, room: Room, gateway: &mut Gateway);
 
-    /// Applies what is committed, and lets connections send what they may.
+    /// Applies committed entries, and delivers queued messages as far as flow control allows.
     fn advance(&mut self, gateway: &mut Gateway);
 
-    /// Goes on with what waits for the end of the turn, because it costs less for many inputs
-    /// together. It may lead to new intents.
+    /// Runs work that is batched until the end of the event-loop turn. This may produce new
+    /// intents.
     fn advance_turn(&mut self, gateway: &mut Gateway) {
         let _ = gateway;
     }
 
-    /// Ends the turn: hands out what must be written, and sets the next deadline.
+    /// Ends the event-loop turn: emits the WAL write and sets the next deadline.
     fn drain(&mut self, now: Instant, gateway: &mut Gateway);
 
-    /// Inspects everything that the turn hands to the driver.
+    /// Inspects and may rewrite the outputs of an event-loop turn before they reach the driver.
     fn release(&mut self, out: &mut Vec<Output>, gateway: &mut Gateway) {
         let _ = (out, gateway);
     }
 
-    /// What this node holds, for its report.
+    /// Returns the totals of the shards that this node leads, for the `$SYS` statistics.
     fn led(&self) -> Led;
 
-    /// The machines of the shards that this node leads.
+    /// Returns the state machines of the shards that this node leads.
     fn led_machines(&self) -> Vec<&Machine> {
         self.machines()
     }
 
-    /// All shards, as this node `own` knows them. `held` says what there is to see of the machines
-    /// of those that it leads.
+    /// Returns a view of every shard as known to this node, `own`. `held` extracts the details of
+    /// each shard that this node leads.
     fn shards(&self, own: NodeId, held: fn(&Machine) -> ShardHeld) -> Vec<ShardView> {
         let view = |machine: &Machine| ShardView {
             shard: machine.shard(),
@@ -122,23 +123,23 @@ pub trait Architecture {
         self.led_machines().into_iter().map(view).collect()
     }
 
-    /// The members and Raft groups, as this node `own` observes them.
+    /// Returns the health of the members and Raft groups as observed by this node, `own`.
     fn health(&self, own: NodeId) -> Health {
         Health::unreplicated(own, [])
     }
 
-    /// Whether an earlier report is not complete yet.
+    /// Whether the previous `$SYS` report is still pending.
     fn is_reporting(&self) -> bool;
 
-    /// Publishes the node's counters.
+    /// Publishes broker-generated messages, such as `$SYS` statistics.
     fn report(&mut self, messages: Vec<Message>, gateway: &Gateway);
 
-    /// The node must stop.
+    /// Starts a graceful shutdown.
     fn stop(&mut self, now: Instant) {
         let _ = now;
     }
 
-    /// Whether the other members no longer need this one.
+    /// Whether the shutdown may complete because other members no longer need this node.
     fn may_stop(&self) -> bool {
         true
     }

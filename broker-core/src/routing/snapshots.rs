@@ -1,24 +1,26 @@
-//! Decides when a node takes a snapshot. A snapshot costs as many bytes as the state has, and lets
-//! the records before it be deleted.
+//! The snapshot policy. A snapshot costs a write of the whole state, and allows earlier WAL records
+//! to be deleted.
 //!
-//! One is taken when the log since the last one has
-//! - [`LOG_BYTES_MIN`], and [`LOG_PER_STATE`] times what the state has now. So a log of messages that
-//!   are gone is soon deleted, and one of messages that are still held is not copied again and again;
-//! - at the latest the configured size, and twice that of the last snapshot.
+//! A snapshot is taken when the log written since the previous one reaches either of these sizes:
+//! 1. [`LOG_BYTES_MIN`] and [`LOG_PER_STATE`] times the current state size. A log of delivered
+//!    messages is thus compacted soon, while messages that are still stored are not rewritten
+//!    repeatedly.
+//! 2. The configured size and twice the size of the previous snapshot.
 //!
-//! So a node writes at most a quarter of a byte of snapshots for each byte of log, as long as the
-//! first rule decides. With a state too large for that it is half a byte, and what the state has
-//! grown by, which is at most what was logged.
+//! Under the first rule, a node writes at most 0.25 snapshot bytes for each log byte. With a state
+//! too large for that rule, it writes 0.5 bytes plus the growth of the state, which is at most the
+//! size of the log.
 //!
-//! Records go when the second snapshot after them is stored, in whole segments. So the log on disk is
-//! at most twice as long as what lies between two snapshots, plus what comes while one is written, and
-//! two segments. Where the disk is nearly full, snapshots are taken sooner.
+//! Records are deleted in whole segments once two later snapshots are stored. The log on disk is
+//! therefore at most two snapshot intervals long, plus the records written during a snapshot, plus
+//! two segments. When the disk is nearly full, snapshots are taken sooner.
 
 use super::allowance::Allowance;
 use crate::base::time::{Duration, Instant};
 
-/// The pause between snapshots while the disk is full, or had no room for one. It is a second
-/// longer for each [`BYTES_A_SECOND`], so that the node does not spend all its time on snapshots.
+/// The delay between snapshots while the disk is full or after a snapshot did not fit. It grows by
+/// one second for each [`BYTES_A_SECOND`] of snapshot size, so that snapshots do not monopolize the
+/// node.
 const PAUSE: Duration = Duration::from_secs(2);
 const BYTES_A_SECOND: u64 = 10 << 20;
 
@@ -28,34 +30,35 @@ const URGENT_SHARE: u64 = 8;
 /// While the disk is nearly full, a log below this fraction of the reserve is not worth a snapshot.
 const WORTHWHILE_SHARE: u64 = 32;
 
-/// A log shorter than this is not worth a snapshot: it is a segment of the usual length, and only
-/// whole segments are deleted.
+/// A shorter log is not worth a snapshot: this is the usual segment size, and only whole segments
+/// are deleted.
 const LOG_BYTES_MIN: u64 = 16 << 20;
-/// So many bytes of log are worth a byte of snapshot.
+/// The minimum ratio of log size to state size for an early snapshot.
 const LOG_PER_STATE: u64 = 4;
 
-/// The snapshots of a node.
+/// The state of a node's snapshot policy.
 #[derive(Debug)]
 pub(super) struct Snapshots {
-    /// The configured size of the log.
+    /// The configured log size that triggers a snapshot.
     log_bytes_max: u64,
     last_bytes: u64,
-    /// What the state had by its own count when the last one was taken, or about as much.
+    /// The estimated size of the state when the last snapshot was taken.
     last_state_bytes: u64,
     is_pending: bool,
     was_given_up: bool,
-    /// Whether another one is needed: records are deleted up to the older of the last two, and that
-    /// is from before the disk was full.
+    /// Whether a second snapshot is needed to free space. Records are deleted only up to the older
+    /// of the last two snapshots, which predates the full disk.
     wants_another: bool,
-    /// Whether a record without effect was written only for that.
+    /// Whether a no-op record was written to enable that second snapshot.
     for_another: bool,
-    /// When the last one ended. `None` until the end of that turn.
+    /// When the last snapshot finished. Set at the end of that event-loop turn, and `None` until
+    /// then.
     ended_at: Option<Instant>,
 }
 
 impl Snapshots {
-    /// A snapshot is taken at the latest after `log_bytes_max` bytes of records, and twice the size
-    /// of the last one, which had `last_bytes`.
+    /// Creates a policy that takes a snapshot at the latest when the log reaches both
+    /// `log_bytes_max` and twice `last_bytes`, the size of the last snapshot.
     pub(super) fn new(log_bytes_max: u64, last_bytes: u64) -> Self {
         Snapshots {
             log_bytes_max,
@@ -69,8 +72,8 @@ impl Snapshots {
         }
     }
 
-    /// Whether to take a snapshot at the end of this turn. `log_bytes` were written since the last
-    /// one, and `state_bytes` counts what the state has, roughly.
+    /// Whether to take a snapshot at the end of this event-loop turn. `log_bytes` is the log size
+    /// since the last snapshot, and `state_bytes` estimates the size of the state.
     pub(super) fn is_due(
         &mut self,
         log_bytes: u64,
@@ -90,8 +93,8 @@ impl Snapshots {
         }
         let room = allowance.room();
         if allowance.is_short() || self.was_given_up {
-            // Consumers must not use up the space that the snapshot needs, and the space that they
-            // have freed should return soon.
+            // Snapshot before consumers' progress records use up the space that it needs, or once
+            // the state has halved, to reclaim that space soon.
             let is_urgent =
                 log_bytes * URGENT_SHARE > room.reserve || 2 * self.cost(state_bytes()) < self.last_bytes;
             return (is_urgent && !self.was_given_up) || now.saturating_since(ended_at) >= self.pause();
@@ -99,8 +102,8 @@ impl Snapshots {
         log_bytes >= room.unreserved().max(room.reserve / WORTHWHILE_SHARE)
     }
 
-    /// How many bytes a snapshot would have now: those of the last one, and by how much the state has
-    /// grown or shrunk since.
+    /// Estimates the size of a new snapshot: the size of the last one plus the change in state size
+    /// since.
     fn cost(&self, state_bytes: u64) -> u64 {
         (self.last_bytes + state_bytes).saturating_sub(self.last_state_bytes)
     }
@@ -109,15 +112,14 @@ impl Snapshots {
         PAUSE + Duration::from_secs(self.last_bytes / BYTES_A_SECOND)
     }
 
-    /// When to check again, if time alone can make one due.
+    /// Returns when to check again, if a snapshot can become due through time alone.
     pub(super) fn next_look(&self, allowance: &Allowance, now: Instant) -> Option<Instant> {
         let waits = !self.is_pending && (allowance.is_short() || self.was_given_up);
         self.ended_at.filter(|_| waits).map(|ended_at| ended_at + self.pause()).filter(|at| *at > now)
     }
 
-    /// Whether to write a record without effect, so that another snapshot differs from the last
-    /// one. Without it, deleted records would keep their room for as long as everything new is
-    /// refused.
+    /// Whether to write a no-op record so that a second snapshot can be taken. Without it, obsolete
+    /// records would occupy the disk for as long as all new data is refused.
     pub(super) fn needs_record(&mut self, log_bytes: u64, allowance: &Allowance, now: Instant) -> bool {
         let is_over = !self.is_pending
             && !self.for_another
@@ -129,19 +131,19 @@ impl Snapshots {
         true
     }
 
-    /// A snapshot was begun of a state that counts `state_bytes`.
+    /// Records the start of a snapshot of a state whose estimated size is `state_bytes`.
     pub(super) fn begin(&mut self, state_bytes: u64) {
         self.last_state_bytes = state_bytes;
         self.is_pending = true;
         self.wants_another = !std::mem::take(&mut self.for_another);
     }
 
-    /// It is encoded, and has `bytes`.
+    /// Records the encoded size of the pending snapshot.
     pub(super) fn note_size(&mut self, bytes: u64) {
         self.last_bytes = bytes;
     }
 
-    /// It is on disk, or there was no room for it.
+    /// Records that the pending snapshot was stored, or discarded for lack of disk space.
     pub(super) fn end(&mut self, is_stored: bool) {
         (self.is_pending, self.was_given_up, self.ended_at) = (false, !is_stored, None);
     }
@@ -179,13 +181,14 @@ mod tests {
         const MIB: u64 = 1 << 20;
         let mut snapshots = Snapshots::new(256 * MIB, 0);
         let allowance = Allowance::default();
-        // How much is logged before the next one, if the state then has so much of that, or less.
+        // Returns the MiB logged until the next snapshot, given the state size as a function of the
+        // log size.
         let mut next = |state_bytes: &dyn Fn(u64) -> u64| {
             let due =
                 |log: &u64| snapshots.is_due(log * MIB, || state_bytes(log * MIB), &allowance, Instant::ZERO);
             let log = (1..1_000).find(due).expect("one is due some day");
             let state_bytes = state_bytes(log * MIB);
-            // Beside what the state counts there is something in each.
+            // Each snapshot has a fixed overhead beyond the estimated state size.
             take(&mut snapshots, state_bytes + MIB, state_bytes);
             snapshots.end(true);
             log

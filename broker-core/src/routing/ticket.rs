@@ -1,4 +1,4 @@
-//! What to do when a proposed entry is committed.
+//! Tickets: the actions to perform when proposed entries commit.
 
 use crate::base::ids::{ConnId, Incarnation, PacketId};
 use crate::codec::ReasonCode;
@@ -8,59 +8,59 @@ use crate::replication::Receipt;
 use crate::topic::TopicFilter;
 use std::rc::Rc;
 
-/// A filter of a SUBSCRIBE, by what answers it.
+/// One filter of a SUBSCRIBE, classified by the component that handles it.
 #[derive(Debug)]
 pub(super) enum AskedFilter {
-    /// Refused at once.
+    /// Refused without a log entry.
     Refused(ReasonCode),
-    /// The machine answers.
+    /// Handled by the shard's state machine.
     Machine,
-    /// The gateway's hub: a subscription of a clean session.
+    /// A clean session's subscription, handled by the gateway.
     Hub(TopicFilter, SubscriptionOptions),
 }
 
-/// A filter of an UNSUBSCRIBE, by what answers it.
+/// One filter of an UNSUBSCRIBE, classified by the component that handles it.
 #[derive(Debug)]
 pub(super) enum GivenUpFilter {
-    /// Refused at once.
+    /// Refused without a log entry.
     Refused(ReasonCode),
-    /// The machine answers.
+    /// Handled by the shard's state machine.
     Machine,
-    /// The gateway's hub.
+    /// A clean session's subscription, handled by the gateway.
     Hub(TopicFilter),
 }
 
-/// What to do when it is committed.
+/// The action to perform when a proposed entry commits.
 #[derive(Debug)]
 pub(super) enum Ticket {
-    /// Nothing.
+    /// No action.
     Silent,
-    /// The node's own tick.
+    /// Allow the next tick entry to be proposed.
     Tick,
-    /// It was a value of the node's report.
+    /// Count one `$SYS` report message as committed.
     Report,
-    /// Close the connection, if the client has asked for that.
+    /// Close the connection, if the client is waiting for that after DISCONNECT.
     Close { receipt: Option<Receipt> },
-    /// Send PUBREL if one is owed, and what the window held back.
+    /// Send PUBREL if one is pending, and resume delivery.
     Progress { session: Incarnation, receipt: Option<Receipt> },
-    /// A publish with an entry.
+    /// Deliver and acknowledge a logged publish.
     Publish { conn: ConnId, receipt: Option<Receipt> },
-    /// A publish without an entry, in order with others of its connection.
+    /// Deliver and acknowledge an unlogged publish, in order with the connection's other packets.
     Volatile { conn: ConnId, receipt: Option<Receipt>, message: Rc<Message> },
-    /// An answer without an entry, in order with others of its connection.
+    /// Send a response that has no log entry, in order with the connection's other responses.
     Answer { receipt: Receipt, reason: ReasonCode, unless_taken: Option<(Incarnation, PacketId)> },
-    /// CONNECT.
+    /// Send CONNACK.
     Attach { receipt: Receipt },
-    /// PUBREL.
+    /// Send PUBCOMP.
     Release { receipt: Receipt },
-    /// SUBSCRIBE.
+    /// Send SUBACK.
     Subscribe { receipt: Receipt, subscription_id: Option<u32>, filters: Vec<AskedFilter> },
-    /// UNSUBSCRIBE.
+    /// Send UNSUBACK.
     Unsubscribe { receipt: Receipt, filters: Vec<GivenUpFilter> },
 }
 
 impl Ticket {
-    /// The connection whose next packets wait until this one has taken effect.
+    /// Returns the connection that counts this ticket among its uncommitted packets, if any.
     pub(super) fn waits_in_turn(&self) -> Option<ConnId> {
         match self {
             Ticket::Publish { conn, .. } | Ticket::Volatile { conn, .. } => Some(*conn),

@@ -1,4 +1,4 @@
-//! Topic aliases, both ways. They live as long as the connection. \[MQTT-3.3.2-7\]
+//! Inbound and outbound topic aliases. They are valid for one connection only. \[MQTT-3.3.2-7\]
 
 use crate::base::seldom::Nothing;
 use crate::topic::TopicName;
@@ -34,7 +34,7 @@ fn slot(alias: NonZeroU16, max: u16) -> Result<usize, OutOfRange> {
     if alias.get() > max { Err(OutOfRange) } else { Ok(usize::from(alias.get() - 1)) }
 }
 
-/// An alias above the maximum that was told in CONNACK.
+/// The alias exceeds the Topic Alias Maximum announced in CONNACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutOfRange;
 
@@ -42,7 +42,7 @@ impl Nothing for Incoming {
     const NOTHING: &'static Self = &Incoming { topics: Vec::new() };
 }
 
-/// Aliases that the broker has set: the first topics that were sent keep theirs.
+/// Aliases that the broker has assigned. They go to the first topics sent and are never reassigned.
 #[derive(Debug, Default)]
 pub struct Outgoing {
     max: u16,
@@ -53,24 +53,24 @@ impl Nothing for Outgoing {
     const NOTHING: &'static Self = &Outgoing { max: 0, topics: BTreeMap::new() };
 }
 
-/// How to name a topic towards the client.
+/// How to encode the topic of an outgoing PUBLISH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Naming {
-    /// By its name.
+    /// Send the topic name only.
     Plain,
-    /// By its name, and set this alias.
+    /// Send the topic name and establish this alias.
     Introduce(NonZeroU16),
-    /// By this alias alone.
+    /// Send this alias only.
     Alias(NonZeroU16),
 }
 
 impl Outgoing {
-    /// At most `max` aliases.
+    /// Creates an empty table for at most `max` aliases.
     pub fn new(max: u16) -> Self {
         Outgoing { max, topics: BTreeMap::new() }
     }
 
-    /// How to name `topic`. A new alias counts once it was [introduced](Outgoing::introduce).
+    /// Chooses how to encode `topic`. A new alias is recorded only by [`Outgoing::introduce`].
     pub fn name(&self, topic: &TopicName) -> Naming {
         if self.max == 0 {
             return Naming::Plain;
@@ -82,7 +82,8 @@ impl Outgoing {
         next.and_then(NonZeroU16::new).map_or(Naming::Plain, Naming::Introduce)
     }
 
-    /// Sets the alias that [`Outgoing::name`] proposed: the packet that says so is on its way.
+    /// Records the alias that [`Outgoing::name`] proposed, once the PUBLISH that establishes it is
+    /// being sent.
     pub fn introduce(&mut self, topic: &TopicName, alias: NonZeroU16) {
         self.topics.insert(topic.owned(), alias);
     }

@@ -1,5 +1,4 @@
-//! Opening a connection with its session, and ending it when another connection takes the session
-//! over.
+//! Attaches a connection to its session, and closes the old connection on a session takeover.
 
 use super::alias;
 use super::conn::{Attaching, Conn, ConnState};
@@ -20,32 +19,32 @@ use crate::shard::{Attachment, Detach, OldConnection, Owner, SentUpto};
 use bytestring::ByteString;
 use std::num::{NonZeroU16, NonZeroU32};
 
-/// Where delivery from a shard's queue begins.
+/// The position at which delivery from a shard's queue resumes.
 #[derive(Clone, Copy, Debug)]
 pub struct ResumeFrom {
     /// The shard.
     pub shard: ShardId,
-    /// Everything below is done.
+    /// All messages below this position are complete.
     pub base: Position,
-    /// Everything below may have been sent on an earlier connection.
+    /// Messages below this position may have been sent on an earlier connection.
     pub sent: Position,
 }
 
-/// The result of CONNECT.
+/// The result of attaching a connection to its session.
 #[derive(Clone, Copy, Debug)]
 pub struct Attached<'a> {
     /// The session and its new epoch.
     pub session: Attachment,
     /// Whether the session existed.
     pub present: bool,
-    /// Whether it outlives its connection.
+    /// Whether the session outlives its connection.
     pub durable: bool,
-    /// Its queues.
+    /// The resume position of each of the session's queues.
     pub from: &'a [ResumeFrom],
 }
 
 impl Gateway {
-    /// The attach is committed: CONNACK, and the connection is open.
+    /// Handles a committed attach: sends CONNACK and opens the connection.
     pub fn confirm_attach(&mut self, receipt: Receipt, committed: Committed, attached: &Attached<'_>) {
         let Attached { session, present, .. } = *attached;
         let id = receipt.conn();
@@ -57,7 +56,7 @@ impl Gateway {
             _ => ConnState::Closing,
         };
         let ConnState::Attaching(attaching) = attaching else {
-            // The client left before the answer.
+            // The connection closed before CONNACK.
             self.detach_unsent(attached);
             return;
         };
@@ -98,8 +97,8 @@ impl Gateway {
         }
     }
 
-    /// Ends an attachment over which nothing was sent. The client may already be waiting for the
-    /// session on another connection. Its CONNECT was never accepted, so it leaves no will.
+    /// Detaches a connection on which nothing was sent. The client may already be waiting for the
+    /// session on another connection. The CONNECT was never accepted, so the will is discarded.
     /// \[MQTT-3.1.2-7\]
     fn detach_unsent(&mut self, attached: &Attached<'_>) {
         let (session, sent) = (attached.session, SentUpto::new());
@@ -151,7 +150,7 @@ impl Gateway {
         }
     }
 
-    /// False if the client cannot take a packet of that size.
+    /// Sends a successful CONNACK. Returns false if it exceeds the client's Maximum Packet Size.
     fn send_connack(&mut self, id: ConnId, attaching: &Attaching, present: bool) -> bool {
         let connect = &attaching.connect;
         let mut connack = ConnAck::new(present, ReasonCode::Success);
@@ -177,12 +176,13 @@ impl Gateway {
         conn.write(connect.version, Packet::ConnAck(connack))
     }
 
-    /// Whether a connection still waits for its attach.
+    /// Whether a connection is still waiting for its attach to commit.
     pub fn is_attaching(&self, id: ConnId) -> bool {
         self.conns.get(&id).is_some_and(|conn| matches!(conn.state, ConnState::Attaching(_)))
     }
 
-    /// What this node knows of the connection that is about to be taken over.
+    /// Returns how far the session's previous connection had sent its queues, if that connection is
+    /// on this node.
     pub fn old_connection(&self, last: Option<Attachment>) -> OldConnection {
         let conn =
             last.and_then(|last| self.attached.get(&last.incarnation)).and_then(|id| self.conns.get(id));
@@ -194,8 +194,8 @@ impl Gateway {
         }
     }
 
-    /// A connection that was to take over the session of `client_id` is gone, so its attach will
-    /// not come. The client has left its old connection too, so that ends as well, unless another
+    /// Aborts the takeover of the session of `client_id` because the new connection has closed. The
+    /// client has abandoned its old, frozen connection too, so that is closed unless a further
     /// connection of the client is attaching.
     pub fn abandon_attach(&mut self, client_id: &ByteString) {
         let Some(id) = self.conn_of(client_id) else { return };
@@ -206,9 +206,9 @@ impl Gateway {
         }
     }
 
-    /// Closes the connection of a session, because its client is about to attach anew, here or
-    /// elsewhere. One that the client has left ends by itself, when everything that it sent has taken
-    /// effect. \[MQTT-3.1.4-3\]
+    /// Closes a session's connection because its client is about to attach again, on this or
+    /// another node. A connection that the client has already ended is skipped: it closes once its
+    /// pending packets are applied. \[MQTT-3.1.4-3\]
     pub fn give_way(&mut self, session: Incarnation) {
         if let Some(&id) = self.attached.get(&session)
             && !self.is_ending(id)
@@ -219,7 +219,8 @@ impl Gateway {
 
     fn close_for_another(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        // Its progress and its end are proposed like those of any closed connection.
+        // Unfreeze, so that delivery progress and the detach are proposed as for any closed
+        // connection.
         match std::mem::replace(&mut conn.state, ConnState::Closing) {
             ConnState::Frozen(link) => conn.state = ConnState::Open(link),
             other => conn.state = other,
@@ -227,7 +228,7 @@ impl Gateway {
         self.close(id, ReasonCode::SessionTakenOver, "another connection uses this client identifier");
     }
 
-    /// Closes a connection whose session was taken over. It must not detach the session.
+    /// Closes a connection whose session was taken over, without detaching the session.
     /// \[MQTT-3.1.4-3\]
     pub fn evict(&mut self, session: Attachment) {
         let Some(&id) = self.attached.get(&session.incarnation) else { return };

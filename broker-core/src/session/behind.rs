@@ -1,5 +1,5 @@
-//! Keeps QoS 0 from overtaking retained messages. Retained messages of a subscription come through
-//! the queue of the gateway's hub. QoS 0 does not, and could be faster.
+//! Keeps live QoS 0 messages from overtaking the retained messages of a new subscription. Retained
+//! messages arrive through the shard's queue for this gateway, which QoS 0 messages bypass.
 
 use super::conn::Conn;
 use super::gateway::Gateway;
@@ -8,16 +8,16 @@ use super::waiting::Delivery;
 use crate::base::ids::{ConnId, ShardId};
 
 impl Gateway {
-    /// A connection subscribes in `shard`: QoS 0 from there waits until [`Gateway::caught_up`] was
-    /// called for each subscription.
+    /// Starts buffering a connection's QoS 0 messages from `shard` for a new subscription. They are
+    /// held until [`Gateway::caught_up`] has been called once for each such subscription.
     pub fn fall_behind(&mut self, id: ConnId, shard: ShardId) {
         if let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) {
             link.rare.behind.shards.entry(shard).or_default().subscriptions += 1;
         }
     }
 
-    /// All retained messages of one subscription have come from `shard`. After the last
-    /// subscription, the waiting messages go out.
+    /// Records that all retained messages of one subscription have arrived from `shard`. After the
+    /// last pending subscription, delivers the buffered messages.
     pub fn caught_up(&mut self, id: ConnId, shard: ShardId) {
         let Some(mut client) = self.client(id) else { return };
         let Some(link) = client.conn.link_mut() else { return };
@@ -59,7 +59,7 @@ mod tests {
     const CLIENT: ConnId = ConnId(1);
     const SHARD: ShardId = ShardId(1);
 
-    /// A gateway with one clean session, which hears everything from `SHARD`.
+    /// Returns a gateway with one clean session that is subscribed to all messages from `SHARD`.
     fn with_a_subscriber() -> Gateway {
         let mut gateway = Gateway::new(Limits::default(), Parts::of(2), Rng::from_seed(1));
         gateway.open(CLIENT, "peer".to_owned());
@@ -99,7 +99,7 @@ mod tests {
         assert!(gateway.deliver_heard(SHARD, way, &Rc::new(message), true));
     }
 
-    /// The payloads that the client was sent since the last call.
+    /// Returns the payloads sent to the client since the last call.
     fn heard(gateway: &mut Gateway) -> String {
         let (mut out, mut framer, mut heard) = (Vec::new(), Framer::new(u32::MAX), Vec::new());
         gateway.drain(&mut out);

@@ -1,5 +1,5 @@
-//! One connection, borrowed from the gateway together with what all connections share. So it is
-//! looked up once for a run of packets, not once for each step.
+//! A mutable borrow of one connection and the gateway's shared state. It lets a batch of packets be
+//! handled with a single connection lookup.
 
 use super::conn::{Conn, ConnState};
 use super::counters::Counts;
@@ -15,7 +15,7 @@ use crate::event::Event;
 use crate::face::TimerKind;
 use crate::view::Direction;
 
-/// A connection and its surroundings.
+/// One connection, borrowed together with the gateway's limits and shared state.
 pub(super) struct Client<'g> {
     pub(super) id: ConnId,
     pub(super) conn: &'g mut Conn,
@@ -24,7 +24,7 @@ pub(super) struct Client<'g> {
 }
 
 impl Gateway {
-    /// The connection with this number, if there still is one.
+    /// Borrows the connection with this identifier, if it still exists.
     pub(super) fn client(&mut self, id: ConnId) -> Option<Client<'_>> {
         let conn = self.conns.get_mut(&id)?;
         Some(Client { id, conn, limits: &self.limits, shared: &mut self.shared })
@@ -32,15 +32,15 @@ impl Gateway {
 }
 
 impl Client<'_> {
-    /// The link of a connection that is open.
+    /// Returns the state of the connected client.
     ///
     /// # Panics
-    /// If it is not: packets are taken from open connections only.
+    /// If the connection is not open. Packets are handled only for open connections.
     pub(super) fn link(&mut self) -> &mut Link {
         self.conn.link_mut().expect("packets are taken from open connections only")
     }
 
-    /// What is counted for connections like this one.
+    /// Returns the counters for this kind of connection: client or peer node.
     pub(super) fn counts(&mut self) -> &mut Counts {
         self.shared.counts_of(self.conn.is_node)
     }
@@ -50,7 +50,7 @@ impl Client<'_> {
         self.shared.event(event, self.conn.is_node);
     }
 
-    /// Records that the client ran into a limit.
+    /// Records that the client has reached a limit.
     pub(super) fn limit_reached(&mut self, limit: &'static str) {
         let client_id = self.conn.client_id().cloned();
         self.event(Event::LimitReached { limit, client_id });
@@ -73,22 +73,23 @@ impl Client<'_> {
         Err(ConnRefusal::violation(ReasonCode::PacketTooLarge, why))
     }
 
-    /// Notes that bytes are about to be gathered for the connection.
+    /// Marks the connection for flushing at the end of the event-loop turn. Call this before
+    /// writing to its outbox.
     pub(super) fn mark_dirty(&mut self) {
         if self.conn.outbox.is_clean() {
             self.shared.dirty.push(self.id);
         }
     }
 
-    /// Notes that the connection may be able to send more: its queue has something new, or its
-    /// window or socket has room again.
+    /// Schedules the connection for delivery, because its queue has new messages or its in-flight
+    /// window or send buffer has free capacity again.
     pub(super) fn note_ready(&mut self) {
         if !std::mem::replace(&mut self.conn.ready, true) {
             self.shared.ready.push(self.id);
         }
     }
 
-    /// Notes that the connection has progress to write down within [`PROGRESS_DELAY`].
+    /// Schedules the connection's delivery progress to be proposed within [`PROGRESS_DELAY`].
     pub(super) fn note_progress(&mut self) {
         self.shared.progressed.push(self.id);
         if self.shared.timers.get(TimerKind::Progress).is_none() {
@@ -96,7 +97,7 @@ impl Client<'_> {
         }
     }
 
-    /// Proposes the progress that the feeds have gathered, if there is any.
+    /// Proposes the connection's accumulated delivery progress, if any.
     pub(super) fn propose_progress(&mut self) {
         if let Some(link) = self.conn.link_mut() {
             self.shared.intents.extend(link.take_progress());

@@ -1,4 +1,5 @@
-//! Sends answers to clients, such as PUBACK, once what they depend on is committed.
+//! Sends responses such as PUBACK and SUBACK to clients, once the entries they depend on are
+//! committed.
 
 use super::client::Client;
 use super::conn::{Conn, ConnState};
@@ -18,17 +19,18 @@ use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use std::rc::Rc;
 
-/// What an answer says.
+/// The reason codes of a response.
 #[derive(Debug)]
 pub enum Answer {
     /// One reason code.
     Reason(ReasonCode),
-    /// One for each filter.
+    /// One reason code for each topic filter.
     Reasons(Vec<ReasonCode>),
 }
 
 impl Gateway {
-    /// Sends an answer that is due. If the connection is gone, nothing happens.
+    /// Sends the response that `receipt` stands for. Does nothing if the connection is already
+    /// closed.
     pub fn confirm(&mut self, receipt: Receipt, committed: Committed, answer: Answer) {
         let id = receipt.conn();
         if let Some(since) = receipt.since() {
@@ -51,7 +53,7 @@ impl Gateway {
         }
     }
 
-    /// The entry that DISCONNECT waited for is committed.
+    /// Closes a connection once the detach that its DISCONNECT caused is committed.
     fn close_after_disconnect(&mut self, id: ConnId) {
         self.hand_out(id);
         if self.conns.remove(&id).is_some() {
@@ -61,8 +63,8 @@ impl Gateway {
         }
     }
 
-    /// Adds a subscription of a clean session that counts at once for messages of this node.
-    /// Returns the granted QoS, and whether the subscription is new.
+    /// Adds a clean session's subscription on a single-shard node, effective immediately. Returns
+    /// the granted QoS and whether the subscription is new.
     pub fn hub_subscribe(
         &mut self,
         id: ConnId,
@@ -75,8 +77,8 @@ impl Gateway {
         Ok((options.qos, new))
     }
 
-    /// From now on, messages of `shard` that come by `way` count for a subscription of a clean
-    /// session.
+    /// Activates a clean session's subscription for messages from `shard` that arrive by the path
+    /// `way`.
     pub fn hub_hear(&mut self, id: ConnId, filter: &TopicFilter, shard: ShardId, way: Way) {
         let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else { return };
         if let Some(heard) = link.subscriptions.get_mut(filter)
@@ -86,8 +88,8 @@ impl Gateway {
         }
     }
 
-    /// Adds a subscription of a clean session, or changes its options. Returns whether it is new:
-    /// then no messages count for it before [`Gateway::hub_hear`].
+    /// Adds a clean session's subscription or updates its options. Returns whether it is new. A new
+    /// subscription matches no messages until [`Gateway::hub_hear`] activates it.
     pub fn hub_prepare(
         &mut self,
         id: ConnId,
@@ -123,7 +125,7 @@ impl Gateway {
         existed
     }
 
-    /// Hands a retained message to a clean session that subscribed. \[MQTT-3.3.1-8\]
+    /// Delivers a retained message for a clean session's new subscription. \[MQTT-3.3.1-8\]
     pub fn deliver_retained(
         &mut self,
         id: ConnId,
@@ -161,7 +163,7 @@ impl Client<'_> {
                 self.send(Packet::PubRec(Ack { id, reason, properties }))
             }
             Owed::PubComp(id) => {
-                // An identifier that was not in use was not counted.
+                // An unknown packet identifier was never counted as in flight.
                 if reason == ReasonCode::Success {
                     self.answered();
                 }
@@ -193,7 +195,8 @@ impl Client<'_> {
         }
     }
 
-    /// The reason string of a refusal, if the client wants one. \[MQTT-3.1.2-29\]
+    /// Builds the Reason String for a failure, unless the client has disabled problem information.
+    /// \[MQTT-3.1.2-29\]
     fn explain(&self, reasons: &[ReasonCode]) -> AckProperties {
         let Some(at) = reasons.iter().position(|reason| reason.is_error()) else {
             return AckProperties::default();
@@ -213,7 +216,8 @@ impl Client<'_> {
         }
     }
 
-    /// A QoS 2 publish was refused: that ends it, and frees its identifier. \[MQTT-4.3.3-9\]
+    /// Ends the exchange of a refused QoS 2 publish and frees its packet identifier.
+    /// \[MQTT-4.3.3-9\]
     fn refused(&mut self, id: PacketId) {
         if let Some(link) = self.conn.link_mut() {
             link.unanswered = link.unanswered.saturating_sub(1);
@@ -221,7 +225,7 @@ impl Client<'_> {
         }
     }
 
-    /// PUBREC of this message is on disk, so PUBREL may be sent.
+    /// Sends PUBREL for a message whose PUBREC is now durable.
     fn release(&mut self, shard: ShardId, position: Position) -> Result<(), ConnRefusal> {
         let feed = self.conn.link_mut().and_then(|link| link.feeds.get_mut(shard));
         let packet = feed.and_then(|feed| feed.window.on_received_committed(position));

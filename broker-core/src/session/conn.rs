@@ -1,4 +1,4 @@
-//! A connection, and its state from the first byte to the last.
+//! A client connection and its lifecycle states.
 
 use super::counters::Tally;
 use super::link::Link;
@@ -17,25 +17,25 @@ use std::sync::Arc;
 pub(super) enum ConnState {
     /// No CONNECT yet.
     AwaitingConnect,
-    /// The driver is checking the client's password.
+    /// Authentication is in progress.
     Authenticating(Box<Connect>),
-    /// The attach was proposed.
+    /// The attach to the session was proposed and is not committed yet.
     Attaching(Box<Attaching>),
     /// CONNACK was sent.
     Open(Box<Link>),
-    /// Its session was taken over. Its bytes are ignored until the attach of the new connection is
-    /// committed.
+    /// The session is being taken over. Input is ignored until the new connection's attach commits
+    /// and this connection is closed.
     Frozen(Box<Link>),
-    /// DISCONNECT was received, or the attach was given up. Further bytes are ignored.
+    /// DISCONNECT was received, or the attach was aborted. Further input is ignored.
     Closing,
 }
 
-/// What CONNACK and the link will need.
+/// The data needed to send CONNACK and open the connection once the attach commits.
 #[derive(Debug)]
 pub(super) struct Attaching {
     pub(super) connect: Box<Connect>,
     pub(super) will_topic: Option<TopicName>,
-    /// Whether an attach with its will was proposed, and the outcome is unknown.
+    /// Whether an attach containing the will was proposed and its outcome is unknown.
     pub(super) is_will_in_doubt: bool,
     pub(super) assigned: bool,
     pub(super) expiry_s: u32,
@@ -44,11 +44,11 @@ pub(super) struct Attaching {
     pub(super) permissions: Arc<Permissions>,
 }
 
-/// A connection.
+/// A connection of a client or peer node.
 #[derive(Debug)]
 pub(super) struct Conn {
     pub(super) peer: Box<str>,
-    /// How it proves who it is, if not with a password.
+    /// The state of certificate or enhanced authentication.
     pub(super) proof: Seldom<Proof>,
     /// Whether the other end is another node.
     pub(super) is_node: bool,
@@ -57,27 +57,28 @@ pub(super) struct Conn {
     /// The protocol version, once it is known.
     pub(super) version: Option<Version>,
     pub(super) dialect: Dialect,
-    /// The client hung up before its CONNECT was answered. What it had sent still counts.
+    /// The client hung up while packets were still buffered, before CONNACK or during rate
+    /// limiting. Those packets are still processed.
     pub(super) has_hung_up: bool,
     pub(super) state: ConnState,
     pub(super) pauses: Pauses,
-    /// The largest packet that the client takes. \[MQTT-3.1.2-24\]
+    /// The client's Maximum Packet Size. \[MQTT-3.1.2-24\]
     pub(super) packet_bytes_max: u32,
-    /// Whether it is in the list of connections that may send more of their queues.
+    /// Whether the connection is in the gateway's `ready` list, scheduled for delivery.
     pub(super) ready: bool,
     pub(super) tally: Tally,
 }
 
-/// How a client proves who it is, if not with a password.
+/// Rarely needed authentication state: certificate identity and enhanced authentication.
 #[derive(Debug, Default)]
 pub(super) struct Proof {
-    /// The user that it has proved to be before its CONNECT.
+    /// The user authenticated before CONNECT, by a client certificate.
     pub(super) user: Option<Box<str>>,
-    /// The method, if it takes several steps.
+    /// The enhanced authentication method, if one is used.
     pub(super) method: Option<ByteString>,
-    /// Such steps that are under way.
+    /// The enhanced authentication exchange in progress, if any.
     pub(super) exchange: Option<Exchange>,
-    /// The names in a CONNECT that is being refused.
+    /// The identity from a refused CONNECT, kept for logging.
     pub(super) refused_as: Option<Box<Named>>,
 }
 
@@ -85,15 +86,15 @@ impl Nothing for Proof {
     const NOTHING: &'static Self = &Proof { user: None, method: None, exchange: None, refused_as: None };
 }
 
-/// An authentication in several steps.
+/// An enhanced authentication exchange in progress.
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub(super) method: ByteString,
-    /// Whether the client is to say something next, rather than the driver.
+    /// True while waiting for the client's next AUTH, false while waiting for the driver.
     pub(super) awaits_client: bool,
 }
 
-/// The names that a client gives itself.
+/// The client identifier and user name that a client has presented.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Named {
     pub(super) client_id: Option<ByteString>,
@@ -130,8 +131,9 @@ impl Conn {
         }
     }
 
-    /// Appends a packet other than PUBLISH. If it is too large for the client, it is sent without
-    /// user properties and reason string. False if it is still too large.
+    /// Appends a packet other than PUBLISH to the outbox. If it exceeds the client's Maximum Packet
+    /// Size, its user properties and reason string are omitted. Returns false if it is still too
+    /// large.
     pub(super) fn write(&mut self, version: Version, mut packet: Packet) -> bool {
         if self.is_node && !concerns_node(&packet) {
             return true;
@@ -145,7 +147,7 @@ impl Conn {
     }
 }
 
-/// Whether another node needs this packet. (PUBLISH is sent in any case.)
+/// Whether this packet is sent to peer nodes, which need only PUBLISH and its acknowledgements.
 fn concerns_node(packet: &Packet) -> bool {
     matches!(packet, Packet::PubAck(_) | Packet::PubRec(_) | Packet::PubRel(_) | Packet::PubComp(_))
 }

@@ -1,4 +1,4 @@
-//! What a node counts, and what it holds.
+//! Traffic counters and storage statistics of a node.
 
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use crate::shard::Machine;
 use crate::view::health::HealthLog;
 use std::collections::BTreeMap;
 
-/// What a node has counted since its process began.
+/// Counters since the process started.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts {
     pub(super) bytes_received: u64,
@@ -17,18 +17,18 @@ pub(super) struct Counts {
     pub(super) publishes_received: u64,
     pub(super) publishes_sent: u64,
     pub(super) publishes_dropped: u64,
-    /// The same by reason.
+    /// Dropped messages by reason.
     pub(super) dropped: BTreeMap<DropReason, u64>,
-    /// Clients that were let in.
+    /// The number of accepted connections.
     pub(super) connects: u64,
-    /// Clients that were refused, by reason code.
+    /// The number of refused connections by reason code.
     pub(super) refused: BTreeMap<u8, u64>,
     /// Events that concern the node's health.
     pub(super) health: HealthLog,
 }
 
 impl Counts {
-    /// Counts an event that is among the above.
+    /// Updates the counters for an event.
     pub(super) fn note(&mut self, event: &Event) {
         self.health.note(event);
         match event {
@@ -43,10 +43,10 @@ impl Counts {
     }
 }
 
-/// What passed over one connection.
+/// Traffic counters of one connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tally {
-    /// When it was opened.
+    /// When the connection was opened.
     pub(super) since: Instant,
     pub(super) messages_received: u64,
     pub(super) messages_sent: u64,
@@ -54,25 +54,25 @@ pub(super) struct Tally {
     pub(super) bytes_sent: u64,
 }
 
-/// What a node holds in the shards that it leads.
+/// Totals over the shards that a node leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Led {
-    /// How many shards.
+    /// The number of shards.
     pub shards: usize,
-    /// Their sessions, connected or not.
+    /// The number of sessions, connected or not.
     pub sessions: usize,
-    /// Those that are not connected.
+    /// The number of disconnected sessions.
     pub away: usize,
-    /// Their subscriptions.
+    /// The number of subscriptions.
     pub subscriptions: usize,
-    /// Messages in queues, and retained ones.
+    /// The number of stored messages, queued or retained.
     pub messages: usize,
-    /// Retained messages, without those under `$SYS`.
+    /// The number of retained messages, excluding those under `$SYS`.
     pub retained: usize,
 }
 
 impl Led {
-    /// Counts what one shard holds.
+    /// Returns the totals of one shard.
     pub fn of(machine: &Machine) -> Self {
         let (sessions, messages) = machine.counts();
         let (away, subscriptions, _) = machine.totals();
@@ -80,7 +80,7 @@ impl Led {
         Led { shards: 1, sessions, away, subscriptions, messages, retained }
     }
 
-    /// The sum.
+    /// Returns the field-wise sum.
     #[must_use]
     pub fn and(self, other: Led) -> Self {
         Led {
@@ -94,7 +94,7 @@ impl Led {
     }
 }
 
-/// When a node publishes its counters.
+/// The schedule on which a node publishes its `$SYS` statistics.
 #[derive(Debug)]
 pub(super) struct Reporting {
     pub(super) node: NodeId,

@@ -1,5 +1,5 @@
-//! Enhanced authentication: a client proves in several steps who it is, and may prove it again while
-//! it is connected. The driver judges each step. \[MQTT-4.12\]
+//! Enhanced authentication and re-authentication with AUTH packets. The driver verifies each step
+//! of the exchange. \[MQTT-4.12\]
 
 use super::client::Client;
 use super::conn::{Conn, ConnState, Exchange};
@@ -14,17 +14,17 @@ use bytes::Bytes;
 use bytestring::ByteString;
 
 impl Gateway {
-    /// The methods that clients may use.
+    /// Sets the authentication methods that clients may use.
     pub fn offer_auth_methods(&mut self, methods: Vec<ByteString>) {
         self.auth_methods = methods;
     }
 
-    /// What clients have said since the last call.
+    /// Takes the authentication steps that clients have sent since the last call.
     pub fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
         std::mem::take(&mut self.shared.auth_requests)
     }
 
-    /// Begins the exchange that CONNECT asks for.
+    /// Starts the exchange for a CONNECT that has an Authentication Method.
     pub(super) fn begin_exchange(
         &mut self,
         id: ConnId,
@@ -44,7 +44,8 @@ impl Gateway {
         Ok(())
     }
 
-    /// The client has said AUTH, or anything else, before CONNACK.
+    /// Handles a packet received during the exchange before CONNACK. Only AUTH and DISCONNECT are
+    /// valid.
     pub(super) fn on_early_auth(&mut self, id: ConnId, frame: Frame) -> Result<(), ConnRefusal> {
         let packet = codec::decode(Version::V5, frame)?;
         codec::check_from_client(&packet)?;
@@ -59,7 +60,7 @@ impl Gateway {
         }
     }
 
-    /// The driver has judged a step.
+    /// Handles the driver's response to an authentication step.
     pub fn answer_auth(&mut self, id: ConnId, answer: AuthAnswer) {
         let Some(mut client) = self.client(id) else { return };
         if client.conn.proof.exchange.is_none() {
@@ -89,7 +90,8 @@ impl Gateway {
         }
     }
 
-    /// The client is who it says. If it is not connected yet, the driver is asked for its rights next.
+    /// Handles a successful authentication. For a connecting client, requests its permissions from
+    /// the driver next.
     fn on_proven(
         &mut self,
         id: ConnId,
@@ -121,7 +123,7 @@ impl Gateway {
             return Ok(());
         };
         connect.user_name = Some(ByteString::from(user));
-        // CONNACK carries it to the client.
+        // CONNACK returns this data to the client.
         connect.properties.auth_data = Some(data);
         self.ask_gatekeeper(id, connect)
     }
@@ -163,7 +165,7 @@ impl Client<'_> {
 }
 
 impl Conn {
-    /// Whether the client is to go on with its authentication before CONNACK.
+    /// Whether the connection is waiting for the client's next AUTH before CONNACK.
     pub(super) fn is_to_prove(&self) -> bool {
         matches!(self.state, ConnState::Authenticating(_))
             && self.proof.exchange.as_ref().is_some_and(|exchange| exchange.awaits_client)

@@ -1,4 +1,4 @@
-//! Delivers the queue of one shard to one connection.
+//! Feeds: the delivery state of one connection for its session's queue in each shard.
 
 use super::stretch::Mirror;
 use super::window::{Part, Window};
@@ -6,66 +6,66 @@ use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::seldom::{Nothing, Seldom};
 use crate::shard::Step;
 
-/// How the packet identifiers are divided: one part for the gateway's own queue of a clean session,
-/// and one for each shard.
+/// The division of the packet identifier space into ranges: one for a clean session's gateway-local
+/// queue, and one for each shard.
 #[derive(Clone, Copy, Debug)]
 pub struct Parts {
     shards: u16,
 }
 
 impl Parts {
-    /// For so many shards.
+    /// Creates the division for the given number of shards.
     pub const fn of(shards: u16) -> Self {
         Parts { shards }
     }
 
-    /// The part of the gateway's own queue.
+    /// Returns the identifier range of the gateway-local queue.
     pub(super) const fn local(self) -> Part {
         Part::of(0, self.shards + 1)
     }
 
-    /// The part of a shard's queue.
+    /// Returns the identifier range of a shard's queue.
     pub(super) const fn shard(self, shard: ShardId) -> Part {
         Part::of(shard.0 + 1, self.shards + 1)
     }
 }
 
-/// The most messages that can be unacknowledged towards one client of a single node, whatever
-/// `inflight_max` says.
+/// The upper bound on unacknowledged messages to one client of a standalone node, regardless of
+/// `inflight_max`.
 pub const INFLIGHT_MOST: u16 = Parts::of(1).local().span_max();
 
-/// What a connection knows of one shard's queue.
+/// A connection's delivery cursor into its session's queue in one shard.
 #[derive(Debug)]
 pub(super) struct Feed {
     pub(super) shard: ShardId,
     pub(super) window: Window,
-    /// Messages below this position that were not sent are being dropped. Nothing behind them is
-    /// sent until that is on disk.
+    /// Unsent messages below this position are being dropped. No later message is sent until the
+    /// drop is durable.
     pub(super) dropped: Position,
-    /// Progress that is not proposed yet.
+    /// Delivery progress that has not been proposed yet.
     pub(super) progress: Vec<(Position, Step)>,
-    /// The last position up to which progress was proposed as urgent.
+    /// The position up to which delivery progress was last proposed as urgent.
     pub(super) hastened: Position,
-    /// The stretch of the queue that the shard's leader has pushed; `None` if the queue is in this
-    /// process.
+    /// The cached part of the queue that the shard leader has pushed, or `None` if the queue is
+    /// read directly from the local shard state.
     pub(super) mirror: Option<Mirror>,
 }
 
 impl Feed {
-    /// Everything below `base` is done; messages below `sent` may have been sent on an earlier
-    /// connection.
+    /// Creates a feed. Messages below `base` are complete; messages below `sent` may have been sent
+    /// on an earlier connection.
     pub(super) fn new(parts: Parts, shard: ShardId, base: Position, sent: Position) -> Self {
         let window = Window::new(parts.shard(shard), base, sent);
         Feed { shard, window, dropped: base, progress: Vec::new(), hastened: base, mirror: None }
     }
 
-    /// The same for a queue that the shard's leader pushes.
+    /// Like `new`, but for a queue that the shard leader pushes to this gateway.
     pub(super) fn mirrored(parts: Parts, shard: ShardId, base: Position, sent: Position) -> Self {
         Feed { mirror: Some(Mirror::new(base, sent)), ..Feed::new(parts, shard, base, sent) }
     }
 }
 
-/// The feeds of one connection. Many clean sessions have none.
+/// The delivery cursors of one connection, one for each shard. Many clean sessions have none.
 #[derive(Debug, Default)]
 pub(super) struct Feeds(Seldom<Held>);
 
@@ -73,7 +73,7 @@ pub(super) struct Feeds(Seldom<Held>);
 struct Held {
     /// Ordered by shard.
     open: Vec<Feed>,
-    /// Shards that have a queue for the session, and have not said yet where it begins.
+    /// Shards that have a queue for the session but have not reported its start position yet.
     awaited: Vec<ShardId>,
 }
 
@@ -95,12 +95,12 @@ impl Feeds {
         open.iter_mut()
     }
 
-    /// How many sent messages are not complete.
+    /// Returns the number of in-flight messages over all feeds.
     pub(super) fn open(&self) -> u16 {
         self.iter().map(|feed| feed.window.open()).sum()
     }
 
-    /// How many of them are of QoS 2.
+    /// Returns the number of in-flight QoS 2 messages over all feeds.
     pub(super) fn open_exactly(&self) -> u16 {
         self.iter().map(|feed| feed.window.open_exactly()).sum()
     }
@@ -110,7 +110,7 @@ impl Feeds {
         Some(&mut self.0.open[at])
     }
 
-    /// Adds a feed; one that is there already stays as it is.
+    /// Adds a feed, unless its shard already has one.
     pub(super) fn add(&mut self, feed: Feed) {
         let Held { open, awaited } = &mut *self.0;
         awaited.retain(|shard| *shard != feed.shard);
@@ -119,7 +119,7 @@ impl Feeds {
         }
     }
 
-    /// Notes that a feed will come. False if that is known.
+    /// Records that a feed from `shard` is expected. Returns false if it was already expected.
     pub(super) fn await_one(&mut self, shard: ShardId) -> bool {
         let new = !self.awaits(shard);
         if new {
@@ -128,17 +128,17 @@ impl Feeds {
         new
     }
 
-    /// Whether a feed from `shard` is to come.
+    /// Whether a feed from `shard` is expected but not open yet.
     pub(super) fn awaits(&self, shard: ShardId) -> bool {
         self.0.awaited.contains(&shard)
     }
 
-    /// Whether `id` is of the part of a feed that is to come.
+    /// Whether `id` is in the packet identifier range of an expected feed.
     pub(super) fn awaits_id(&self, parts: Parts, id: PacketId) -> bool {
         self.0.awaited.iter().any(|shard| parts.shard(*shard).has(id))
     }
 
-    /// The feed in whose part of the identifier space `id` is.
+    /// Returns the feed whose packet identifier range contains `id`.
     pub(super) fn of_id(&mut self, id: PacketId) -> Option<&mut Feed> {
         self.iter_mut().find(|feed| feed.window.owns(id))
     }

@@ -1,4 +1,4 @@
-//! All client connections of a node, and what they share.
+//! The gateway: all client connections of a node and their shared state.
 
 use super::conn::{Conn, ConnState};
 use super::counters::{Reporting, Tally};
@@ -29,14 +29,14 @@ use bytestring::ByteString;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-/// The longest time until progress of a consumer is written down.
+/// The maximum delay before a subscriber's delivery progress is proposed to the log.
 pub(super) const PROGRESS_DELAY: Duration = Duration::from_millis(100);
 
-/// How many connections beyond the limit are kept open for long enough to tell them that they are
-/// refused.
+/// The number of connections accepted beyond `connections_max`, so that they can be refused with a
+/// CONNACK.
 const UNANSWERED_MAX: usize = 64;
 
-/// All connections of a node, and what they share.
+/// All client connections of a node and their shared state.
 #[derive(Debug)]
 pub struct Gateway {
     pub(super) limits: Limits,
@@ -46,32 +46,34 @@ pub struct Gateway {
     pub(super) rng: Rng,
     pub(super) conns: BoxedMap<ConnId, Conn>,
     pub(super) attached: SharedMap<Incarnation, ConnId>,
-    /// Connections that are attaching, by client identifier and user; of several the latest.
+    /// The most recent attaching connection for each client identifier and user.
     pub(super) attaching: BTreeMap<(ByteString, Owner), ConnId>,
     /// Open connections by client identifier.
     pub(super) clients: ByName,
-    /// How many of them are of other nodes.
+    /// The number of entries in `clients` that are peer nodes.
     pub(super) nodes: usize,
     pub(super) hub: Hub,
     pub(super) routes: Vec<Route>,
     pub(super) successors: Successors,
-    /// Connections that are to end, and whose earlier packets may all have taken effect by now.
+    /// Connections that are waiting to close, and whose pending packets may all be applied by now.
     pub(super) ending: VecDeque<ConnId>,
     pub(super) stopping: bool,
-    /// Whether clients are sent to other nodes.
+    /// Whether the node is draining, and redirects clients to other nodes.
     pub(super) away: bool,
-    /// Whether sessions belong to users. Then connections of other users are left alone.
+    /// Whether sessions are owned by users. If so, a user cannot take over another user's
+    /// connection.
     pub(super) owned: bool,
     /// Whether clients without a user name may connect.
     pub(super) anonymous: bool,
-    /// What the node last published for monitors.
+    /// The most recently published `$SYS/broker` statistics.
     pub(super) told: Vec<Rc<Message>>,
     /// Set if the node publishes its counters.
     pub(super) reporting: Option<Reporting>,
 }
 
 impl Gateway {
-    /// A gateway without connections. `parts` divides the packet identifiers.
+    /// Creates a gateway without connections. `parts` divides the packet identifier space among the
+    /// queues.
     pub fn new(limits: Limits, parts: Parts, rng: Rng) -> Self {
         Gateway {
             limits,
@@ -102,27 +104,27 @@ impl Gateway {
         self.client_ids = client_ids;
     }
 
-    /// Sets whether clients may subscribe to more than they may read.
+    /// Sets whether clients may subscribe to filters that are wider than their read permissions.
     pub fn accept_wide_subscriptions(&mut self, accepted: bool) {
         self.shared.wide_subscriptions = accepted;
     }
 
-    /// Sets the time of this turn.
+    /// Sets the monotonic time and the shard time of the current event-loop turn.
     pub fn set_time(&mut self, now: Instant, wall: WallTime) {
         (self.shared.now, self.shared.wall) = (now, wall);
     }
 
-    /// The time of this turn.
+    /// Returns the monotonic time of the current event-loop turn.
     pub fn now(&self) -> Instant {
         self.shared.now
     }
 
-    /// The shard time of this turn.
+    /// Returns the shard time, the clock used for expiry, of the current event-loop turn.
     pub fn wall(&self) -> WallTime {
         self.shared.wall
     }
 
-    /// The driver has accepted a connection.
+    /// Registers a connection that the driver has accepted.
     pub fn open(&mut self, id: ConnId, peer: String) {
         let full = self.conns.len() >= self.limits.connections_max as usize + UNANSWERED_MAX;
         if full {
@@ -135,7 +137,7 @@ impl Gateway {
         self.add(id, peer, false);
     }
 
-    /// A connection over which nothing has come yet.
+    /// Adds a connection that awaits CONNECT, and starts its connect timeout.
     pub(super) fn add(&mut self, id: ConnId, peer: String, is_node: bool) {
         let conn = Conn {
             peer: peer.into(),
@@ -158,7 +160,7 @@ impl Gateway {
         self.shared.timers.set(TimerKind::ConnectTimeout(id), self.shared.now + timeout);
     }
 
-    /// The socket has taken bytes.
+    /// Records that `bytes` were written to the socket, and resumes delivery if it was blocked.
     pub fn sent(&mut self, id: ConnId, bytes: usize) {
         let Some(mut client) = self.client(id) else { return };
         client.conn.outbox.sent(bytes);
@@ -166,14 +168,14 @@ impl Gateway {
         if let Some(link) = client.conn.link_mut().filter(|link| !link.rare.paced.is_empty()) {
             link.rare.paced.note_taken(now);
         }
-        // Only a full window or socket can have held something back.
+        // The freed buffer space matters only if messages may be queued.
         if client.conn.link_mut().is_some_and(Link::has_queue) {
             client.note_ready();
         }
         self.pause_full_outbox(id);
     }
 
-    /// Ends every connection: the node stops.
+    /// Closes all connections because the node is shutting down.
     pub fn stop(&mut self) {
         self.stopping = true;
         let all: Vec<ConnId> = self.conns.keys().copied().collect();
@@ -182,13 +184,13 @@ impl Gateway {
         }
     }
 
-    /// Closes a connection: tells the client why (in MQTT 5.0), has the driver close the socket,
-    /// and proposes the detach.
+    /// Closes a connection: sends DISCONNECT with the reason (MQTT 5.0 only), asks the driver to
+    /// close the socket, and proposes the detach.
     pub(super) fn close(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         self.close_saying(id, reason, why, why);
     }
 
-    /// As [`Gateway::close`], if the client is `told` something else than the log.
+    /// Like [`Gateway::close`], but the client receives `told` as the reason while `why` is logged.
     pub(super) fn close_saying(&mut self, id: ConnId, reason: ReasonCode, told: &str, why: &str) {
         self.tell_why_it_ends(id, reason, why);
         self.send_disconnect(id, reason, told);
@@ -205,15 +207,15 @@ impl Gateway {
         self.shared.timers.clear(TimerKind::KeepAlive(id));
         self.shared.timers.clear(TimerKind::Rate(id));
         let client_id = match conn.state {
-            // Detach even if another connection is taking the session over: that client may give
-            // up.
+            // Detach even during a takeover, because the new connection may never complete its
+            // attach.
             ConnState::Open(link) | ConnState::Frozen(link) => {
                 let client_id = link.client_id.clone();
-                // The session waits for the new CONNECT no longer than that. Until then the client
-                // has not left.
+                // On a takeover, the client does not count as disconnected until the new CONNECT
+                // has had one connect timeout to attach.
                 let for_another = reason == ReasonCode::SessionTakenOver;
                 let grace_ms = if for_another { self.limits.connect_timeout_ms } else { 0 };
-                // Nobody hears any more from a client that has lost the right to be here.
+                // Do not publish the will of a client whose authorization was revoked.
                 let discard_will = reason == ReasonCode::NotAuthorized;
                 self.detach(id, *link, None, (None, grace_ms), discard_will);
                 Some(client_id)
@@ -226,13 +228,13 @@ impl Gateway {
                 Some(attaching.connect.client_id)
             }
             ConnState::AwaitingConnect => None,
-            // The detach was proposed when DISCONNECT came.
+            // The detach was proposed when DISCONNECT was received.
             ConnState::Closing => return,
         };
         self.event(Event::Disconnected { conn: id, client_id, code: reason.code(), why: why.to_owned() });
     }
 
-    /// Proposes what a connection leaves behind: its progress, and the end of its attachment.
+    /// Proposes a closing connection's final delivery progress and its detach from the session.
     pub(super) fn detach(
         &mut self,
         id: ConnId,
@@ -248,7 +250,7 @@ impl Gateway {
         self.shared.intents.push_back(Intent::Detach { receipt, detach });
     }
 
-    /// The open connection of a client identifier.
+    /// Returns the open connection with this client identifier.
     pub(super) fn conn_of(&self, client_id: &str) -> Option<ConnId> {
         let has_it = |number| {
             let conn = self.conns.get(&ConnId(number));
@@ -257,7 +259,7 @@ impl Gateway {
         self.clients.find(client_id, has_it).map(ConnId)
     }
 
-    /// Notes which open connection has this client identifier now.
+    /// Indexes an open connection by its client identifier, replacing any earlier connection.
     pub(super) fn note_name(&mut self, id: ConnId, client_id: &str) {
         if let Some(earlier) = self.conn_of(client_id) {
             self.forget_name(earlier, client_id);
@@ -273,7 +275,7 @@ impl Gateway {
         }
     }
 
-    /// Removes a link from all indexes.
+    /// Removes a connection and its subscriptions from all indexes.
     pub(super) fn leave(&mut self, id: ConnId, link: &Link) {
         for filter in link.subscriptions.keys() {
             self.hub.unsubscribe(id, filter);
@@ -285,7 +287,7 @@ impl Gateway {
         self.successors.note_changed(id);
     }
 
-    /// The deadlines of all connections, and the one set by routing.
+    /// Returns the timers of all connections and of the routing layer.
     pub fn timers(&mut self) -> &mut Timers<TimerKind> {
         &mut self.shared.timers
     }
@@ -306,17 +308,18 @@ impl Gateway {
         self.shared.event(event, is_node);
     }
 
-    /// Records an event without counting it: another node, or an earlier process, has counted it.
+    /// Emits an event without counting it, because another node or an earlier process has counted
+    /// it.
     pub fn record(&mut self, event: Event) {
         self.shared.out.push(Output::Event(event));
     }
 
-    /// Asks the driver to do something.
+    /// Queues an output for the driver.
     pub fn output(&mut self, output: Output) {
         self.shared.out.push(output);
     }
 
-    /// How many connections are open.
+    /// Returns the number of open connections.
     pub fn len(&self) -> usize {
         self.conns.len()
     }
@@ -326,7 +329,8 @@ impl Gateway {
         self.conns.is_empty()
     }
 
-    /// Hands out the bytes gathered in this turn, as one run for each connection.
+    /// Flushes the bytes buffered for each connection in this event-loop turn, and moves all
+    /// outputs to `out`.
     pub fn drain(&mut self, out: &mut Vec<Output>) {
         let mut dirty = std::mem::take(&mut self.shared.dirty);
         for id in dirty.drain(..) {

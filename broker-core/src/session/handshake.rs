@@ -1,4 +1,4 @@
-//! Handles CONNECT up to the attach.
+//! Validates and authenticates CONNECT, and proposes the attach to the session.
 
 use super::conn::Named;
 use super::conn::{Attaching, ConnState};
@@ -33,7 +33,7 @@ const CLIENT_ID_CHARS_MAX_3_1: usize = 23;
 const MADE_UP_BYTES: usize = "q-0123456789abcdef".len();
 
 impl Gateway {
-    /// The first packet of a connection. \[MQTT-3.1.0-1\]
+    /// Handles the first packet of a connection, which must be CONNECT. \[MQTT-3.1.0-1\]
     pub(super) fn on_connect(&mut self, id: ConnId, frame: Frame) -> Result<(), ConnRefusal> {
         let connections = self.conns.len();
         let conn = self.conns.get_mut(&id).expect("its frame was just taken");
@@ -51,7 +51,7 @@ impl Gateway {
         if connections > self.limits.connections_max as usize {
             return Err(ConnRefusal::limit("connections_max", ReasonCode::QuotaExceeded));
         }
-        // A client that comes back takes what is kept for it. That makes room.
+        // Admit resuming clients even under memory pressure: draining their queues frees memory.
         if connect.clean_start {
             self.check_memory()?;
         }
@@ -62,7 +62,7 @@ impl Gateway {
         }
     }
 
-    /// Asks the driver whether the client may connect, and what it may do.
+    /// Asks the driver to authenticate the client and to look up its permissions.
     pub(super) fn ask_gatekeeper(&mut self, id: ConnId, connect: Box<Connect>) -> Result<(), ConnRefusal> {
         let client_id = match self.name_of(&connect)? {
             Name::Given(client_id) => client_id,
@@ -80,7 +80,7 @@ impl Gateway {
         Ok(())
     }
 
-    /// The driver has checked the client's password.
+    /// Handles the driver's authentication result.
     pub fn authenticated(&mut self, id: ConnId, decision: Decision) {
         let Some(decision) = self.wait_for_earlier(id, decision) else { return };
         let Some(conn) = self.conns.get_mut(&id) else { return };
@@ -169,8 +169,8 @@ impl Gateway {
         Ok(())
     }
 
-    /// The keep alive of a connection. A 3.1.1 client cannot be told another one than its own, so it
-    /// is refused if that is too long.
+    /// Returns the effective keep alive. MQTT 3.1.1 has no Server Keep Alive, so a 3.1.1 client
+    /// that exceeds the limit is refused.
     fn keep_alive_s(&self, connect: &Connect) -> Result<u16, ConnRefusal> {
         let (asked, max) = (connect.keep_alive_s, self.limits.keep_alive_max_s);
         if max == 0 || (1..=max).contains(&asked) || is_node(&connect.client_id) {
@@ -183,7 +183,7 @@ impl Gateway {
         Err(ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, why))
     }
 
-    /// The client identifier to use for a client.
+    /// Resolves the client identifier under the per-user policy, and checks its length.
     fn name_of(&self, connect: &Connect) -> Result<Name, ConnRefusal> {
         if is_node(&connect.client_id) {
             return Ok(Name::Given(connect.client_id.clone()));
@@ -193,7 +193,7 @@ impl Gateway {
         let bytes = match &name {
             Name::Given(client_id) => client_id.len(),
             Name::MadeUp(prefix) if prefix.is_empty() => 0,
-            // The client must be able to reconnect with it.
+            // The client must be able to reconnect with the assigned identifier.
             Name::MadeUp(prefix) => prefix.len() + MADE_UP_BYTES,
         };
         if bytes > usize::from(self.limits.client_id_bytes_max) {
@@ -236,7 +236,7 @@ impl Gateway {
     }
 }
 
-/// Checks a CONNECT against the norm and the limits, before its password is checked.
+/// Checks the client identifier against the rules of MQTT 3.1 and 3.1.1, before authentication.
 fn check_connect(connect: &Connect, dialect: Dialect) -> Result<(), ConnRefusal> {
     if dialect.level == MQTT_3_1
         && !(1..=CLIENT_ID_CHARS_MAX_3_1).contains(&connect.client_id.chars().count())
@@ -256,8 +256,8 @@ fn check_connect(connect: &Connect, dialect: Dialect) -> Result<(), ConnRefusal>
     Ok(())
 }
 
-/// How many seconds the session outlives its connection. In 3.1.1 a session that is not clean never
-/// ends.
+/// Returns the requested session expiry in seconds. In MQTT 3.1.1 a session without Clean Session
+/// never expires.
 fn session_expiry(connect: &Connect) -> u32 {
     match connect.version {
         Version::V5 => connect.properties.session_expiry_s.unwrap_or(0),

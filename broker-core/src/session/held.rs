@@ -1,4 +1,4 @@
-//! Packets of a connection that wait until earlier ones have taken effect.
+//! A connection's inbound packets that are held until earlier packets are applied.
 
 use super::intent::Intent;
 use crate::base::seldom::Nothing;
@@ -6,27 +6,27 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Disconnect;
 use std::collections::VecDeque;
 
-/// Packets of one connection that wait for earlier ones.
+/// A connection's inbound packets that are held until earlier packets are applied.
 #[derive(Debug, Default)]
 pub(super) struct HeldPackets {
     pub(super) waiting: VecDeque<Intent>,
-    /// Whether the last packet that was let through changes subscriptions, and may not have taken
-    /// effect yet.
+    /// Whether the last packet passed to routing is a SUBSCRIBE or UNSUBSCRIBE that may not be
+    /// applied yet.
     pub(super) is_changing: bool,
-    /// Set if the connection ends once all earlier packets were let through.
+    /// Set if the connection is to close once all earlier packets are applied.
     pub(super) end: Option<End>,
 }
 
 /// How a connection ends.
 #[derive(Debug)]
 pub(super) enum End {
-    /// By DISCONNECT.
+    /// The client sent DISCONNECT.
     Said(Box<Disconnect>),
-    /// It was lost.
+    /// The network connection was lost.
     Lost,
-    /// The client must reconnect, and resend its unanswered publishes in order.
+    /// The client must reconnect and resend its unacknowledged publishes in order.
     Resend,
-    /// A publish cannot be accepted, and the client cannot be told so in an answer.
+    /// A publish must be refused, and the refusal cannot be reported in an acknowledgement.
     Refuse(ReasonCode, &'static str),
 }
 
@@ -35,7 +35,7 @@ impl Nothing for HeldPackets {
 }
 
 impl HeldPackets {
-    /// Whether further packets are ignored.
+    /// Whether the connection is closing, so that further packets are ignored.
     pub(super) fn has_ended(&self) -> bool {
         self.end.is_some()
     }

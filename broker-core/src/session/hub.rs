@@ -1,4 +1,4 @@
-//! Finds the connected clean sessions that get a message.
+//! The hub: the gateway's subscription index, which matches messages to connected clean sessions.
 
 use crate::base::ids::{ConnId, ShardId};
 use crate::codec::packet::QoS;
@@ -28,34 +28,36 @@ pub struct Hub {
     routes: SubscriptionTrie<ConnId, Heard>,
 }
 
-/// How a message reaches the hub.
+/// The path by which a message reaches the gateway from its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// Through the hub's queue of the message's shard.
+    /// Through the shard's queue for this gateway.
     Queued,
-    /// Outside that queue, like QoS 0.
+    /// Directly, bypassing the queue, as QoS 0 messages do.
     Passing,
 }
 
-/// A subscription, and the shards whose messages count for it.
+/// A clean session's subscription, and the shards for which it is active.
 #[derive(Clone, Copy, Debug)]
 pub struct Heard {
-    /// What was asked for.
+    /// The subscription's options and identifier.
     pub subscription: Subscription,
-    /// Shards that have recorded the subscription: messages that come by [`Way::Passing`] count.
+    /// Shards that have recorded the subscription. It matches their messages that arrive by
+    /// [`Way::Passing`].
     pub passing: ShardSet,
-    /// Shards whose queue has reached the position at which the subscription begins: messages that
-    /// come by [`Way::Queued`] count.
+    /// Shards whose queue has been delivered up to the subscription's start position. It matches
+    /// their messages that arrive by [`Way::Queued`].
     pub queued: ShardSet,
 }
 
 impl Heard {
-    /// No message counts yet.
+    /// Creates a subscription that is not active for any shard yet.
     pub fn new(subscription: Subscription) -> Self {
         Heard { subscription, passing: ShardSet::default(), queued: ShardSet::default() }
     }
 
-    /// From now on messages of `shard` count that come by `way`. False if they already did.
+    /// Activates the subscription for messages from `shard` that arrive by `way`. Returns false if
+    /// it was already active.
     pub fn begin(&mut self, shard: ShardId, way: Way) -> bool {
         self.shards(way).insert(shard)
     }
@@ -76,7 +78,7 @@ impl Heard {
 }
 
 impl Hub {
-    /// A hub without subscriptions.
+    /// Creates an empty index.
     pub fn new() -> Self {
         Hub { routes: SubscriptionTrie::new() }
     }
@@ -91,8 +93,9 @@ impl Hub {
         self.routes.remove(filter, &conn);
     }
 
-    /// Fills `found` with a route for each connection that gets `message`, ordered by connection. A
-    /// No Local subscription does not get what its own client publishes. \[MQTT-3.8.3-3\]
+    /// Fills `found` with one route for each connection that receives `message`, ordered by
+    /// connection. A No Local subscription does not match its own client's publishes.
+    /// \[MQTT-3.8.3-3\]
     pub fn routes(
         &self,
         message: &Message,
@@ -105,7 +108,7 @@ impl Hub {
         self.routes_without(message, (shard, way), leaves_out, found);
     }
 
-    /// The same, without the subscriptions for which `leaves_out` is true.
+    /// Like `routes`, but skips the subscriptions for which `leaves_out` returns true.
     pub fn routes_without(
         &self,
         message: &Message,

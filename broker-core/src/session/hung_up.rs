@@ -1,8 +1,8 @@
-//! Clients that hang up, or say DISCONNECT, before everything that they sent has taken effect. It
-//! takes effect all the same.
+//! Handles clients that hang up or send DISCONNECT while earlier packets are pending. Those packets
+//! are still applied.
 //!
-//! The client may already be back. Its next connection waits until then. Otherwise it would count
-//! as a takeover, and the client's will would be sent.
+//! If the client has already reconnected, the new connection waits until they are. It would
+//! otherwise count as a takeover, and the client's will would be published.
 
 use super::conn::ConnState;
 use super::gateway::Gateway;
@@ -13,13 +13,13 @@ use crate::codec::ReasonCode;
 use crate::face::Output;
 
 impl Gateway {
-    /// The driver has lost the connection, or nothing more will come from it. It is closed when
-    /// everything that it sent has taken effect. So a client that has only closed its sending side
-    /// still gets its answers.
+    /// Handles the loss of a connection or the end of its input. The connection is closed once its
+    /// pending packets are applied, so a client that has only half-closed its socket still receives
+    /// the responses.
     pub fn lost(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         match &conn.state {
-            // It can no longer prove who it is.
+            // The client can no longer complete its enhanced authentication.
             _ if conn.is_to_prove() => self.forget_lost(id),
             ConnState::Authenticating(_) | ConnState::Attaching(_) if conn.framer.held_bytes() > 0 => {
                 conn.has_hung_up = true;
@@ -29,7 +29,7 @@ impl Gateway {
                 };
                 client_id.into_iter().for_each(|client_id| self.successors.note_hung_up(id, client_id));
             }
-            // What it had sent waits until it is back within its rates.
+            // The buffered packets are processed when the rate limit allows.
             ConnState::Open(_) if conn.is_ahead(self.shared.now) && conn.framer.held_bytes() > 0 => {
                 conn.has_hung_up = true;
             }
@@ -38,8 +38,8 @@ impl Gateway {
         }
     }
 
-    /// Whether a client has hung up before its CONNECT was answered, and has sent something that
-    /// counts.
+    /// Whether a client hung up before CONNACK and left buffered packets that must still be
+    /// processed.
     pub fn has_hung_up(&self, id: ConnId) -> bool {
         self.successors.has_hung_up(id)
     }
@@ -49,8 +49,8 @@ impl Gateway {
         self.shared.out.push(Output::CloseClient { conn: id });
     }
 
-    /// Makes a connection wait if its client has hung up on an earlier one that is not answered
-    /// yet. Returns the decision if there is no such connection.
+    /// Defers a new connection while an earlier connection of the same client has ended but still
+    /// has pending packets. Returns `decision` back if the connection need not wait.
     pub(super) fn wait_for_earlier(&mut self, id: ConnId, decision: Decision) -> Option<Decision> {
         let Some(ConnState::Authenticating(connect)) = self.conns.get(&id).map(|conn| &conn.state) else {
             return Some(decision);
@@ -63,7 +63,7 @@ impl Gateway {
             }
             _ => false,
         };
-        // Two connections must not wait for each other. So one waits for those that hung up before it.
+        // Wait only for connections that hung up earlier than this one, to avoid a deadlock.
         let left = self.successors.hung_up_of(&connect.client_id).take_while(|other| *other != id);
         let earlier = self.conn_of(&connect.client_id).into_iter().chain(left).filter(is_same).last();
         let Some(earlier) = earlier.filter(|_| !connect.client_id.is_empty()) else { return Some(decision) };
@@ -71,7 +71,8 @@ impl Gateway {
         None
     }
 
-    /// Continues a connection that has waited. False if there is none.
+    /// Resumes one deferred connection whose predecessor has finished. Returns false if there is
+    /// none.
     pub(super) fn let_successor_go(&mut self) -> bool {
         let is_done = |id: ConnId| match self.conns.get(&id).map(|conn| &conn.state) {
             Some(ConnState::Authenticating(_) | ConnState::Attaching(_)) => false,

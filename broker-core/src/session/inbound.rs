@@ -1,5 +1,5 @@
-//! Turns packets of a connected client into intents. PUBLISH has a [file of its
-//! own](super::publishing).
+//! Turns the packets of a connected client into intents for the routing layer. PUBLISH is handled
+//! in [its own module](super::publishing).
 
 use super::client::Client;
 use super::conn::ConnState;
@@ -22,18 +22,18 @@ use crate::view::Direction;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-/// How many bytes a driver may still hand in that it had read before it was asked to stop.
+/// The number of already read bytes that the driver may still pass in after reading was paused.
 const EARLY_SLACK_BYTES: usize = 256 * 1024;
 
-/// Where handling a run of packets stopped.
+/// Why the processing of a batch of packets stopped.
 enum Taken {
-    /// At the end of the bytes, or where the connection's state does not allow more.
+    /// No complete packet is left, or the connection's state allows no more.
     All,
-    /// At its first packet, which must be CONNECT.
+    /// At the connection's first packet, which must be CONNECT.
     First(Frame),
-    /// At a packet of a client that is proving who it is.
+    /// At a packet received during enhanced authentication, before CONNACK.
     Proof(Frame),
-    /// At DISCONNECT. Nothing behind it counts.
+    /// At DISCONNECT. Later packets are ignored.
     Disconnect(Disconnect),
 }
 
@@ -104,7 +104,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Refuses an acknowledgement that does not fit the QoS of its message. \[MQTT-4.3\]
+    /// Rejects an acknowledgement whose type does not match the QoS of its message. \[MQTT-4.3\]
     fn check_answer(&mut self, id: PacketId, answered: QoS) -> Result<(), ConnRefusal> {
         let parts = self.shared.parts;
         let link = self.link();
@@ -143,16 +143,16 @@ impl Client<'_> {
                 PubRec::Unknown => {}
             }
         }
-        // It answers a message of an earlier connection. PUBREL is sent again when the shard's
-        // leader has said where the queue stands.
+        // This PUBREC acknowledges a message from an earlier connection. The exchange resumes once
+        // the shard leader has reported the queue's position.
         if link.feeds.awaits_id(parts, ack.id) {
             return Ok(());
         }
         let local = link.local(parts);
         match local.on_pubrec(ack.id) {
             PubRec::Received(position) => {
-                // The window of a clean session ends with the connection, so nothing needs to be
-                // written.
+                // A clean session's in-flight state ends with the connection, so nothing needs to
+                // be persisted.
                 local.on_received_committed(position);
                 self.send(Packet::PubRel(Ack::new(ack.id, ReasonCode::Success)))
             }
@@ -224,13 +224,14 @@ impl Client<'_> {
     }
 
     fn judge_filter(&mut self, filter: &TopicFilter, text: &ByteString) -> Result<TopicFilter, ReasonCode> {
-        // The share name counts too: it is stored as well.
+        // The limits include the share name, because it is stored too.
         if !self.limits.allow_topic(text) {
             self.limit_reached(TOPIC_LIMITS);
             return Err(ReasonCode::TopicFilterInvalid);
         }
-        // What a client may not read is left out at delivery. A shared subscription must not be
-        // wide: below level 3 that would take messages from the other members.
+        // Unauthorized messages are filtered out at delivery. A shared subscription must stay
+        // within the client's read permissions: below feature level 3, the filtered messages would
+        // be lost to the group's other members.
         let may_be_wide = self.shared.wide_subscriptions && filter.share().is_none();
         if !may_be_wide && !self.link().permissions.allows_filter(filter) {
             self.tell_denied(&format!("it may not subscribe to {:?}", &**text));
@@ -266,8 +267,8 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Handles an acknowledgement that may complete a message. If it completes one of a shard's
-    /// queue, that is noted, and proposed soon.
+    /// Handles an acknowledgement that may complete a delivery. For a message from a shard's queue,
+    /// the progress is recorded and proposed in a batch.
     fn complete(&mut self, packet: PacketId, mut acknowledge: impl FnMut(&mut Window) -> Option<Position>) {
         let parts = self.shared.parts;
         let link = self.link();
@@ -293,7 +294,7 @@ impl Client<'_> {
 }
 
 impl Gateway {
-    /// Bytes arrived.
+    /// Handles bytes received from a client.
     pub fn bytes(&mut self, id: ConnId, bytes: Bytes) {
         let early_bytes_max = self.limits.packet_bytes_max as usize + EARLY_SLACK_BYTES;
         let Some(conn) = self.conns.get_mut(&id) else { return };
@@ -305,7 +306,7 @@ impl Gateway {
                 self.refuse(id, ConnRefusal::limit("packet_bytes_max", ReasonCode::QuotaExceeded));
                 return;
             }
-            // What a client sends before CONNACK waits here.
+            // Bytes received before CONNACK are buffered in the framer.
             ConnState::Authenticating(_)
             | ConnState::Attaching(_)
             | ConnState::AwaitingConnect
@@ -332,7 +333,7 @@ impl Gateway {
         let Some(mut client) = self.client(id) else { return };
         let result = match client.take_packets() {
             Ok(Taken::All) => Ok(()),
-            // Packets after CONNECT wait until that is answered.
+            // Packets after CONNECT stay buffered until CONNACK is sent.
             Ok(Taken::First(frame)) => self.on_connect(id, frame),
             Ok(Taken::Proof(frame)) => self.on_early_auth(id, frame),
             Ok(Taken::Disconnect(disconnect)) => {
@@ -356,7 +357,7 @@ impl Gateway {
             code: disconnect.reason.code(),
             why: "the client said DISCONNECT".to_owned(),
         });
-        // [MQTT-3.14.4-3]: only a normal end deletes the will.
+        // [MQTT-3.14.4-3]: only a normal disconnection discards the will.
         let discard_will = disconnect.reason == ReasonCode::NORMAL_DISCONNECTION;
         let asked = disconnect.properties.session_expiry_s;
         let expiry_s = asked.map(|seconds| seconds.min(self.limits.session_expiry_max_s));
@@ -366,8 +367,8 @@ impl Gateway {
 
 /// Parses a topic filter. An invalid one ends the connection. \[MQTT-4.7.1, 4.8.2\]
 ///
-/// `$queue/FILTER` is a shared subscription of everybody who asks for it, as brokers had it before
-/// MQTT 5.0.
+/// `$queue/FILTER` is the convention for shared subscriptions from before MQTT 5.0: all its
+/// subscribers form one group.
 fn parse_filter(text: &ByteString) -> Result<TopicFilter, ConnRefusal> {
     let shared =
         text.strip_prefix("$queue/").map(|filter| ByteString::from(format!("$share/$queue/{filter}")));

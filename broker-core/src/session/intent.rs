@@ -1,4 +1,4 @@
-//! What a client asks for. Routing decides about it.
+//! Intents: validated client requests that the gateway passes to the routing layer.
 
 use crate::auth::Permissions;
 use crate::base::ids::{ConnId, Incarnation, PacketId, Position, ShardId};
@@ -11,16 +11,16 @@ use crate::topic::TopicFilter;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A request of a client. Intents of a connection have the order of its packets.
+/// A client request for the routing layer. A connection's intents are in the order of its packets.
 #[derive(Debug)]
 pub enum Intent {
-    /// CONNECT, if it is valid.
+    /// A valid CONNECT: attach the connection to its session.
     Attach {
-        /// Owed: CONNACK.
+        /// The pending CONNACK.
         receipt: Receipt,
-        /// The user who asks.
+        /// The user who claims the session.
         claim: Claim,
-        /// What to attach.
+        /// The parameters of the attach.
         attach: Box<Attach>,
     },
     /// PUBLISH.
@@ -31,30 +31,31 @@ pub enum Intent {
         session: Attachment,
         /// Whether that session outlives its connection.
         durable: bool,
-        /// Owed: PUBACK or PUBREC; nothing for QoS 0.
+        /// The pending PUBACK or PUBREC; `None` for QoS 0.
         receipt: Option<Receipt>,
         /// The packet identifier of a QoS 2 publish.
         inbound: Option<PacketId>,
         /// The message.
         message: Rc<Message>,
     },
-    /// An answer without effect, in order with the other answers of the connection: a refusal, or
-    /// the answer to a duplicate.
+    /// A response that changes no state but must stay in order with the connection's other
+    /// responses: a refusal, or the acknowledgement of a duplicate.
     Answer {
-        /// Owed.
+        /// The pending response.
         receipt: Receipt,
-        /// What to answer.
+        /// The reason code to send.
         reason: ReasonCode,
-        /// A refused QoS 2 publish may be the resend of one that was accepted before its client
-        /// lost a right. Then it is answered as a duplicate. Otherwise the client would use the
-        /// identifier again while it is still remembered.
+        /// A refused QoS 2 publish may be a retransmission of one that was accepted before the
+        /// client lost a permission. If the session still holds this packet identifier, the publish
+        /// is acknowledged as a duplicate. Otherwise the client would reuse the identifier while it
+        /// is still held.
         unless_taken: Option<(Incarnation, PacketId)>,
     },
     /// PUBREL of a durable session.
     Release {
         /// The session.
         session: Attachment,
-        /// Owed: PUBCOMP.
+        /// The pending PUBCOMP.
         receipt: Receipt,
         /// The packet identifier.
         id: PacketId,
@@ -63,24 +64,24 @@ pub enum Intent {
     Subscribe {
         /// The session.
         session: Attachment,
-        /// Whether it outlives its connection.
+        /// Whether the session outlives its connection.
         durable: bool,
-        /// Owed: SUBACK.
+        /// The pending SUBACK.
         receipt: Receipt,
         /// The subscription identifier.
         subscription_id: Option<u32>,
-        /// The filters, or why each is refused.
+        /// For each filter, the subscription or the reason for refusing it.
         filters: Vec<Result<(TopicFilter, SubscriptionOptions), ReasonCode>>,
     },
     /// UNSUBSCRIBE.
     Unsubscribe {
         /// The session.
         session: Attachment,
-        /// Whether it outlives its connection.
+        /// Whether the session outlives its connection.
         durable: bool,
-        /// Owed: UNSUBACK.
+        /// The pending UNSUBACK.
         receipt: Receipt,
-        /// The filters, or why each is refused.
+        /// Each filter, or the reason for refusing it.
         filters: Vec<Result<TopicFilter, ReasonCode>>,
     },
     /// Progress of delivery from a shard's queue.
@@ -89,26 +90,27 @@ pub enum Intent {
         session: Attachment,
         /// The shard.
         shard: ShardId,
-        /// Owed: PUBREL, or more of the queue, if that waits for this entry.
+        /// The action that waits for this entry to commit, if any: sending PUBREL, or resuming
+        /// delivery.
         receipt: Option<Receipt>,
-        /// The steps.
+        /// The delivery step that each queue position has reached.
         steps: Vec<(Position, Step)>,
     },
     /// The end of a connection.
     Detach {
-        /// Owed: closing the socket, if the client has said DISCONNECT.
+        /// The pending close of the socket, if the client sent DISCONNECT.
         receipt: Option<Receipt>,
-        /// What becomes of the session.
+        /// The parameters of the detach.
         detach: Detach,
     },
-    /// The rights of a session that may be a member of shared subscriptions.
+    /// Reports the read permissions of a session that may belong to shared subscriptions.
     #[non_exhaustive]
     ReadRules {
         /// The connection.
         conn: ConnId,
         /// The session.
         session: Attachment,
-        /// Its rights.
+        /// The client's permissions.
         permissions: Arc<Permissions>,
         /// Whether this connection has asked for a shared subscription.
         is_joining: bool,

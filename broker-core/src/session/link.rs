@@ -19,19 +19,19 @@ use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How many QoS 2 messages are open at once towards a client of MQTT 3.1 or 3.1.1, which cannot
-/// state a maximum. A bridge of mosquitto takes 20 (`max_inflight_messages`); it acknowledges
-/// further ones and drops them.
+/// The maximum number of in-flight QoS 2 messages to an MQTT 3.1 or 3.1.1 client, which cannot
+/// announce a Receive Maximum. A mosquitto bridge accepts 20 (`max_inflight_messages`); it
+/// acknowledges further messages but drops them.
 const OPEN_EXACTLY_MAX_V3: u16 = 20;
 
-/// What the client can take.
+/// The limits negotiated with a client for outgoing traffic.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientLimits {
-    /// Unacknowledged QoS 1 and 2 messages towards it. \[MQTT-3.3.4-9\]
+    /// The maximum number of unacknowledged QoS 1 and 2 messages to the client. \[MQTT-3.3.4-9\]
     pub receive_max: u16,
-    /// Topic aliases.
+    /// The maximum number of outgoing topic aliases.
     pub topic_alias_max: u16,
-    /// Whether it wants reason strings with packets other than CONNACK and DISCONNECT.
+    /// Whether the client accepts reason strings in packets other than CONNACK and DISCONNECT.
     /// \[MQTT-3.1.2-29\]
     pub problem_information: bool,
 }
@@ -47,12 +47,12 @@ pub struct Link {
     pub session: Attachment,
     /// Whether its session outlives the connection.
     pub durable: bool,
-    /// Whether the session was there before.
+    /// Whether the session existed before this connection.
     pub(super) is_resumed: bool,
-    /// The session expiry in force, seconds.
+    /// The effective session expiry interval in seconds.
     pub expiry_s: u32,
-    /// Whether CONNECT asked for an expiry, granted or not. Only then may DISCONNECT change it.
-    /// \[MQTT-3.14.2-2\]
+    /// Whether CONNECT requested a non-zero session expiry, granted or not. Only then may
+    /// DISCONNECT set a non-zero one. \[MQTT-3.14.2-2\]
     pub(super) asked_for_expiry: bool,
     pub(super) version: Version,
     pub(super) permissions: Arc<Permissions>,
@@ -61,43 +61,45 @@ pub struct Link {
     pub(super) keep_alive_s: u16,
     pub(super) last_heard: Instant,
     pub(super) limits: ClientLimits,
-    /// QoS 2 publishes of a clean session that are received and not released.
+    /// The packet identifiers of a clean session's inbound QoS 2 publishes that await PUBREL.
     pub(super) inbound: Seldom<BTreeSet<PacketId>>,
-    /// QoS 1 and 2 publishes that are received and not fully answered. \[MQTT-4.9.0-2\]
+    /// The number of inbound QoS 1 and 2 publishes that are not fully acknowledged.
+    /// \[MQTT-4.9.0-2\]
     pub(super) unanswered: u32,
-    /// Publishes, and packets behind them, that wait for the log.
+    /// The number of this connection's packets that are waiting for a log entry to commit.
     pub(super) uncommitted: u32,
     pub(super) order: Seldom<HeldPackets>,
     /// Subscriptions of a clean session, except shared ones.
     pub(super) subscriptions: Seldom<BTreeMap<TopicFilter, Heard>>,
-    /// The window of a clean session, from its first message on.
+    /// The in-flight window of a clean session's local queue, allocated on first use.
     pub(super) local: Option<Box<Window>>,
     pub(super) local_queue: Seldom<LocalQueue>,
-    /// Bytes of all messages that wait here.
+    /// The total size of the messages queued at this connection, including buffered QoS 0 messages.
     pub(super) local_queue_bytes: u64,
     pub(super) rare: Seldom<Rare>,
-    /// Queues of shards: of every durable session, and of a clean one with a shared subscription.
+    /// Delivery cursors into shard queues. A clean session has them only for shared subscriptions.
     pub(super) feeds: Feeds,
 }
 
 impl Link {
-    /// The longest silence allowed: one and a half times its keep alive.
+    /// Returns the keep-alive timeout, 1.5 times the keep alive, or `None` if keep alive is
+    /// disabled.
     pub(super) fn silence_max(&self) -> Option<Duration> {
         let keep_alive = Duration::from_secs(u64::from(self.keep_alive_s));
         (self.keep_alive_s > 0).then(|| keep_alive * 3 / 2)
     }
 
-    /// The window of a clean session's own queue.
+    /// Returns the in-flight window of a clean session's local queue.
     pub(super) fn local(&mut self, parts: Parts) -> &mut Window {
         self.local.get_or_insert_with(|| Box::new(Window::new(parts.local(), Position(0), Position(0))))
     }
 
-    /// Whether it has a will that it may not publish any more.
+    /// Whether the client has a will that it is no longer authorized to publish.
     pub(super) fn has_lost_its_will(&self) -> bool {
         self.will.as_ref().is_some_and(|topic| !self.permissions.allows(Action::Publish, topic))
     }
 
-    /// Whether room in the socket could let something be sent.
+    /// Whether the connection may have queued messages to send once its send buffer drains.
     pub(super) fn has_queue(&mut self) -> bool {
         !self.feeds.is_empty() || !self.local_queue.0.is_empty() || !self.rare.paced.is_empty()
     }
@@ -112,12 +114,12 @@ impl Link {
         self.limits.receive_max.saturating_sub(local.map_or(0, Window::open) + self.feeds.open())
     }
 
-    /// Whether the client can take the next message of a clean session's own queue.
+    /// Whether flow control allows sending the next message of a clean session's local queue.
     pub(super) fn local_may_go(&self) -> bool {
         self.quota() > 0 && self.local.as_deref().is_none_or(Window::has_room)
     }
 
-    /// The progress that the feeds have gathered, as intents.
+    /// Takes the accumulated delivery progress, as one intent for each shard.
     pub(super) fn take_progress(&mut self) -> impl Iterator<Item = Intent> {
         let session = self.session;
         let feeds = self.feeds.iter_mut().filter(|feed| !feed.progress.is_empty());
@@ -132,7 +134,7 @@ impl Link {
         self.feeds.iter().map(|feed| (feed.shard, feed.window.next())).collect()
     }
 
-    /// How much progress may gather before it is written.
+    /// Returns the number of delivery steps that may accumulate before they are proposed.
     pub(super) fn progress_max(&self) -> usize {
         usize::from(self.limits.receive_max / 2) + 8
     }

@@ -1,9 +1,9 @@
-//! What the broker gives up when memory runs short, so that it goes on serving. In this order:
+//! Load shedding under memory pressure. The broker sheds, in this order:
 //!
-//! 1. Clients that ask for a new session (Clean Start), and new subscriptions. Clients that come back take what is
-//!    kept for them, and so make room.
-//! 2. Messages that it would have to keep: QoS 1 and 2, and retained ones.
-//! 3. The clients for which most bytes wait.
+//! 1. New sessions (Clean Start) and new subscriptions. Resuming clients are admitted, because
+//!    draining their queues frees memory.
+//! 2. Messages that it would have to store: QoS 1, QoS 2 and retained messages.
+//! 3. The clients with the largest backlogs.
 
 use super::client::Client;
 use super::conn::{Conn, ConnState};
@@ -19,14 +19,16 @@ use crate::topic::TopicName;
 /// The name of the limit, for the log.
 const LIMIT: &str = "memory_max_mib";
 
-/// A client for which fewer bytes wait is not closed: that would bring nothing.
+/// Clients with a smaller backlog in bytes are not disconnected, because that would free too
+/// little.
 const WORTH_CLOSING: u64 = 64 << 10;
 
-/// How many clients are closed each time that memory is found to be full.
+/// The maximum number of clients disconnected for each report that memory is exhausted.
 const CLOSED_AT_ONCE: usize = 16;
 
 impl Gateway {
-    /// The driver has looked how much memory is left.
+    /// Updates the memory pressure. If memory is exhausted, disconnects the clients with the
+    /// largest backlogs.
     pub fn set_memory(&mut self, memory: Memory) {
         self.shared.memory = memory;
         if memory < Memory::Full {
@@ -44,7 +46,7 @@ impl Gateway {
         }
     }
 
-    /// Refuses a new client while memory is short.
+    /// Refuses a new client under memory pressure.
     pub(super) fn check_memory(&self) -> Result<(), ConnRefusal> {
         match self.shared.memory {
             Memory::Ample => Ok(()),
@@ -54,8 +56,8 @@ impl Gateway {
 }
 
 impl Client<'_> {
-    /// Refuses a new subscription while memory is short. Clients that resume a session often
-    /// subscribe again to what they have, so they may.
+    /// Refuses a subscription under memory pressure. Resumed sessions are exempt, because their
+    /// clients often repeat existing subscriptions.
     pub(super) fn check_memory(&mut self) -> Result<(), ReasonCode> {
         if self.shared.memory == Memory::Ample || self.link().is_resumed {
             return Ok(());
@@ -64,15 +66,15 @@ impl Client<'_> {
         Err(ReasonCode::QuotaExceeded)
     }
 
-    /// Whether a message is refused, because memory is full and the broker would have to keep it.
+    /// Whether a publish must be refused because it would be stored and memory is exhausted.
     pub(super) fn has_no_memory_for(&self, publish: &Publish) -> bool {
-        // One that was sent before may be here already.
+        // A retransmission may have been accepted already.
         let is_kept = (publish.id.is_some() && !publish.dup) || publish.retain;
         self.shared.memory == Memory::Full && !self.conn.is_node && is_kept
     }
 
-    /// Refuses a message for which there is no memory. A client that cannot be told loses its
-    /// connection. Otherwise it would take the message for acknowledged.
+    /// Refuses a publish because memory is exhausted. An MQTT 3.1.1 publisher of QoS 1 or 2 is
+    /// disconnected instead, because its acknowledgements cannot carry an error.
     pub(super) fn refuse_for_memory(
         &mut self,
         publish: &Publish,
@@ -93,7 +95,7 @@ impl Client<'_> {
     }
 }
 
-/// What waits in memory for one client.
+/// Returns the number of bytes buffered for one connection, inbound and outbound.
 fn waiting_bytes(conn: &Conn) -> u64 {
     let queued = match &conn.state {
         ConnState::Open(link) | ConnState::Frozen(link) => link.local_queue_bytes,

@@ -1,4 +1,4 @@
-//! Queues that the leaders of shards push to this gateway.
+//! Delivery from session queues that shard leaders push to this gateway.
 
 use super::conn::Conn;
 use super::feed::Feed;
@@ -7,24 +7,24 @@ pub use super::stretch::Pushed;
 use crate::base::ids::{ConnId, Position, ShardId};
 use crate::shard::{Attachment, ShardSet};
 
-/// A request for the queue of a session.
+/// A request to a shard leader to push a session's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted {
     /// The session.
     pub session: Attachment,
-    /// The position to begin with; `None` if nothing has come yet.
+    /// The next position needed, or `None` if the queue's start position is not known yet.
     pub next: Option<Position>,
 }
 
 impl Gateway {
-    /// Notes that a shard has, or will have, a queue for this session. False if that is known, or
-    /// the session is not connected here.
+    /// Records that a shard has, or will have, a queue for this session. Returns false if that was
+    /// already known or the session is not connected to this node.
     pub fn await_feed(&mut self, session: Attachment, shard: ShardId) -> bool {
         let Some(link) = self.link_of_session(session) else { return false };
         link.feeds.get_mut(shard).is_none() && link.feeds.await_one(shard)
     }
 
-    /// The leader of a shard has said where the queue of a session begins.
+    /// Starts delivery from a session's queue at the position that the shard leader has reported.
     pub fn open_feed(&mut self, session: Attachment, shard: ShardId, base: Position, sent: Position) {
         let parts = self.shared.parts;
         let Some(link) = self.link_of_session(session) else { return };
@@ -33,8 +33,8 @@ impl Gateway {
         }
     }
 
-    /// The leader of a shard has pushed the queue from `first` on. Nothing from `end` on is sent
-    /// before more progress is on disk.
+    /// Caches queue items that a shard leader has pushed, starting at position `first`. Positions
+    /// from `end` on may be sent only after more delivery progress is durable.
     pub fn push_feed(
         &mut self,
         session: Attachment,
@@ -53,7 +53,8 @@ impl Gateway {
         }
     }
 
-    /// The feeds that sessions here have from a shard, or wait for, to ask its new leader for them.
+    /// Lists the open and expected feeds from `shard`, so that they can be requested from its new
+    /// leader.
     pub fn feeds_from(&self, shard: ShardId) -> Vec<Wanted> {
         let links = self.attached.values().filter_map(|id| self.conns.get(id)).filter_map(Conn::link);
         let wanted = links.filter_map(|link| {
@@ -69,7 +70,7 @@ impl Gateway {
         wanted.collect()
     }
 
-    /// Whether a connection has or waits for a queue of this shard.
+    /// Whether a connection has or expects a feed from this shard.
     pub fn is_fed(&self, id: ConnId, shard: ShardId) -> bool {
         let link = self.conns.get(&id).and_then(Conn::link);
         link.is_some_and(|link| link.feeds.awaits(shard) || link.feeds.iter().any(|feed| feed.shard == shard))
@@ -80,7 +81,7 @@ impl Gateway {
         self.conns.get_mut(id)?.link_mut().filter(|link| link.session == session)
     }
 
-    /// Sends as much of the pushed queues as the windows allow.
+    /// Delivers queued messages to all ready connections, as far as flow control allows.
     pub fn pump_mirrors(&mut self) {
         while let Some(id) = self.shared.ready.pop() {
             let Some(mut client) = self.client(id) else { continue };

@@ -1,8 +1,8 @@
-//! What lives and dies with a connection: the handshake, quotas, topic aliases, keep alive, the
-//! windows of outgoing messages, and all of a clean session.
+//! The client-facing gateway. It holds all state that ends with a connection: the handshake,
+//! quotas, topic aliases, keep alive, outgoing in-flight windows, and clean sessions.
 //!
-//! Session code makes no durable decision, and acknowledges nothing by itself. It turns packets
-//! into [`Intent`]s, and does what routing answers.
+//! The gateway makes no durable decisions and acknowledges nothing on its own. It turns packets
+//! into [`Intent`]s and sends the responses that the routing layer confirms.
 
 pub mod alias;
 pub mod attach;

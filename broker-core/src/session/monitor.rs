@@ -1,5 +1,5 @@
-//! Counters for monitors made for mosquitto, under `$SYS/broker/...`. In a cluster each node
-//! publishes its own values to the clients that are connected to it. Nothing is stored.
+//! Mosquitto-compatible statistics under `$SYS/broker/...`. In a cluster, each node publishes its
+//! own values to its local clients only. These messages are not persisted.
 
 use super::conn::Conn;
 use super::counters::Led;
@@ -12,10 +12,10 @@ use crate::message::Message;
 use crate::topic::TopicFilter;
 use std::rc::Rc;
 
-/// What all these topics begin with.
+/// The common prefix of the statistics topics.
 const BROKER: &str = "$SYS/broker";
 
-/// Whether `filter` can match one of these topics.
+/// Whether `filter` is a non-shared filter that can match topics under `$SYS/broker`.
 pub(super) fn is_monitor(filter: &TopicFilter) -> bool {
     let mut levels = filter.levels();
     let begins = levels.next() == Some("$SYS") && matches!(levels.next(), Some("broker" | "+" | "#"));
@@ -23,7 +23,7 @@ pub(super) fn is_monitor(filter: &TopicFilter) -> bool {
 }
 
 impl Gateway {
-    /// Publishes the values of this node to the clients that watch them.
+    /// Publishes this node's statistics to the local clients that subscribe to them.
     pub fn tell_monitors(&mut self, led: Led) {
         self.told = self.values(led).into_iter().map(Rc::new).collect();
         let monitors = self
@@ -36,8 +36,8 @@ impl Gateway {
         }
     }
 
-    /// Sends a client the latest values that match `filter`, or everything that it watches if there
-    /// is no filter.
+    /// Sends a client the latest statistics that match `filter`, or that match any of its
+    /// subscriptions if `filter` is `None`.
     pub(super) fn tell(&mut self, id: ConnId, filter: Option<&TopicFilter>) {
         let told = std::mem::take(&mut self.told);
         let watched = self

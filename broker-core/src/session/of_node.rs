@@ -1,6 +1,6 @@
-//! Connections of other nodes, in architectures that forward messages. They are treated like those
-//! of clients, with two differences: both sides know each other already, so nothing is checked; and
-//! only packets that carry messages are sent.
+//! Connections of peer nodes in the federated architectures. They are handled like client
+//! connections, except that the peer is already authenticated, and only PUBLISH and its
+//! acknowledgements are sent.
 
 use super::conn::{Conn, ConnState};
 use super::gateway::Gateway;
@@ -12,8 +12,8 @@ use bytestring::ByteString;
 use std::sync::Arc;
 
 impl Gateway {
-    /// Opens a connection for another node, as if it had sent `connect`. False if this node is
-    /// stopping.
+    /// Opens a connection for a peer node as if it had sent `connect`. Returns false if this node
+    /// is shutting down.
     pub fn open_for_node(&mut self, id: ConnId, connect: Connect) -> bool {
         if self.stopping {
             return false;
@@ -27,8 +27,8 @@ impl Gateway {
         true
     }
 
-    /// Whether a connection has sent the queue of its session up to a position. True if there is no
-    /// such connection.
+    /// Whether a connection has sent all queued messages below `upto`. True if there is no such
+    /// open connection.
     pub fn has_sent(&self, id: ConnId, upto: Position) -> bool {
         let link = self.conns.get(&id).and_then(Conn::link);
         link.is_none_or(|link| link.feeds.iter().all(|feed| feed.window.next() >= upto))
@@ -39,28 +39,28 @@ impl Gateway {
         self.conns.contains_key(&id)
     }
 
-    /// Whether a client is about to be attached.
+    /// Whether a connection with this client identifier is attaching.
     pub fn attaches(&self, client_id: &ByteString) -> bool {
         self.attaching_of(client_id).next().is_some()
     }
 
-    /// Whether a connection belongs to another node and has the session of a client. Nothing is
-    /// sent over it.
+    /// Whether a connection is a peer node's placeholder for a real client's session. No messages
+    /// are delivered over such a connection.
     pub(super) fn is_stand_in(&self, id: ConnId, client_id: &str) -> bool {
         !is_node(client_id) && self.conns.get(&id).is_some_and(|conn| conn.is_node)
     }
 
-    /// Whether a connection exists and its CONNECT was answered.
+    /// Whether a connection exists and has completed its handshake.
     pub fn is_open(&self, id: ConnId) -> bool {
         self.conns.get(&id).is_some_and(|conn| matches!(conn.state, ConnState::Open(_)))
     }
 
-    /// How many clients are connected, without other nodes.
+    /// Returns the number of connected clients, excluding peer nodes.
     pub(super) fn clients_connected(&self) -> usize {
         self.clients.len() - self.nodes
     }
 
-    /// How many messages were not delivered to somebody.
+    /// Returns the number of dropped messages, for clients and peer nodes together.
     pub(super) fn publishes_dropped(&self) -> u64 {
         self.shared.counts.publishes_dropped + self.shared.node_counts.publishes_dropped
     }

@@ -1,8 +1,8 @@
-//! Lets packets of one connection take effect in their order, whichever shards they concern.
+//! Applies the packets of one connection in order, even if they go to different shards.
 //!
-//! Publishes do not wait for each other. A SUBSCRIBE or UNSUBSCRIBE waits until all earlier
-//! publishes have taken effect, and later packets wait for its answer. A client that waits for
-//! SUBACK notices nothing.
+//! Publishes are pipelined. A SUBSCRIBE or UNSUBSCRIBE is a barrier: it waits until all earlier
+//! publishes are applied, and later packets wait for its response. This does not affect a client
+//! that waits for SUBACK anyway.
 
 use super::conn::{Conn, ConnState};
 use super::gateway::Gateway;
@@ -13,11 +13,12 @@ use super::pauses::Pause;
 use crate::base::ids::ConnId;
 use std::collections::VecDeque;
 
-/// A client with so many waiting packets is not read until they have taken effect.
+/// Reading from a client is paused once this many of its packets are held.
 const HELD_MAX: usize = 1_024;
 
 impl Link {
-    /// Lets an intent through, or keeps it until earlier ones have taken effect.
+    /// Returns the intent if it may be routed now; otherwise holds it until earlier intents are
+    /// applied.
     fn admit_in_turn(&mut self, intent: Intent) -> Option<Intent> {
         let changes = matches!(intent, Intent::Subscribe { .. } | Intent::Unsubscribe { .. });
         let is_settled = self.uncommitted == 0;
@@ -32,7 +33,7 @@ impl Link {
         Some(intent)
     }
 
-    /// Everything that was let through has taken effect: takes the packets that waited for that.
+    /// Takes the held intents. Called once all of the connection's routed intents are applied.
     fn take_held(&mut self) -> VecDeque<Intent> {
         if self.order.has_ended() {
             self.order.is_changing = false;
@@ -41,14 +42,15 @@ impl Link {
         self.order.take().waiting
     }
 
-    /// Whether everything that the client has sent has taken effect.
+    /// Whether all packets received from the client are applied.
     fn may_end(&self) -> bool {
         self.order.waiting.is_empty() && self.uncommitted == 0
     }
 }
 
 impl Gateway {
-    /// The next intent for routing.
+    /// Returns the next intent that may be routed, and completes deferred closes and connects on
+    /// the way.
     pub fn next_intent(&mut self) -> Option<Intent> {
         loop {
             while let Some(intent) = self.shared.intents.pop_front() {
@@ -82,7 +84,7 @@ impl Gateway {
         !self.shared.intents.is_empty() || !self.ending.is_empty() || self.successors.has_changed()
     }
 
-    /// Ends a connection after everything that it has sent was let through.
+    /// Schedules a connection to close once all packets received from it are applied.
     pub(super) fn end_in_turn(&mut self, id: ConnId, end: End) {
         let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else { return };
         if link.order.end.is_none() {
@@ -91,7 +93,7 @@ impl Gateway {
         }
     }
 
-    /// Whether a connection ends when everything that it has sent has taken effect.
+    /// Whether a connection is scheduled to close once its pending packets are applied.
     pub(super) fn is_ending(&self, id: ConnId) -> bool {
         let state = self.conns.get(&id).map(|conn| &conn.state);
         matches!(state, Some(ConnState::Open(link) | ConnState::Frozen(link)) if link.order.has_ended())
@@ -107,7 +109,7 @@ impl Gateway {
         }
     }
 
-    /// Everything that a connection had let through has taken effect. The next packets follow.
+    /// Requeues a connection's held intents, now that all its routed intents are applied.
     pub(super) fn let_held_go(&mut self, id: ConnId) {
         let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else { return };
         if link.order.has_ended() {
@@ -117,12 +119,13 @@ impl Gateway {
         if held.len() >= HELD_MAX {
             self.pause(id, Pause::Order, false);
         }
-        // They are older than all other waiting intents of their connection.
+        // Held intents are older than the connection's other queued intents, so they go to the
+        // front.
         held.into_iter().rev().for_each(|intent| self.shared.intents.push_front(intent));
     }
 
-    /// Takes the next connection that may end now. A frozen connection is ended by the connection
-    /// that takes its session over.
+    /// Returns the next connection whose deferred close can complete. A frozen connection is
+    /// skipped, because the takeover closes it.
     fn next_to_end(&mut self) -> Option<ConnId> {
         let may_end = |id: &ConnId| {
             let link = self.conns.get(id).and_then(Conn::link);
@@ -132,7 +135,7 @@ impl Gateway {
     }
 }
 
-/// The connection of an intent that has to keep its order.
+/// Returns the connection of an intent that is subject to per-connection ordering.
 fn in_turn(intent: &Intent) -> Option<ConnId> {
     match intent {
         Intent::Publish { conn, .. } => Some(*conn),

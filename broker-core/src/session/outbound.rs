@@ -26,24 +26,24 @@ use crate::shard::{Machine, Participant, Step};
 use bytestring::ByteString;
 use std::rc::Rc;
 
-/// A PUBLISH with a payload of at most so many bytes can always be encoded. The longest head has
-/// 1,024 user properties of 128 KiB each.
+/// A PUBLISH with a payload up to this size never exceeds the protocol's packet size limit, even
+/// with the largest header: 1,024 user properties of 128 KiB each.
 const ANY_HEAD_FITS_BYTES: usize = 64 << 20;
 
-/// A message on its way to all its subscribers. Its texts and payload may be slices of the bytes
-/// that were read. The first client that must keep it makes one copy for all.
+/// A message during fan-out. Its strings and payload may borrow from the read buffer; the first
+/// subscriber that must queue it makes one copy, which the others share.
 pub(super) struct Live<'m> {
     message: &'m Rc<Message>,
     kept: Option<Rc<Message>>,
 }
 
 impl<'m> Live<'m> {
-    /// A message that has just been read.
+    /// Wraps a message that may still borrow from the read buffer.
     fn passing(message: &'m Rc<Message>) -> Self {
         Live { message, kept: None }
     }
 
-    /// A message that has memory of its own.
+    /// Wraps a message that already owns its memory.
     pub(super) fn kept(message: &'m Rc<Message>) -> Self {
         Live { message, kept: Some(message.clone()) }
     }
@@ -56,14 +56,15 @@ impl<'m> Live<'m> {
         self.kept.get_or_insert_with(|| Rc::new(Message::clone(self.message).owned())).clone()
     }
 
-    /// The message as it waits for one client.
+    /// Returns a queue entry for one subscriber, copying the message out of the read buffer if
+    /// needed.
     pub(super) fn delivery(&mut self, wish: Wish<'_>) -> Delivery {
         let Wish { qos, retain, ids } = wish;
         Delivery { message: self.keep(), qos, retain, subscription_ids: ids.to_vec() }
     }
 }
 
-/// The queue in the state of this node.
+/// A session's queue, read directly from the local shard state.
 struct Applied<'m> {
     machine: &'m Machine,
     held: &'m Participant,
@@ -79,7 +80,7 @@ impl Stretch for Applied<'_> {
     }
 }
 
-/// The options of a subscription for one message.
+/// The delivery options of one message for one subscriber.
 #[derive(Clone, Copy)]
 pub(super) struct Wish<'a> {
     /// The QoS to deliver with.
@@ -91,13 +92,15 @@ pub(super) struct Wish<'a> {
 }
 
 impl Gateway {
-    /// Sends a message that has taken effect to all connected clean sessions that match. True if
-    /// there is one. `kept` says that the message has memory of its own.
+    /// Delivers an accepted message to all matching clean sessions on a single-shard node. Returns
+    /// whether any matched. `kept` is true if the message owns its memory instead of borrowing from
+    /// a read buffer.
     pub fn deliver_live(&mut self, message: &Rc<Message>, kept: bool) -> bool {
         self.deliver_heard(ShardId(0), Way::Passing, message, kept)
     }
 
-    /// The same for a message of one of several shards.
+    /// Delivers a message that arrived from `shard` by `way` to all matching clean sessions.
+    /// Returns whether any matched. `kept` is true if the message owns its memory.
     pub fn deliver_heard(&mut self, shard: ShardId, way: Way, message: &Rc<Message>, kept: bool) -> bool {
         let mut routes = std::mem::take(&mut self.routes);
         let conns = &self.conns;
@@ -111,7 +114,8 @@ impl Gateway {
         for Route { conn, qos, retain, subscription_ids } in routes.drain(..) {
             let Some(mut client) = self.client(conn) else { continue };
             let wish = Wish { qos, retain, ids: &subscription_ids };
-            // Messages of QoS 1 and 2 pass only behind what is queued. They would be late if they waited.
+            // QoS 1 and 2 bypass the queue only after its contents, so holding them back would
+            // reorder them.
             let may_be_early = way == Way::Passing && message.qos == QoS::AtMostOnce;
             if may_be_early && client.conn.link().is_some_and(|link| link.rare.behind.holds(shard)) {
                 client.hold_behind(shard, &mut live, wish);
@@ -137,7 +141,7 @@ impl Gateway {
         }
     }
 
-    /// A durable session has something new in its queue.
+    /// Schedules delivery for a session whose queue in `shard` has new messages.
     pub fn set_ready(&mut self, session: Incarnation, shard: ShardId) {
         let Some(&id) = self.attached.get(&session) else { return };
         let parts = self.shared.parts;
@@ -151,8 +155,8 @@ impl Gateway {
         }
     }
 
-    /// Sends as much as the windows allow. Both queues of a session share one window, so both are
-    /// checked.
+    /// Delivers queued messages to all ready connections, as far as flow control allows. A
+    /// session's local queue and shard queue share one Receive Maximum, so both are checked.
     pub fn pump(&mut self, machine: &Machine) {
         while let Some(id) = self.shared.ready.pop() {
             let Some(mut client) = self.client(id) else { continue };
@@ -160,7 +164,7 @@ impl Gateway {
             client.pump_local();
             let has_feed = client.conn.link_mut().is_some_and(|link| !link.feeds.is_empty());
             let result = if has_feed { client.pump_machine(machine) } else { Ok(()) };
-            // Reset it first: a message that is dropped (expired, too large) sets it again.
+            // Clear the flag, so that the connection can be scheduled again.
             client.conn.ready = false;
             if let Err(refusal) = result {
                 self.refuse(id, refusal);
@@ -170,8 +174,8 @@ impl Gateway {
 }
 
 impl Client<'_> {
-    /// Sends a message to a clean session (or QoS 0 to any session), or queues it until window and
-    /// socket have room.
+    /// Sends a message to a clean session, or a QoS 0 message to any session. Queues the message if
+    /// the in-flight window or the send buffer is full.
     pub(super) fn deliver(&mut self, live: &mut Live<'_>, wish: Wish<'_>) {
         if wish.qos == QoS::AtMostOnce {
             return self.deliver_once(live, wish);
@@ -190,7 +194,7 @@ impl Client<'_> {
         }
     }
 
-    /// Keeps a message until earlier retained messages of `shard` have come.
+    /// Buffers a QoS 0 message until the pending retained messages from `shard` have arrived.
     fn hold_behind(&mut self, shard: ShardId, live: &mut Live<'_>, wish: Wish<'_>) {
         let message = live.message;
         let limits = self.limits;
@@ -203,7 +207,7 @@ impl Client<'_> {
         }
     }
 
-    /// Sends as much of a clean session's queue as the window allows.
+    /// Sends from a clean session's local queue, as far as flow control allows.
     pub(super) fn pump_local(&mut self) {
         loop {
             let room = self.conn.outbox.bytes() <= self.outbox_room();
@@ -218,7 +222,7 @@ impl Client<'_> {
         }
     }
 
-    /// Sends the next message of a clean session. The window has room for it.
+    /// Sends a QoS 1 or 2 message to a clean session. The in-flight window must have a free slot.
     fn send_local(&mut self, message: &Message, wish: Wish<'_>) {
         let parts = self.shared.parts;
         let packet = self.link().local(parts).next_id();
@@ -230,7 +234,7 @@ impl Client<'_> {
         }
     }
 
-    /// Sends from the queue that this node's state has for the session.
+    /// Sends from the session's queue in the local shard state.
     fn pump_machine(&mut self, machine: &Machine) -> Result<(), ConnRefusal> {
         let Some(link) = self.conn.link_mut() else { return Ok(()) };
         let Some(held) = machine.participant(link.session.incarnation) else { return Ok(()) };
@@ -239,7 +243,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Sends as much of a shard's queue as the window allows.
+    /// Sends from the session's queue in `shard`, as far as flow control allows.
     pub(super) fn pump_feed(&mut self, shard: ShardId, queue: &impl Stretch) -> Result<(), ConnRefusal> {
         loop {
             let waiting = self.conn.outbox.bytes();
@@ -250,7 +254,7 @@ impl Client<'_> {
             let position = feed.window.next();
             let pending = queue.pending(position);
             if position >= queue.send_end() && (pending.is_some() || queue.is_pushed()) {
-                // Where the queue is in this process, `write_progress` does that.
+                // For a local queue, `write_progress` proposes the progress instead.
                 if queue.is_pushed() {
                     self.propose_progress();
                 }
@@ -259,7 +263,7 @@ impl Client<'_> {
             let Some(pending) = pending else { return Ok(()) };
             let held_back = quota == 0 || !room;
             match pending {
-                // A drop that is not on disk yet.
+                // This message is being dropped; wait until the drop is durable.
                 Pending::Message { .. } if position < feed.dropped => return Ok(()),
                 Pending::Message { .. } | Pending::Release if held_back => return Ok(()),
                 Pending::Done => feed.window.skip(),
@@ -283,11 +287,11 @@ impl Client<'_> {
         }
     }
 
-    /// Records that the message at `position` is dropped, and the following ones that must not be
-    /// sent either. Nothing behind them is sent before that is on disk. After a crash they would
-    /// otherwise count as sent, and be sent again behind later messages.
+    /// Proposes to drop the message at `position` and any undeliverable messages that directly
+    /// follow it. No later message is sent until the drop is durable. After a crash, the dropped
+    /// messages would otherwise count as sent, and be redelivered out of order.
     ///
-    /// `first` says why the message at `position` is dropped. The others were never sent.
+    /// `first` is the step to record for the message at `position`. The others were never sent.
     fn drop_from(&mut self, shard: ShardId, position: Position, first: Step, queue: &impl Stretch) {
         let (mut next, mut dropped) = (position.next(), vec![(position, first)]);
         while let Some(Pending::Message { queued, message, maybe_sent: false }) = queue.pending(next)
@@ -307,9 +311,9 @@ impl Client<'_> {
         self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
     }
 
-    /// Writes progress at once if the client comes near the end of its span and more is queued, or
-    /// if the queue is filling up: delivered messages must not count against the limits for long.
-    /// Otherwise progress can wait.
+    /// Proposes delivery progress early in two cases: more messages are queued and delivery nears
+    /// the span, the limit on sending ahead of committed progress; or the queue is half full, and
+    /// delivered messages should stop counting against its limits.
     fn write_progress(&mut self, shard: ShardId, held: &Participant) {
         let (messages, bytes) = held.queue.backlog();
         let fills_up =
@@ -319,11 +323,11 @@ impl Client<'_> {
         let Some(feed) = link.feeds.get_mut(shard) else { return };
         let committed = held.queue.base();
         let ahead = feed.window.base().0.saturating_sub(committed.0);
-        // A whole window may be on its way. Half of the rest of the span is left for the time of a
-        // sync.
+        // A full window may be in flight. Keep half of the remaining span to cover the fsync
+        // latency.
         let is_near_end = ahead > held.span.saturating_sub(window) / 2;
         if is_near_end && held.queue.tail() > feed.window.next() {
-            // One write at a time. Later progress goes with the next one.
+            // Allow one urgent write at a time. Later progress goes into the next write.
             if committed >= feed.hastened {
                 self.hasten_progress(shard);
             }
@@ -332,7 +336,8 @@ impl Client<'_> {
         }
     }
 
-    /// Has progress written at once, also progress that was proposed without urgency.
+    /// Requests an immediate write of the delivery progress, including progress already proposed as
+    /// non-urgent.
     fn hasten_progress(&mut self, shard: ShardId) {
         let receipt = Some(Receipt::new(self.id, Owed::Span(shard)));
         let link = self.link();
@@ -343,7 +348,7 @@ impl Client<'_> {
         self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
     }
 
-    /// How many more bytes of QoS 1 and 2 the outbox takes. Beyond that, messages stay queued.
+    /// Returns the outbox size in bytes above which QoS 1 and 2 messages stay queued.
     pub(super) fn outbox_room(&self) -> usize {
         self.limits.outbox_bytes_max as usize / 2
     }
@@ -356,10 +361,11 @@ impl Client<'_> {
         self.event(drop_event(client_id, message, reason));
     }
 
-    /// Whether a message may be sent to this client now, apart from its size.
+    /// Checks a message's expiry and the client's read permission, but not the packet size.
     fn admit(&self, message: &Message, maybe_sent: bool) -> Result<(), DropReason> {
         let ConnState::Open(link) = &self.conn.state else { return Err(DropReason::SessionEnded) };
-        // What may have been sent is sent again, expired or not. [MQTT-4.3.3-7, -13]
+        // A message that may have been sent is retransmitted even if it has expired. [MQTT-4.3.3-7,
+        // -13]
         if !maybe_sent && message.is_expired(self.shared.wall) {
             return Err(DropReason::Expired);
         }
@@ -369,8 +375,8 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Appends a PUBLISH to the outbox. If the message cannot be sent to this client now, returns
-    /// why and changes nothing.
+    /// Appends a PUBLISH to the outbox. If the message cannot be sent to this client, returns the
+    /// drop reason and changes nothing.
     pub(super) fn write(
         &mut self,
         message: &Message,
@@ -404,7 +410,8 @@ impl Client<'_> {
         self.counts().publishes_sent += 1;
         self.conn.tally.messages_sent += 1;
         self.trace_sent(message, wish, id);
-        // What was kept or is sent again has waited for the subscriber.
+        // Do not sample retained or retransmitted messages: their latency includes waiting for the
+        // subscriber.
         let is_at_once = !wish.retain && !maybe_sent && !self.conn.is_node;
         if is_at_once
             && let Some(took) = self.shared.sample.sent(message, self.conn.tally.since, self.shared.now)
@@ -415,7 +422,7 @@ impl Client<'_> {
     }
 }
 
-/// The limit that kept a message from a session, if it was one.
+/// Returns the name of the limit that causes a drop for this reason, if any.
 pub fn limit_behind(reason: DropReason) -> Option<&'static str> {
     match reason {
         DropReason::QueueFull => Some("queue_messages_max or queue_bytes_max"),
@@ -430,7 +437,7 @@ pub fn limit_behind(reason: DropReason) -> Option<&'static str> {
     }
 }
 
-/// The event that records a message which a session does not get.
+/// Builds the event that reports a dropped message.
 pub fn drop_event(client_id: Option<ByteString>, message: &Message, reason: DropReason) -> Event {
     Event::Dropped {
         client_id,
@@ -467,7 +474,7 @@ fn head<'a>(
     }
 }
 
-/// A head that names the topic by name, by alias or by both.
+/// Applies a topic alias decision to a PUBLISH header.
 trait NamedTopic {
     fn named(self, naming: Naming) -> Self;
 }

@@ -1,28 +1,29 @@
-//! Bytes on their way to one client. They are gathered during a turn, handed to the driver at its
-//! end, and counted until the socket has taken them.
+//! The send buffer of one connection. Bytes accumulate during an event-loop turn, go to the driver
+//! at its end, and count against the buffer limit until they are written to the socket.
 
 use crate::base::seldom::{Nothing, Seldom};
 use bytes::{Bytes, BytesMut};
 
-/// A payload of this size or more is sent as a shared slice instead of being copied behind its
+/// A payload of at least this size is sent as a shared slice instead of being copied after its
 /// header.
 pub const SHARE_PAYLOAD_BYTES: usize = 2_048;
 
-/// The most bytes that are reserved in advance.
+/// The upper bound on the buffer capacity that is preallocated.
 const EXPECTED_BYTES_MAX: u32 = 64 * 1024;
 
 /// The outgoing bytes of one connection.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    /// What is being encoded: whole packets, or a head whose payload follows as its own segment.
+    /// The segment being encoded: whole packets, or a header whose payload follows as a separate
+    /// segment.
     buffer: BytesMut,
-    /// What comes before that, if a payload is sent as it is.
+    /// Completed segments that precede `buffer`. Used only for shared payloads.
     segments: Seldom<Segments>,
-    /// Bytes handed out and not yet taken by the socket.
+    /// The number of bytes passed to the driver but not yet written to the socket.
     unsent: usize,
-    /// Packets begun since the last count.
+    /// The number of packets started since the last call of `take_packets`.
     packets: u32,
-    /// The length of the last segment. The next one is likely to be as long.
+    /// The length of the previous segment, used as the capacity hint for the next.
     expected: u32,
 }
 
@@ -44,13 +45,13 @@ impl Segments {
 }
 
 impl Outbox {
-    /// Where to encode the next packet, or the head of one.
+    /// Counts a new packet and returns the buffer into which to encode it, or its header.
     pub fn packet(&mut self) -> &mut BytesMut {
         self.packets += 1;
         self.buffer()
     }
 
-    /// How many packets were begun since the last call.
+    /// Returns the number of packets started since the last call.
     pub fn take_packets(&mut self) -> u64 {
         std::mem::take(&mut self.packets).into()
     }
@@ -62,7 +63,7 @@ impl Outbox {
         &mut self.buffer
     }
 
-    /// Appends a payload behind the head in `buffer`.
+    /// Appends a payload after the header in `buffer`.
     pub fn payload(&mut self, payload: &Bytes) {
         if payload.len() < SHARE_PAYLOAD_BYTES {
             self.buffer().extend_from_slice(payload);
@@ -73,24 +74,25 @@ impl Outbox {
         self.segments.push(payload.clone());
     }
 
-    /// All waiting bytes: gathered, or handed out and not yet taken by the socket.
+    /// Returns the number of bytes not yet written to the socket, including those passed to the
+    /// driver.
     pub fn bytes(&self) -> usize {
         self.unsent + self.segments.bytes + self.buffer.len()
     }
 
-    /// Whether nothing was gathered in this turn.
+    /// Whether there are no buffered bytes to pass to the driver.
     pub fn is_clean(&self) -> bool {
         self.buffer.is_empty() && self.segments.list.is_empty()
     }
 
-    /// Hands out what was gathered.
+    /// Takes the buffered segments for the driver.
     pub fn take(&mut self) -> impl Iterator<Item = Bytes> {
         let (Segments { list, bytes }, last) = (self.segments.take(), self.close_segment());
         self.unsent += bytes + last.as_ref().map_or(0, Bytes::len);
         list.into_iter().chain(last)
     }
 
-    /// The socket has taken `bytes`.
+    /// Records that `bytes` were written to the socket.
     pub fn sent(&mut self, bytes: usize) {
         self.unsent = self.unsent.saturating_sub(bytes);
     }

@@ -1,4 +1,5 @@
-//! Sessions belong to users. Other users are refused, and the session's client does not notice.
+//! Session ownership. A CONNECT for another user's session is refused without disturbing the
+//! owner's connection.
 
 use super::conn::{Conn, ConnState};
 use super::gateway::Gateway;
@@ -11,26 +12,26 @@ use crate::shard::{Attachment, Claim, OldConnection, Owner};
 use bytestring::ByteString;
 
 impl Gateway {
-    /// From now on sessions belong to the users who made them.
+    /// Enables session ownership: a session belongs to the user who created it.
     pub fn own_sessions(&mut self) {
         self.owned = true;
     }
 
-    /// Sets whether clients without a user name may connect. If not, their sessions go to the first
-    /// user who asks for them.
+    /// Sets whether clients without a user name may connect. If not, an existing anonymous session
+    /// is claimed by the first user who connects to it.
     pub fn let_anonymous_in(&mut self, allowed: bool) {
         self.anonymous = allowed;
     }
 
-    /// The client of this connection has proved that it is `user`.
+    /// Records that the client has authenticated as `user` before CONNECT, with a certificate.
     pub fn prove_user(&mut self, id: ConnId, user: &str) {
-        // A connection that was one too many is closed already.
+        // A connection beyond the connection limit has already been closed.
         if let Some(conn) = self.conns.get_mut(&id) {
             conn.proof.user = Some(user.into());
         }
     }
 
-    /// The sessions that are connected here, and their users.
+    /// Lists the sessions connected to this node, with their users.
     pub fn users(&self) -> Vec<(Attachment, Owner)> {
         let links = self.conns.values().filter_map(|conn| match &conn.state {
             ConnState::Open(link) | ConnState::Frozen(link) => Some((link.session, Owner::clone(&link.user))),
@@ -39,13 +40,13 @@ impl Gateway {
         links.collect()
     }
 
-    /// The user as which a client attaches.
+    /// Returns the user identity with which a CONNECT claims its session.
     pub(super) fn claim(&self, connect: &Connect) -> Claim {
         Claim { user: Owner::of(connect.user_name.as_ref()), takes_anonymous: !self.anonymous }
     }
 
-    /// Refuses a client because the session belongs to another user. The log names both users, the
-    /// client is told neither.
+    /// Refuses a client because the session belongs to another user. The log names both users; the
+    /// client learns neither name.
     pub fn refuse_stranger(&mut self, receipt: Receipt, committed: Committed, owner: &Owner) {
         let id = receipt.conn();
         assert_eq!(receipt.spend(committed), Owed::ConnAck, "an attach owes CONNACK");
@@ -57,7 +58,7 @@ impl Gateway {
         self.refuse(id, ConnRefusal::kept_secret(ReasonCode::NotAuthorized, why));
     }
 
-    /// A connection is no longer attaching: it has attached, or is gone.
+    /// Removes a connection from the `attaching` index once it has attached or closed.
     pub(super) fn forget_attaching(&mut self, id: ConnId, connect: &Connect) {
         let key = attaching_key(connect);
         if self.attaching.get(&key) == Some(&id) {
@@ -65,8 +66,7 @@ impl Gateway {
         }
     }
 
-    /// Whether a connection is attaching that may take a session of `client_id` which belongs to
-    /// `user`.
+    /// Whether an attaching connection could take over the session of `client_id` that `user` owns.
     pub(super) fn is_wanted(&self, client_id: &ByteString, user: &Owner) -> bool {
         self.attaching_of(client_id).any(|(claimant, _)| !self.owned || claimant == *user)
     }
@@ -77,10 +77,10 @@ impl Gateway {
         all.take_while(move |((other, _), _)| other == client_id).map(|((_, user), id)| (user.clone(), *id))
     }
 
-    /// Stops reading the connection that has the session of `client_id`, and proposes its progress,
-    /// so that it is known exactly what was sent. The connection is closed when the new attach is
-    /// committed. One that was itself still attaching is closed now. Connections of other users are
-    /// left alone.
+    /// Prepares a takeover: freezes the current connection of `client_id` and proposes its delivery
+    /// progress, so that the log records exactly which messages were sent. The connection is closed
+    /// when the new attach commits, or immediately if it was still attaching. Connections of other
+    /// users are not affected.
     pub(super) fn freeze(&mut self, client_id: &ByteString, claim: &Claim) -> OldConnection {
         let concerns = |user: &Owner| !self.owned || claim.covers(user);
         let attaching: Vec<ConnId> =
@@ -101,14 +101,14 @@ impl Gateway {
             return OldConnection::Unknown;
         }
         let Some(conn) = self.conns.get_mut(&old) else { return OldConnection::Unknown };
-        // A node keeps sending until the session is taken over.
+        // A peer node's connection is not frozen; it stays active until the takeover commits.
         if conn.is_node {
             return OldConnection::Silent;
         }
         let ConnState::Open(link) = &mut conn.state else { return OldConnection::Silent };
         let (session, sent) = (link.session, link.sent());
         self.shared.intents.extend(link.take_progress());
-        // Packets that have not taken effect are not answered. The client sends them again.
+        // Held packets are discarded without a response. The client retransmits them.
         drop(link.order.take_waiting());
         if let ConnState::Open(link) = std::mem::replace(&mut conn.state, ConnState::Closing) {
             conn.state = ConnState::Frozen(link);
@@ -118,7 +118,7 @@ impl Gateway {
     }
 }
 
-/// The key of a connection that is attaching.
+/// Returns a connection's key in the `attaching` index.
 pub(super) fn attaching_key(connect: &Connect) -> (ByteString, Owner) {
     (connect.client_id.clone(), Owner::of(connect.user_name.as_ref()))
 }

@@ -1,5 +1,5 @@
-//! QoS 0 messages that wait for a slow socket. A client that keeps reading gets all of them, within
-//! the limits of a queue.
+//! The QoS 0 backlog of a slow subscriber. A client that keeps reading receives all messages,
+//! subject to the queue limits.
 
 use super::client::Client;
 use super::conn::ConnState;
@@ -9,11 +9,12 @@ use crate::base::time::Duration;
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
 
-/// A client that takes nothing for this long has stopped reading.
+/// A client whose socket accepts no bytes for this long is considered stalled, and its backlog is
+/// dropped.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Client<'_> {
-    /// Sends a QoS 0 message, or keeps it until the socket has room.
+    /// Sends a QoS 0 message, or queues it until the send buffer has space.
     pub(super) fn deliver_once(&mut self, live: &mut Live<'_>, wish: Wish<'_>) {
         let ConnState::Open(link) = &self.conn.state else { return };
         let waiting = self.conn.outbox.bytes();
@@ -44,7 +45,7 @@ impl Client<'_> {
         }
     }
 
-    /// Sends as much as the socket has room for, but leaves some for QoS 1 and 2.
+    /// Moves QoS 0 messages from the backlog to the send buffer, leaving space for QoS 1 and 2.
     pub(super) fn pump_paced(&mut self) {
         while self.conn.outbox.bytes() <= self.outbox_room() / 2 {
             let Some(Delivery { message, retain, subscription_ids, .. }) = self.take_paced() else { return };
@@ -55,7 +56,7 @@ impl Client<'_> {
         }
     }
 
-    /// Drops the messages of a client that has stopped reading.
+    /// Drops the QoS 0 backlog of a stalled client.
     fn give_up_pacing(&mut self) {
         while let Some(delivery) = self.take_paced() {
             self.record_drop(&delivery.message, DropReason::SlowConsumer);

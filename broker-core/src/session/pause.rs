@@ -1,4 +1,4 @@
-//! Back-pressure: stops reading from connections that send more than the broker can handle.
+//! Backpressure: pauses reading from connections that send more than the broker can handle.
 
 use super::conn::{Conn, ConnState};
 use super::gateway::Gateway;
@@ -7,16 +7,16 @@ use crate::base::ids::ConnId;
 use crate::event::Event;
 use crate::face::Output;
 
-/// A client with so many packets waiting for the log is not read until half of them are committed.
+/// Reading from a client is paused at this many uncommitted packets, and resumed at half as many.
 const UNCOMMITTED_MAX: u32 = 4_096;
 
-/// A client that has sent so many bytes behind an unanswered CONNECT is not read until that is
-/// answered.
+/// Reading from a client is paused until CONNACK once it has sent more than this many bytes after
+/// CONNECT.
 const EARLY_BYTES_MAX: usize = 65_536;
 
 impl Gateway {
-    /// Asks the driver to stop reading from a connection, or to go on when no reason to stop is
-    /// left.
+    /// Sets or clears one reason to pause reading from a connection. Reading resumes when no reason
+    /// is left.
     pub(super) fn pause(&mut self, id: ConnId, why: Pause, on: bool) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let before = conn.pauses;
@@ -24,7 +24,7 @@ impl Gateway {
         if before.any() != conn.pauses.any() {
             self.shared.out.push(Output::ReadClient { conn: id, on: before.any() });
         }
-        // The client was not idle: we did not read it.
+        // Restart the keep-alive interval: the client was not idle, reading was paused.
         if matches!(why, Pause::Log | Pause::Order | Pause::Rate)
             && before.has(why)
             && !on
@@ -34,7 +34,7 @@ impl Gateway {
         }
     }
 
-    /// Notes that a packet of `id` waits for the log. Stops reading a client that is far ahead.
+    /// Counts a packet of connection `id` as uncommitted, and pauses reading if there are too many.
     pub fn wait_for_log(&mut self, id: ConnId) {
         let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else { return };
         link.uncommitted += 1;
@@ -43,7 +43,7 @@ impl Gateway {
         }
     }
 
-    /// Notes that a packet of `id` has taken effect.
+    /// Records that an uncommitted packet of connection `id` was applied.
     pub fn waited_for_log(&mut self, id: ConnId) {
         let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else { return };
         // A connection counts only its own proposals.
@@ -57,7 +57,7 @@ impl Gateway {
         }
     }
 
-    /// Whether packets of `id` must wait behind others that wait for the log.
+    /// Whether connection `id` has uncommitted packets that later packets must not overtake.
     pub fn must_wait(&self, id: ConnId) -> bool {
         match self.conns.get(&id).map(|conn| &conn.state) {
             Some(ConnState::Open(link)) => link.uncommitted > 0,
@@ -65,7 +65,7 @@ impl Gateway {
         }
     }
 
-    /// Stops reading a client that keeps sending behind an unanswered CONNECT.
+    /// Pauses reading from a client that has sent too much before CONNACK.
     pub(super) fn pause_early_client(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get(&id) else { return };
         let early = matches!(conn.state, ConnState::Authenticating(_) | ConnState::Attaching(_));
@@ -74,8 +74,8 @@ impl Gateway {
         }
     }
 
-    /// Stops reading a client that causes answers and does not take them. Messages alone cannot
-    /// fill the outbox that far: they stop at half of it.
+    /// Pauses reading from a client that sends requests but does not read the responses. Deliveries
+    /// alone normally stay below this threshold, because they are queued once the outbox fills up.
     pub(super) fn pause_full_outbox(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get(&id) else { return };
         let (bytes, max) = (conn.outbox.bytes(), self.limits.outbox_bytes_max as usize);

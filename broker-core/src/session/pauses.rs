@@ -1,21 +1,21 @@
-//! The reasons why a connection is not read.
+//! The reasons for pausing reads from a connection.
 
-/// Why a connection is not read.
+/// A reason for pausing reads from a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pause {
-    /// Its packets wait for the log.
+    /// Too many of the client's packets are uncommitted.
     Log = 1,
-    /// It does not take our answers.
+    /// The client does not read its responses, and its send buffer is full.
     Outbox = 2,
-    /// It sends on before CONNACK.
+    /// The client has sent too many bytes before CONNACK.
     Handshake = 4,
-    /// Its packets wait for earlier ones.
+    /// Too many of the client's packets are held until earlier ones are applied.
     Order = 8,
-    /// It sends more than its rates allow.
+    /// The client has exceeded a rate limit.
     Rate = 16,
 }
 
-/// All reasons why a connection is not read.
+/// The set of reasons for which reads from a connection are paused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pauses(u8);
 

@@ -1,4 +1,4 @@
-//! Turns PUBLISH into an intent, or refuses it.
+//! Validates an inbound PUBLISH and turns it into an intent for the routing layer.
 
 use super::client::Client;
 use super::intent::Intent;
@@ -20,7 +20,7 @@ use std::rc::Rc;
 /// The name of the limits on topics, for the log.
 pub(super) const TOPIC_LIMITS: &str = "topic_levels_max or topic_bytes_max";
 
-/// Checks a message that is published, or left as a will.
+/// Checks the topic limits, payload format and authorization of a publish or a will.
 pub(super) fn judge_message(
     limits: &Limits,
     permissions: &Permissions,
@@ -41,7 +41,7 @@ pub(super) fn judge_message(
 }
 
 impl Client<'_> {
-    /// PUBLISH. \[MQTT-3.3\]
+    /// Handles an inbound PUBLISH. \[MQTT-3.3\]
     pub(super) fn on_publish(&mut self, publish: Publish) -> Result<(), ConnRefusal> {
         self.counts().publishes_received += 1;
         self.conn.tally.messages_received += 1;
@@ -61,7 +61,7 @@ impl Client<'_> {
         if let Some((packet, QoS::ExactlyOnce)) = acknowledged
             && link.inbound.contains(&packet)
         {
-            // A duplicate. It is answered with PUBREC again, in its place. [MQTT-4.3.3-10]
+            // A duplicate: send PUBREC again, in order with the other responses. [MQTT-4.3.3-10]
             let receipt = Receipt::new(id, Owed::PubRec(packet));
             self.answer(receipt, ReasonCode::Success);
             return Ok(());
@@ -127,9 +127,9 @@ impl Client<'_> {
         }
     }
 
-    /// Refuses a PUBLISH. If it has an acknowledgement, that carries the reason. Otherwise a
-    /// message that is not authorised is dropped with a recorded reason, and anything else closes
-    /// the connection. \[MQTT-3.3.5-2\]
+    /// Refuses a PUBLISH. In MQTT 5.0, PUBACK or PUBREC carries the reason. With QoS 0 or MQTT
+    /// 3.1.1, an unauthorized message is dropped and reported in an event, and any other error
+    /// closes the connection. \[MQTT-3.3.5-2\]
     fn refuse_publish(
         &mut self,
         publish: &Publish,
@@ -156,8 +156,8 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Answers a refused PUBLISH. A 3.1.1 client cannot be told, and goes through the handshake as
-    /// usual.
+    /// Acknowledges a refused PUBLISH. MQTT 3.1.1 has no negative acknowledgement, so such a client
+    /// sees the normal exchange.
     pub(super) fn answer_refused(&mut self, packet: PacketId, qos: QoS, reason: ReasonCode) {
         let receipt = Receipt::new(self.id, owed(packet, qos));
         let link = self.link();
@@ -186,8 +186,8 @@ fn owed(packet: PacketId, qos: QoS) -> Owed {
     if qos == QoS::ExactlyOnce { Owed::PubRec(packet) } else { Owed::PubAck(packet) }
 }
 
-/// The message in a PUBLISH. Its texts and payload are slices of the bytes that were read; whoever
-/// keeps it makes it [its own](Message::owned).
+/// Builds the message of a PUBLISH. Its strings and payload borrow from the read buffer, so call
+/// [`Message::owned`] before storing it.
 fn message_of(publish: Publish, topic: TopicName, publisher: ByteString, now: WallTime) -> Message {
     let (qos, retain, payload) = (publish.qos, publish.retain, publish.payload);
     let mut properties = publish.properties;

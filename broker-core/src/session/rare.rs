@@ -1,4 +1,4 @@
-//! What few connections need.
+//! Connection state that most clients never use.
 
 use super::alias;
 use super::spent::Spent;
@@ -7,18 +7,19 @@ use super::waiting::{Behind, Paced};
 use crate::base::seldom::{Nothing, Seldom};
 use crate::topic::TopicFilter;
 
-/// The parts of a [`Link`](super::link::Link) that few clients need. So the others pay for one pointer.
+/// The cold fields of a [`Link`](super::link::Link). They are allocated lazily, so most clients pay
+/// for one pointer only.
 #[derive(Debug, Default)]
 pub(super) struct Rare {
     pub(super) aliases_in: Seldom<alias::Incoming>,
     pub(super) aliases_out: Seldom<alias::Outgoing>,
-    /// Filters by which the client watches `$SYS/broker/`.
+    /// The client's subscriptions to `$SYS/broker/` statistics.
     pub(super) monitors: Seldom<Vec<TopicFilter>>,
-    /// Those of them for which nothing was sent yet.
+    /// The filters in `monitors` that have not received their initial values yet.
     pub(super) new_monitors: Seldom<Vec<TopicFilter>>,
-    /// Needed only if clients have rates.
+    /// The rate limiter state, allocated only if rate limits are set.
     pub(super) spent: Seldom<Spent>,
-    /// QoS 0 messages that wait for the socket.
+    /// QoS 0 messages that wait for space in the send buffer.
     pub(super) paced: Seldom<Paced>,
     pub(super) behind: Seldom<Behind>,
     pub(super) refusals: Seldom<UnconfirmedRefusals>,

@@ -1,5 +1,5 @@
-//! Limits on what a client sends in a second. A client that sends more is read more slowly: nothing
-//! is lost, and the others are not held up.
+//! Per-client rate limiting. A client that exceeds a limit is throttled by pausing reads, so no
+//! packets are lost and other clients are not delayed.
 
 use super::conn::Conn;
 use super::gateway::Gateway;
@@ -9,16 +9,17 @@ use crate::base::time::{Duration, Instant};
 use crate::event::Event;
 use crate::face::{Rates, TimerKind};
 
-/// How far a client may be ahead of its rate, so that short bursts pass.
+/// The burst allowance: a client may send this much time's worth of its rate at once.
 const BURST: Duration = Duration::from_secs(1);
 
 impl Gateway {
-    /// Limits what each client may send.
+    /// Sets the per-client rate limits.
     pub fn limit_rates(&mut self, rates: Rates) {
         self.shared.rates = rates;
     }
 
-    /// Stops reading a client that is ahead of its rates, and goes on with one that is not any more.
+    /// Pauses reading from a client that exceeds its rate limits, and resumes once it is within
+    /// them.
     pub(super) fn pace(&mut self, id: ConnId) {
         let now = self.shared.now;
         let Some(conn) = self.conns.get_mut(&id) else { return };
@@ -26,7 +27,8 @@ impl Gateway {
         let Some(link) = conn.link_mut().filter(|_| is_paused || is_ahead) else { return };
         if is_ahead {
             let (until, limit) = link.rare.spent.until();
-            // Half a burst is free then, or the client would be stopped again at once.
+            // Resume when half of the burst allowance is free, or the client would be paused again
+            // immediately.
             let at = now + (until.saturating_since(now) - BURST / 2);
             if link.rare.spent.is_to_tell() {
                 let client_id = Some(link.client_id.clone());
@@ -39,7 +41,7 @@ impl Gateway {
         }
     }
 
-    /// A client is back within its rates: handles what it had sent already.
+    /// Ends a rate-limit pause and processes the packets buffered in the meantime.
     pub(super) fn end_rate_pause(&mut self, id: ConnId) {
         self.process(id);
         self.pace(id);
@@ -50,7 +52,7 @@ impl Gateway {
 }
 
 impl Conn {
-    /// Whether the client has sent so much that the rest has to wait.
+    /// Whether the client has used up its burst allowance, so that further packets must wait.
     pub(super) fn is_ahead(&self, now: Instant) -> bool {
         let link = self.link().filter(|_| !self.is_node);
         link.is_some_and(|link| link.rare.spent.until().0.saturating_since(now) > BURST)

@@ -1,4 +1,4 @@
-//! Why a client is refused, or its connection closed.
+//! The error type for refusing a CONNECT or closing a connection.
 
 use crate::codec::{DecodeError, ReasonCode};
 
@@ -9,7 +9,7 @@ pub(super) struct ConnRefusal {
     pub(super) why: String,
     /// The limit that was reached, if any.
     pub(super) limit: Option<&'static str>,
-    /// Whether only the log may say `why`.
+    /// Whether `why` is only logged, and not sent to the client.
     pub(super) secret: bool,
 }
 
@@ -24,7 +24,7 @@ impl ConnRefusal {
         ConnRefusal { reason, why, limit: None, secret: true }
     }
 
-    /// The client has broken a rule of the protocol.
+    /// The client has violated the protocol.
     pub(super) fn violation(reason: ReasonCode, why: &str) -> Self {
         ConnRefusal { reason, why: why.to_owned(), limit: None, secret: false }
     }

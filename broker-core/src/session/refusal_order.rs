@@ -10,8 +10,8 @@
 //! - it sends PUBREL for a later publish;
 //! - it has sent Receive Maximum further publishes.
 //!
-//! Without a confirmation, the connection is closed after its pending answers. The client reconnects
-//! and resends its unanswered publishes in their original order. \[MQTT-4.6.0-1\]
+//! Without a confirmation, the connection is closed after its pending acknowledgements. The client
+//! reconnects and resends its unacknowledged publishes in their original order. \[MQTT-4.6.0-1\]
 
 use super::conn::Conn;
 use super::gateway::Gateway;
@@ -44,9 +44,9 @@ impl Gateway {
         false
     }
 
-    /// Leaves a publish unanswered, and closes the connection after the answers to earlier ones.
-    /// Closing at once would drop those answers. The client would then resend accepted messages, and
-    /// with little space it would never get beyond them.
+    /// Leaves a publish unacknowledged, and closes the connection after acknowledging earlier
+    /// publishes. Closing immediately would lose those acknowledgements. The client would then
+    /// resend accepted messages, and with little disk space it would never get past them.
     pub(crate) fn close_after_answers(&mut self, conn: ConnId, reason: ReasonCode, why: &'static str) {
         let Some(link) = self.open_link_mut(conn) else { return self.refuse_to_serve(conn, reason, why) };
         link.rare.refusals.is_closing = true;
@@ -77,7 +77,7 @@ impl Gateway {
         true
     }
 
-    /// Closes a connection on which a publish was left unanswered.
+    /// Closes a connection so that the client reconnects and resends its unacknowledged publishes.
     pub(super) fn close_for_resend(&mut self, conn: ConnId) {
         self.give_up(conn, "publishes are accepted again; reconnect to resend unanswered ones in order");
     }

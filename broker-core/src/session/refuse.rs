@@ -17,8 +17,9 @@ impl Gateway {
         let told = if secret { reason.words() } else { &why };
         let Some(conn) = self.conns.get(&id) else { return };
         let open = matches!(conn.state, ConnState::Open(_) | ConnState::Frozen(_));
-        // CONNACK with an error promises that no will follows. That cannot be promised while the log
-        // may hold the will, so such a connection is closed without an answer.
+        // A CONNACK with an error guarantees that the will is not published. That cannot be
+        // guaranteed while the log may contain the will, so such a connection is closed without
+        // CONNACK.
         let is_in_doubt =
             matches!(&conn.state, ConnState::Attaching(attaching) if attaching.is_will_in_doubt);
         let peer = conn.peer.to_string();
@@ -41,8 +42,9 @@ impl Gateway {
         }
     }
 
-    /// Ends a connection that cannot be served here now. Its client should try another node. Only
-    /// CONNACK can say 0x88. \[MQTT-3.14.2.1\]
+    /// Closes a connection that this node cannot serve at present; the client should try another
+    /// node. Reason 0x88 is valid only in CONNACK, so an open connection gets Server Busy.
+    /// \[MQTT-3.14.2.1\]
     pub fn give_up(&mut self, id: ConnId, why: &str) {
         let open = self
             .conns
@@ -52,26 +54,27 @@ impl Gateway {
         self.refuse_for_routing(id, reason, why);
     }
 
-    /// Ends a connection because the disk has no room for what it needs to store.
+    /// Closes a connection because there is no disk space for its request.
     pub fn refuse_for_room(&mut self, id: ConnId) {
         self.refuse_to_serve(id, ReasonCode::QuotaExceeded, "the disk has no room");
     }
 
-    /// Ends a connection whose client cannot be refused in any other way.
+    /// Closes a connection to refuse a request whose response cannot carry an error.
     pub fn refuse_to_serve(&mut self, id: ConnId, reason: ReasonCode, why: &'static str) {
         self.refuse_for_routing(id, reason, why);
     }
 
     fn refuse_for_routing(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
-        // A connection that only waits for its detach has had its CONNACK. [MQTT-3.2.0-2]
+        // A connection that is only waiting for its detach must not get a second CONNACK.
+        // [MQTT-3.2.0-2]
         if self.conns.get(&id).is_some_and(|conn| matches!(conn.state, ConnState::Closing)) {
             return self.close(id, reason, why);
         }
         self.refuse(id, ConnRefusal::connect(reason, why));
     }
 
-    /// Whether an answer can tell the client that its publish is refused \[MQTT-3.4.2-1\]. Another
-    /// node is not told: it is to keep the message and try again.
+    /// Whether a publish can be refused with a reason code in its acknowledgement \[MQTT-3.4.2-1\].
+    /// False for MQTT 3.1.1, and for peer nodes, which must keep the message and retry.
     pub fn can_be_told(&self, id: ConnId) -> bool {
         self.conns.get(&id).is_none_or(|conn| conn.version != Some(Version::V3) && !conn.is_node)
     }
@@ -81,19 +84,19 @@ impl Gateway {
         self.conns.get(&id).is_some_and(|conn| conn.is_node)
     }
 
-    /// Sets whether new clients are sent to another node: this one is drained, or is no longer a
-    /// member. Connected clients are told by [`Gateway::send_away`].
+    /// Sets whether new clients are redirected, because this node is draining or is no longer a
+    /// member. Connected clients are redirected by [`Gateway::send_away`].
     pub fn turn_away(&mut self, away: bool) {
         self.away = away;
     }
 
-    /// Whether clients are to go to another node.
+    /// Whether clients are being redirected to other nodes.
     pub(crate) fn is_turning_away(&self) -> bool {
         self.away
     }
 
-    /// Closes at most `count` connections while clients are sent to other nodes, so that those are
-    /// not overrun.
+    /// While the node is draining, disconnects at most `count` clients. The limit avoids a
+    /// reconnect storm on the other nodes.
     pub fn send_away(&mut self, count: usize) {
         if !self.away {
             return;
@@ -117,7 +120,7 @@ impl Gateway {
         conn.write(version, Packet::ConnAck(connack));
     }
 
-    /// Tells an MQTT 5.0 client that its connection ends. \[MQTT-3.14\]
+    /// Sends DISCONNECT to a connected MQTT 5.0 client. \[MQTT-3.14\]
     pub(super) fn send_disconnect(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let (ConnState::Open(link) | ConnState::Frozen(link)) = &conn.state else { return };

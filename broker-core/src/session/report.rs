@@ -1,4 +1,4 @@
-//! The counters that a node publishes, retained, under `$SYS/brokers/NODE/`.
+//! The statistics that a node publishes as retained messages under `$SYS/brokers/NODE/`.
 
 use super::counters::{Led, Reporting};
 use super::gateway::Gateway;
@@ -13,11 +13,11 @@ use bytestring::ByteString;
 
 /// The first level of topics that are reserved for the broker.
 const RESERVED: &str = "$SYS";
-/// Values expire after so many periods without new ones.
+/// A retained value expires after this many reporting periods without an update.
 const KEPT_PERIODS: u32 = 3;
 
-/// Whether only the broker may publish to `topic`. A bridge of mosquitto may publish its state
-/// under `$SYS/broker/connection/`.
+/// Whether only the broker may publish to `topic`. As an exception within `$SYS`, a mosquitto
+/// bridge may publish its state under `$SYS/broker/connection/`.
 pub(super) fn is_reserved(topic: &TopicName) -> bool {
     if !topic.is_dollar() || topic.levels().next() != Some(RESERVED) {
         return false;
@@ -67,7 +67,8 @@ impl Gateway {
         values.into_iter().map(|(name, value)| message(topic(name), value, expires_at)).collect()
     }
 
-    /// A message of the node itself that sessions keep until their client comes.
+    /// Builds a broker-generated QoS 1 message, which is also queued for disconnected durable
+    /// sessions.
     pub fn announcement(&self, topic: &TopicName, text: String) -> Message {
         let message = message(topic.as_str().to_owned(), text, None);
         Message { qos: QoS::AtLeastOnce, retain: false, ..message }
@@ -80,7 +81,7 @@ impl Gateway {
     }
 }
 
-/// A message published by the node itself.
+/// Builds a broker-generated retained QoS 0 message.
 pub(super) fn message(topic: String, value: String, expires_at: Option<WallTime>) -> Message {
     Message {
         topic: TopicName::of_parsed(ByteString::from(topic)),

@@ -1,5 +1,5 @@
-//! Rights that change while clients are connected, and the rights that shards need to choose members
-//! of shared subscriptions.
+//! Updates the permissions of connected clients, and reports read permissions to the shards, which
+//! need them to choose a member of a shared subscription.
 
 use super::client::Client;
 use super::conn::ConnState;
@@ -13,7 +13,7 @@ use crate::shard::{Owner, ReadRules};
 use std::sync::Arc;
 
 impl Gateway {
-    /// The clients that were let in and are still here. Other nodes have no rights to look at.
+    /// Lists the authenticated clients, excluding peer nodes, which have no permissions to update.
     pub fn connected(&self) -> Vec<Connected> {
         let clients = self.conns.iter().filter(|(_, conn)| !conn.is_node).filter_map(|(id, conn)| {
             let (client_id, user) = match &conn.state {
@@ -27,7 +27,7 @@ impl Gateway {
                 ConnState::Attaching(attaching) => {
                     (&attaching.connect.client_id, attaching.connect.user_name.clone())
                 }
-                // It was let in, and waits for an earlier connection of the same client.
+                // The client is authenticated, and is waiting for its earlier connection to finish.
                 ConnState::Authenticating(connect) if self.successors.is_waiting(*id) => {
                     (&connect.client_id, connect.user_name.clone())
                 }
@@ -40,13 +40,13 @@ impl Gateway {
         clients.collect()
     }
 
-    /// The user that the client of this connection has proved to be, if it has.
+    /// Returns the user that the client has authenticated as with a certificate, if any.
     pub fn proven_user(&self, id: ConnId) -> Option<&str> {
         self.conns.get(&id)?.proof.user.as_deref()
     }
 
-    /// Gives a client other rights from now on; without any its connection is closed. Its
-    /// subscriptions stay: what it may not read any more is left out at delivery.
+    /// Replaces a client's permissions; `None` closes its connection. Its subscriptions remain, and
+    /// messages that it may no longer read are filtered out at delivery.
     pub fn set_permissions(&mut self, id: ConnId, permissions: Option<Arc<Permissions>>) {
         let Some(permissions) = permissions else {
             self.close(id, ReasonCode::NotAuthorized, "its right to be connected was taken back");
@@ -68,7 +68,8 @@ impl Gateway {
         }
     }
 
-    /// Reports the rights of all connections. The cluster has reached the level that records them.
+    /// Reports the read permissions of all connections. Called when the cluster reaches the feature
+    /// level that stores them.
     pub(crate) fn report_all_read_rules(&mut self) {
         for id in self.conns.keys().copied().collect::<Vec<_>>() {
             self.client(id).into_iter().for_each(|mut client| client.report_read_rules());
@@ -77,7 +78,8 @@ impl Gateway {
 }
 
 impl Client<'_> {
-    /// The client asks for a shared subscription. Its rights reach the shards first.
+    /// Prepares for a shared subscription by reporting the client's read permissions to the shards
+    /// first.
     pub(super) fn join_group(&mut self) {
         let link = self.link();
         let is_first = !std::mem::replace(&mut link.rare.has_joined_group, true);
@@ -87,7 +89,8 @@ impl Client<'_> {
         }
     }
 
-    /// Tells routing the rights of the client, if its session may have a shared subscription.
+    /// Reports the client's read permissions to routing, if its session may have a shared
+    /// subscription.
     pub(super) fn report_read_rules(&mut self) {
         let Some(link) = self.conn.link().filter(|_| !self.conn.is_node) else { return };
         let is_joining = link.rare.has_joined_group;

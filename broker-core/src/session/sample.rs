@@ -1,5 +1,5 @@
-//! Follows one message at a time from its publisher to a subscriber of the same node. That tells
-//! how long messages take, without a mark on each of them.
+//! Samples the delivery latency by tracking one message at a time from its publisher to a
+//! subscriber on the same node. This avoids storing a timestamp in every message.
 
 use crate::base::time::{Duration, Instant};
 use crate::message::Message;
@@ -7,12 +7,12 @@ use crate::topic::TopicName;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-/// The time from the beginning of one sample to that of the next.
+/// The minimum interval between the starts of two samples.
 const EVERY: Duration = Duration::from_millis(10);
-/// A message that nobody got within this time is given up.
+/// A sample is abandoned if its message is not delivered within this time.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The message that is followed, if there is one.
+/// The latency sampler, which tracks at most one message.
 #[derive(Debug, Default)]
 pub(super) struct Sample {
     followed: Option<Followed>,
@@ -28,7 +28,7 @@ struct Followed {
 }
 
 impl Sample {
-    /// A client has published `message`.
+    /// Starts tracking a newly published message, if a sample is due.
     pub(super) fn received(&mut self, message: &Message, now: Instant) {
         let is_lost = |followed: &Followed| now.saturating_since(followed.since) >= PATIENCE;
         if now < self.next_at || self.followed.as_ref().is_some_and(|followed| !is_lost(followed)) {
@@ -43,8 +43,9 @@ impl Sample {
         });
     }
 
-    /// `message` is sent to a subscriber who has been `there` since that time. Returns how long it
-    /// took, if it is the one that is followed and has not waited for the subscriber.
+    /// Records that `message` is sent to a subscriber that connected at time `there`. Returns the
+    /// latency if this is the tracked message and the subscriber was already connected when it was
+    /// published.
     pub(super) fn sent(&mut self, message: &Message, there: Instant, now: Instant) -> Option<Duration> {
         let is_it = |followed: &mut Followed| {
             there <= followed.since

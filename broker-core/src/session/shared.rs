@@ -1,4 +1,5 @@
-//! What all connections of a node share: also while one of them is [borrowed](super::client::Client).
+//! The state shared by all connections of a node, which stays accessible while one connection is
+//! [borrowed](super::client::Client).
 
 use super::counters::Counts;
 use super::feed::Parts;
@@ -14,15 +15,15 @@ use crate::face::{Memory, Output, Rates, TimerKind};
 use crate::view::Latencies;
 use std::collections::VecDeque;
 
-/// The time, and everything that connections hand on.
+/// The clock, timers, counters and work queues that all connections share.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) parts: Parts,
-    /// Whether clients may subscribe to more than they may read.
+    /// Whether clients may subscribe to filters that are wider than their read permissions.
     pub(super) wide_subscriptions: bool,
-    /// What a client may send.
+    /// The per-client rate limits.
     pub(super) rates: Rates,
-    /// How much memory was left when the driver last looked.
+    /// The memory pressure that the driver last reported.
     pub(super) memory: Memory,
     pub(super) now: Instant,
     pub(super) wall: WallTime,
@@ -34,13 +35,13 @@ pub(super) struct Shared {
     pub(super) dirty: Vec<ConnId>,
     /// Connections that may send more of their queues.
     pub(super) ready: Vec<ConnId>,
-    /// Connections with progress to propose.
+    /// Connections with delivery progress to propose.
     pub(super) progressed: Vec<ConnId>,
     pub(super) out: Vec<Output>,
-    /// Steps of authentications that the driver is to judge.
+    /// Enhanced authentication steps for the driver to verify.
     pub(super) auth_requests: Vec<AuthRequest>,
     pub(super) counts: Counts,
-    /// The same for messages between this node and others.
+    /// Counters for the connections of peer nodes.
     pub(super) node_counts: Counts,
     pub(super) latency: Latencies,
     pub(super) sample: Sample,
@@ -73,7 +74,7 @@ impl Shared {
         }
     }
 
-    /// The counts for connections of clients, or of other nodes.
+    /// Returns the counters for peer nodes if `is_node`, otherwise those for clients.
     pub(super) fn counts_of(&mut self, is_node: bool) -> &mut Counts {
         if is_node { &mut self.node_counts } else { &mut self.counts }
     }

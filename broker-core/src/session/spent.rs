@@ -1,10 +1,10 @@
-//! What a client has sent, measured in time: until when its rates are used up.
+//! Token buckets for one client's publish rate and byte rate.
 
 use crate::base::seldom::Nothing;
 use crate::base::time::{Duration, Instant};
 use crate::face::Rates;
 
-/// Until when a client has used up its rates.
+/// A client's token buckets, each stored as the time at which it will be full again.
 #[derive(Debug, Default)]
 pub(super) struct Spent {
     publishes: Instant,
@@ -17,29 +17,31 @@ impl Nothing for Spent {
 }
 
 impl Spent {
-    /// One more PUBLISH has come.
+    /// Charges one PUBLISH to the publish rate.
     pub(super) fn publish(&mut self, rates: Rates, now: Instant) {
         self.publishes = spend(self.publishes, 1, rates.publishes_per_s, now);
     }
 
-    /// So many more bytes have come.
+    /// Charges `count` bytes to the byte rate.
     pub(super) fn bytes(&mut self, count: u64, rates: Rates, now: Instant) {
         self.bytes = spend(self.bytes, count, rates.bytes_per_s, now);
     }
 
-    /// When the client will be back within its rates, and the limit that takes longest.
+    /// Returns the time at which both buckets are full again, and the name of the limit that
+    /// refills last.
     pub(super) fn until(&self) -> (Instant, &'static str) {
         let publishes = (self.publishes, "publishes_per_second_max");
         publishes.max((self.bytes, "bytes_per_second_max"))
     }
 
-    /// Whether nobody was told yet that the client sends too much.
+    /// Returns true on the first call only, so that throttling is logged once for each connection.
     pub(super) fn is_to_tell(&mut self) -> bool {
         !std::mem::replace(&mut self.is_told, true)
     }
 }
 
-/// When `count` more are used up as well, at so many a second. 0 is no limit.
+/// Returns a bucket's new refill time after charging `count` units at `per_s` units per second. A
+/// rate of 0 means unlimited.
 fn spend(until: Instant, count: u64, per_s: u32, now: Instant) -> Instant {
     if per_s == 0 {
         return until;

@@ -1,5 +1,5 @@
-//! A part of a session's queue, to send messages from: in the state of this node, or as pushed by the
-//! leader of a shard.
+//! Read access to a slice of a session's queue, either in the local shard state or cached from a
+//! shard leader's pushes.
 
 use crate::base::ids::Position;
 use crate::message::Message;
@@ -10,27 +10,27 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// A part of a session's queue from which messages can be sent.
+/// A slice of a session's queue from which messages can be sent.
 pub(super) trait Stretch {
-    /// What to send for a position; `None` if there is nothing, or nothing yet.
+    /// Returns the item at `position`, or `None` if it does not exist or has not arrived yet.
     fn pending(&self, position: Position) -> Option<Pending<'_>>;
 
-    /// Nothing from this position on is sent before more progress is on disk.
+    /// Returns the first position that may be sent only after more delivery progress is durable.
     fn send_end(&self) -> Position;
 
-    /// Whether a leader pushes the queue. If nothing is left up to its end, the leader may be
-    /// waiting for progress.
+    /// Whether a shard leader pushes the queue. If so, and delivery has reached `send_end`, the
+    /// leader may be waiting for delivery progress.
     fn is_pushed(&self) -> bool {
         false
     }
 }
 
-/// What to do for a position of a queue, as told to another node.
+/// One item of a session's queue, as a shard leader pushes it to a gateway.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Pushed {
     /// Send a message.
     Message {
-        /// How to deliver it.
+        /// The delivery options.
         queued: Queued,
         /// The message.
         #[serde(deserialize_with = "Message::read_shared")]
@@ -38,18 +38,18 @@ pub enum Pushed {
     },
     /// Send PUBREL.
     Release,
-    /// Nothing.
+    /// Skip the position; its delivery is complete.
     Done,
 }
 
-/// Consecutive positions, beginning with the next one to send.
+/// A gateway's cache of consecutive queue items, starting at the next position to send.
 #[derive(Debug)]
 pub(super) struct Mirror {
     first: Position,
     items: VecDeque<Pushed>,
-    /// Everything below may have been sent on an earlier connection.
+    /// Messages below this position may have been sent on an earlier connection.
     sent_before: Position,
-    /// Nothing from this position on is sent before more progress is on disk.
+    /// The first position that may be sent only after more delivery progress is durable.
     end: Position,
 }
 
@@ -58,13 +58,13 @@ impl Mirror {
         Mirror { first: base, items: VecDeque::new(), sent_before, end: base }
     }
 
-    /// The next position that is needed.
+    /// Returns the first position that has not been received yet.
     pub(super) fn next(&self) -> Position {
         Position(self.first.0 + self.items.len() as u64)
     }
 
-    /// Adds what is new among items that begin at `first`. Items behind a gap are ignored: they
-    /// will come again.
+    /// Appends `items`, which start at position `first`, skipping duplicates. Items after a gap are
+    /// ignored, because the leader pushes them again.
     pub(super) fn push(&mut self, first: Position, end: Position, items: Vec<Pushed>) {
         self.end = self.end.max(end);
         if first > self.next() {
@@ -74,7 +74,7 @@ impl Mirror {
         self.items.extend(items.into_iter().skip(known));
     }
 
-    /// Messages below this position were dropped, and that is on disk.
+    /// Marks the cached messages below `position` as dropped, once the drop is durable.
     pub(super) fn drop_below(&mut self, position: Position) {
         let dropped = usize::try_from(position.0.saturating_sub(self.first.0)).unwrap_or(usize::MAX);
         let positions = (self.first.0..).map(Position);
@@ -88,7 +88,7 @@ impl Mirror {
         }
     }
 
-    /// Forgets what was sent.
+    /// Evicts the items below `position`, which have been sent.
     pub(super) fn forget_below(&mut self, position: Position) {
         while self.first < position && self.items.pop_front().is_some() {
             self.first = self.first.next();

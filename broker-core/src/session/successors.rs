@@ -13,7 +13,7 @@ pub(super) struct Successors {
     hung_up: BTreeMap<ConnId, ByteString>,
     /// The same connections by client identifier, in the order in which they hung up.
     hung_up_by_client: BTreeMap<ByteString, Vec<ConnId>>,
-    /// The result of the authentication of each waiting connection.
+    /// The authentication result of each waiting connection.
     decisions: BTreeMap<ConnId, Decision>,
     /// The waiting connections, by the connection that they wait for.
     by_earlier: BTreeMap<ConnId, VecDeque<ConnId>>,
@@ -22,7 +22,7 @@ pub(super) struct Successors {
 }
 
 impl Successors {
-    /// The client of `id` has hung up before CONNACK.
+    /// Records that connection `id` hung up before CONNACK.
     pub(super) fn note_hung_up(&mut self, id: ConnId, client_id: &ByteString) {
         if self.has_hung_up(id) {
             return;
@@ -34,7 +34,7 @@ impl Successors {
         }
     }
 
-    /// Whether the client of `id` has hung up, and its CONNECT is not answered yet.
+    /// Whether connection `id` hung up and is still waiting for CONNACK.
     pub(super) fn has_hung_up(&self, id: ConnId) -> bool {
         self.hung_up.contains_key(&id)
     }
@@ -55,12 +55,13 @@ impl Successors {
         self.decisions.contains_key(&id)
     }
 
-    /// The result of the authentication of `id`, if it waits.
+    /// Returns the authentication result of connection `id`, if it is waiting.
     pub(super) fn decision_mut(&mut self, id: ConnId) -> Option<&mut Decision> {
         self.decisions.get_mut(&id)
     }
 
-    /// Connection `id` was accepted, frozen or closed.
+    /// Records that connection `id` was accepted, frozen or closed, which may unblock its
+    /// successors.
     pub(super) fn note_changed(&mut self, id: ConnId) {
         self.decisions.remove(&id);
         if let Some(client_id) = self.hung_up.remove(&id)
@@ -81,7 +82,7 @@ impl Successors {
         !self.changed.is_empty()
     }
 
-    /// Takes the next connection whose earlier connection `is_done`.
+    /// Takes the next waiting connection whose predecessor satisfies `is_done`.
     pub(super) fn take_ready(&mut self, is_done: impl Fn(ConnId) -> bool) -> Option<(ConnId, Decision)> {
         while let Some(&earlier) = self.changed.front() {
             if is_done(earlier) {

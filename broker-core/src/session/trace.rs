@@ -1,4 +1,4 @@
-//! Shows the packets of some clients or topics, while somebody asks for them.
+//! On-demand packet tracing for selected clients or topics.
 
 use super::client::Client;
 use super::gateway::Gateway;
@@ -12,27 +12,27 @@ use crate::topic::TopicName;
 use crate::view::{Direction, TraceOf, Traced, TracedMessage, TracedPacket, beginning};
 
 impl Gateway {
-    /// Traces only these packets from now on.
+    /// Replaces the set of trace filters. An empty set disables tracing.
     pub fn trace(&mut self, wanted: Vec<TraceOf>) {
         let seen = self.take_traced();
         self.shared.trace = (!wanted.is_empty()).then(|| Box::new(Trace::new(wanted, seen)));
     }
 
-    /// What was traced since the last call.
+    /// Takes the packets traced since the last call.
     pub fn take_traced(&mut self) -> Traced {
         self.shared.trace.as_mut().map(|trace| trace.take()).unwrap_or_default()
     }
 }
 
 impl Shared {
-    /// Whether to trace a packet. Almost always the answer is a single comparison.
+    /// Whether a packet matches a trace filter. Costs a single comparison when tracing is off.
     fn traces(&self, client: &str, topic: Option<&TopicName>) -> bool {
         self.trace.as_deref().is_some_and(|trace| trace.includes(client, topic))
     }
 }
 
 impl Client<'_> {
-    /// A packet other than PUBLISH.
+    /// Traces a packet other than PUBLISH.
     pub(super) fn trace_packet(&mut self, direction: Direction, packet: &Packet) {
         if self.shared.trace.is_none() || matches!(packet, Packet::Publish(_)) {
             return;
@@ -56,12 +56,12 @@ impl Client<'_> {
         self.see(TracedPacket { client, direction, packet, id, reason, message: None });
     }
 
-    /// A message from the client.
+    /// Traces a PUBLISH received from the client.
     pub(super) fn trace_received(&mut self, message: &Message, id: Option<PacketId>) {
         self.trace_message(Direction::In, message, message.qos, message.retain, id);
     }
 
-    /// A message to the client.
+    /// Traces a PUBLISH sent to the client.
     pub(super) fn trace_sent(&mut self, message: &Message, wish: Wish<'_>, id: Option<PacketId>) {
         self.trace_message(Direction::Out, message, wish.qos, wish.retain, id);
     }

@@ -1,13 +1,13 @@
-//! Packets that somebody wants to see, until they are taken.
+//! The buffer that holds traced packets until the driver takes them.
 
 use crate::topic::TopicName;
 use crate::view::{TraceOf, Traced, TracedPacket};
 use std::mem;
 
-/// Packets that are kept until they are taken.
+/// The capacity of the trace buffer. Further packets are only counted.
 const KEPT_MAX: usize = 1_000;
 
-/// What is shown, and what was seen of it.
+/// The active trace filters and the packets that they have captured.
 #[derive(Debug)]
 pub(super) struct Trace {
     wanted: Vec<TraceOf>,
@@ -19,7 +19,7 @@ impl Trace {
         Trace { wanted, seen }
     }
 
-    /// Whether somebody wants to see the packets of this client, or on this topic.
+    /// Whether a trace filter matches this client or topic.
     pub(super) fn includes(&self, client: &str, topic: Option<&TopicName>) -> bool {
         self.wanted.iter().any(|wanted| wanted.includes(client, topic))
     }
@@ -32,7 +32,7 @@ impl Trace {
         }
     }
 
-    /// What was seen since the last call.
+    /// Takes the packets captured since the last call.
     pub(super) fn take(&mut self) -> Traced {
         mem::take(&mut self.seen)
     }

@@ -1,5 +1,5 @@
-//! Tells operators about clients that were refused, cut off or denied something: who, from where,
-//! and why.
+//! Logs clients that were refused, disconnected or denied an operation, with their identity, their
+//! address and the reason.
 
 use super::client::Client;
 use super::conn::{Conn, ConnState, Named};
@@ -37,7 +37,7 @@ impl Conn {
 impl Gateway {
     /// Logs that a connection is about to end because of an error.
     pub(super) fn tell_why_it_ends(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
-        // These affect all clients, and say nothing about this one.
+        // A shutdown or drain affects all clients, so it is not logged for each one.
         if matches!(reason, ReasonCode::ServerShuttingDown | ReasonCode::UseAnotherServer) {
             return;
         }
@@ -50,14 +50,14 @@ impl Gateway {
 }
 
 impl Client<'_> {
-    /// Logs that a client was denied something.
+    /// Logs that a client was denied an operation.
     pub(super) fn tell_denied(&mut self, what: &str) {
         let event = self.conn.trouble(self.id, Trouble::Denied, ReasonCode::NotAuthorized, what);
         self.event(event);
     }
 }
 
-/// Recognises another protocol by its first bytes.
+/// Detects TLS or HTTP from a connection's first bytes, and returns an explanation for the log.
 pub(super) fn other_protocol(first: &[u8]) -> Option<&'static str> {
     const HTTP: [&[u8]; 6] = [b"GET ", b"POST ", b"PUT ", b"HEAD ", b"OPTIONS ", b"CONNECT "];
     if first.starts_with(&[0x16, 0x03]) {

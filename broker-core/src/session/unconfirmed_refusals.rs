@@ -10,17 +10,17 @@ use std::collections::VecDeque;
 #[derive(Debug, Default)]
 pub(super) struct UnconfirmedRefusals {
     pub(super) publishes: VecDeque<(PacketId, Blocks)>,
-    /// Whether a publish was left unanswered. All later ones are ignored too.
+    /// Whether a publish was left unacknowledged, so that all later publishes are ignored too.
     pub(super) is_closing: bool,
 }
 
 /// The topics on which a publish blocks later messages.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Blocks {
-    /// It was accepted, or refused for a reason that a resend would meet again.
+    /// The publish was accepted, or refused for a reason that also applies to a resend.
     NoTopic,
     Topic(TopicName),
-    /// It was refused for lack of memory, which concerns every topic.
+    /// The publish was refused for lack of memory, which affects every topic.
     AllTopics,
 }
 
@@ -29,7 +29,8 @@ impl Nothing for UnconfirmedRefusals {
 }
 
 impl UnconfirmedRefusals {
-    /// The client has received the answer to the publish with this identifier, and all before it.
+    /// Records that the client has received the acknowledgements up to and including that of
+    /// publish `id`.
     pub(super) fn confirm(&mut self, id: PacketId) {
         if let Some(place) = self.publishes.iter().position(|(held, _)| *held == id) {
             self.forget(place + 1);
@@ -44,7 +45,7 @@ impl UnconfirmedRefusals {
         }
     }
 
-    /// The latest publish, which has this identifier, is refused.
+    /// Records the refusal of the latest publish, which has the packet identifier `id`.
     pub(super) fn on_refusal(&mut self, id: PacketId, blocks: Blocks) {
         self.publishes.pop_back_if(|(latest, _)| *latest == id);
         self.publishes.push_back((id, blocks));

@@ -1,4 +1,4 @@
-//! The clients of a node, for people who watch it.
+//! Read-only views of the gateway's clients and counters, for monitoring.
 
 use super::conn::Conn;
 use super::counters::Tally;
@@ -14,7 +14,7 @@ use crate::view::{ClientOrder, ClientView, Counters, Found, NodeView, Wanted};
 use std::cmp::Ordering;
 
 impl Gateway {
-    /// What was counted since the process began.
+    /// Returns the counters since the process started.
     pub fn counters(&self) -> Counters {
         let counts = &self.shared.counts;
         let mut messages_dropped = counts.dropped.clone();
@@ -34,7 +34,7 @@ impl Gateway {
         }
     }
 
-    /// The node, without its shards.
+    /// Returns the gateway's part of the node view; the shard list is left empty.
     pub fn view(&self) -> NodeView {
         let clean = self.clients_here().map(|(_, link)| link.subscriptions.len() as u64);
         NodeView {
@@ -47,7 +47,8 @@ impl Gateway {
         }
     }
 
-    /// Completes the architecture's observation with this node's problems and dropped messages.
+    /// Adds the gateway's logged problems and message drops to the health that the routing layer
+    /// has observed.
     pub(crate) fn health(&self, observed: Health) -> Health {
         let mut health = observed.with_log(&self.shared.counts.health);
         health.queue_drops.add(self.shared.node_counts.health.queue_drops());
@@ -57,17 +58,18 @@ impl Gateway {
         health
     }
 
-    /// Forgets the refusals on the link to `peer`, which has ended.
+    /// Clears the health problems recorded for the link to `peer`, which has closed.
     pub(crate) fn forget_refusals(&mut self, peer: NodeId) {
         self.shared.counts.health.on_peer_down(peer);
     }
 
-    /// An entry that was proposed at this time is committed.
+    /// Records the replication latency of an entry that was proposed at `proposed_at` and is now
+    /// committed.
     pub fn note_replicated(&mut self, proposed_at: Instant) {
         self.shared.latency.replicated.add(self.shared.now.saturating_since(proposed_at));
     }
 
-    /// Connected clients in this order.
+    /// Lists the connected clients that match `wanted`, sorted by `order`.
     pub fn clients_view(&self, wanted: &Wanted, order: ClientOrder) -> Found<ClientView> {
         let matching = self.clients_here().filter(|(conn, link)| {
             wanted.includes([&*link.client_id, user_of(link).unwrap_or_default(), &conn.peer])
@@ -120,7 +122,7 @@ fn user_of(link: &Link) -> Option<&str> {
 fn compare(order: ClientOrder, one: (&Conn, &Link), other: (&Conn, &Link)) -> Ordering {
     let number = |(conn, link): (&Conn, &Link)| match order {
         ClientOrder::Name => 0,
-        // The longest connected has come first.
+        // The oldest connection sorts first.
         ClientOrder::Connected => u64::MAX - conn.tally.since.as_nanos(),
         ClientOrder::Subscriptions => link.subscriptions.len() as u64,
         ClientOrder::MessagesReceived => conn.tally.messages_received,

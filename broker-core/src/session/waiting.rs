@@ -1,4 +1,4 @@
-//! Messages that wait at a connection.
+//! Per-connection queues of outgoing messages.
 
 use crate::base::ids::ShardId;
 use crate::base::seldom::Nothing;
@@ -8,7 +8,7 @@ use crate::message::Message;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-/// A message that waits in the queue of a clean session.
+/// A message queued at a connection, with its delivery options.
 #[derive(Clone, Debug)]
 pub struct Delivery {
     /// The message.
@@ -21,7 +21,7 @@ pub struct Delivery {
     pub subscription_ids: Vec<u32>,
 }
 
-/// The messages that wait at a clean session, in their order.
+/// A clean session's FIFO queue of QoS 1 and 2 messages that are not sent yet.
 #[derive(Debug, Default)]
 pub(super) struct LocalQueue(pub(super) VecDeque<Delivery>);
 
@@ -29,7 +29,8 @@ impl Nothing for LocalQueue {
     const NOTHING: &'static Self = &LocalQueue(VecDeque::new());
 }
 
-/// BehindShard messages of one connection, by shard.
+/// A connection's QoS 0 messages that wait for the retained messages of new subscriptions, by
+/// shard.
 #[derive(Debug, Default)]
 pub(super) struct Behind {
     pub(super) shards: BTreeMap<ShardId, BehindShard>,
@@ -37,7 +38,7 @@ pub(super) struct Behind {
 
 #[derive(Debug, Default)]
 pub(super) struct BehindShard {
-    /// Subscriptions that may still lack retained messages.
+    /// The number of subscriptions whose retained messages may not all have arrived.
     pub(super) subscriptions: u32,
     pub(super) deliveries: VecDeque<Delivery>,
 }
@@ -47,27 +48,27 @@ impl Nothing for Behind {
 }
 
 impl Behind {
-    /// Whether QoS 0 of `shard` has to wait.
+    /// Whether QoS 0 messages from `shard` must be buffered.
     pub(super) fn holds(&self, shard: ShardId) -> bool {
         self.shards.contains_key(&shard)
     }
 
-    /// The messages of `shard` that wait, to add to them.
+    /// Returns the buffer for QoS 0 messages from `shard`, if they are being held back.
     pub(super) fn of(&mut self, shard: ShardId) -> Option<&mut VecDeque<Delivery>> {
         self.shards.get_mut(&shard).map(|waiting| &mut waiting.deliveries)
     }
 
-    /// How many messages wait.
+    /// Returns the number of buffered messages over all shards.
     pub(super) fn len(&self) -> usize {
         self.shards.values().map(|waiting| waiting.deliveries.len()).sum()
     }
 }
 
-/// Messages that wait for one socket.
+/// A connection's backlog of QoS 0 messages that wait for space in the send buffer.
 #[derive(Debug, Default)]
 pub(super) struct Paced {
     pub(super) queue: VecDeque<Delivery>,
-    /// When the first message began to wait, or the socket last took bytes.
+    /// When the backlog became non-empty or the socket last accepted bytes, whichever is later.
     pub(super) since: Instant,
 }
 
@@ -76,17 +77,17 @@ impl Nothing for Paced {
 }
 
 impl Paced {
-    /// Whether nothing waits.
+    /// Whether the backlog is empty.
     pub(super) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// How many messages wait.
+    /// Returns the number of messages in the backlog.
     pub(super) fn len(&self) -> usize {
         self.queue.len()
     }
 
-    /// The socket took bytes.
+    /// Records that the socket has accepted bytes, which resets the stall timeout.
     pub(super) fn note_taken(&mut self, now: Instant) {
         self.since = now;
     }

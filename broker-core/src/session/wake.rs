@@ -1,4 +1,4 @@
-//! Deadlines of connections.
+//! Handles the gateway's timers, such as connect and keep-alive timeouts.
 
 use super::conn::{Conn, ConnState};
 use super::gateway::Gateway;
@@ -13,7 +13,7 @@ use crate::face::TimerKind;
 const SOCKET_DRAIN_TIME: Duration = Duration::from_secs(1);
 
 impl Gateway {
-    /// Handles all deadlines that have passed. True if routing has some to handle too.
+    /// Handles all expired timers. Returns true if the routing layer's timer has expired too.
     pub fn wake(&mut self) -> bool {
         let mut expiry = false;
         while let Some(kind) = self.shared.timers.pop_due(self.shared.now) {
@@ -29,8 +29,8 @@ impl Gateway {
         expiry
     }
 
-    /// The node stood still for `time` and could not hear anybody. Clients are not idle because of
-    /// that.
+    /// Extends keep-alive and connect timeouts after the process was suspended for `time`, so that
+    /// the suspension does not count as client inactivity.
     pub fn stood_still(&mut self, time: Duration) {
         self.shared.resumed_at = Some(self.shared.now);
         for (id, conn) in self.conns.iter_mut() {
@@ -50,8 +50,8 @@ impl Gateway {
         (!self.shared.resumed_at.is_some_and(is_buffered)).then_some(now)
     }
 
-    /// Closes a connection whose handshake has not finished in time. If CONNECT has come, it is not
-    /// the client that was slow.
+    /// Closes a connection whose handshake has timed out. The reason code depends on whether the
+    /// client or the broker was slow.
     fn end_handshake(&mut self, id: ConnId) {
         match self.conns.get(&id).map(|conn| &conn.state) {
             Some(ConnState::AwaitingConnect) => {
@@ -65,7 +65,7 @@ impl Gateway {
                 let why = "CONNECT could not be answered in time";
                 self.refuse(id, ConnRefusal::connect(ReasonCode::ServerBusy, why));
             }
-            // The disk, or the quorum that holds the session, does not answer.
+            // The disk, or the quorum of the session's shard, is not responding.
             Some(ConnState::Attaching(_)) => {
                 self.give_up(id, "the session cannot be reached now");
             }
@@ -82,12 +82,12 @@ impl Gateway {
         }
     }
 
-    /// Closes a client that was idle for one and a half times its keep alive. Otherwise checks
-    /// again later. \[MQTT-3.1.2-22\]
+    /// Closes a connection that has been idle for 1.5 times its keep alive; otherwise re-arms the
+    /// timer. \[MQTT-3.1.2-22\]
     fn check_silence(&mut self, id: ConnId) {
         let Some(Conn { state: ConnState::Open(link), pauses, .. }) = self.conns.get(&id) else { return };
         let Some(silence_max) = link.silence_max() else { return };
-        // A client we stopped reading is not idle.
+        // A client does not count as idle while reading from it is paused.
         let is_listened_to = ![Pause::Log, Pause::Order, Pause::Rate].iter().any(|why| pauses.has(*why));
         let last_heard = if !is_listened_to { self.shared.now } else { link.last_heard };
         let end = last_heard + silence_max;

@@ -1,5 +1,5 @@
-//! The outgoing window of one queue towards one client: which positions were sent on this
-//! connection, and what each waits for.
+//! The in-flight window of one queue towards one client: the positions sent on this connection, and
+//! the acknowledgement that each awaits.
 //!
 //! ```text
 //!   QoS 1:  send ──► AwaitingPubAck ──PUBACK──────────────────────────────────────► Done
@@ -7,14 +7,14 @@
 //!                          └──────── PUBREC with an error ────────────────────────────────────────────────────► Done
 //! ```
 //!
-//! Packet identifiers are positional: `first + position mod len` of the part of the identifier
-//! space that the queue owns.
+//! Packet identifiers are derived from queue positions: `first + position mod len`, where `first`
+//! and `len` describe the queue's range of the identifier space.
 
 use crate::base::ids::{PacketId, Position};
 use crate::codec::packet::QoS;
 use std::collections::VecDeque;
 
-/// A part of the packet identifier space: `len` identifiers from `first` on.
+/// A range of the packet identifier space: `len` identifiers starting at `first`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part {
     first: u16,
@@ -22,35 +22,35 @@ pub struct Part {
 }
 
 impl Part {
-    /// Part number `index` of `count` equal ones.
+    /// Returns range number `index` out of `count` ranges of equal size.
     ///
     /// # Panics
-    /// If there is no such part.
+    /// If `index` is not below `count`.
     pub const fn of(index: u16, count: u16) -> Self {
         assert!(index < count, "there is no such part");
         let len = u16::MAX / count;
         Part { first: 1 + index * len, len }
     }
 
-    /// How many identifiers may be between the oldest message that is not complete and the next:
-    /// half of them all.
+    /// Returns the maximum distance between the oldest incomplete position and the next one to
+    /// send: half of the range.
     pub const fn span_max(self) -> u16 {
         self.len / 2
     }
 
-    /// Whether an identifier is of this part.
+    /// Whether `id` is in this range.
     pub fn has(self, id: PacketId) -> bool {
         id.get().checked_sub(self.first).is_some_and(|step| step < self.len)
     }
 
-    /// The identifier of a position.
+    /// Returns the packet identifier of a queue position.
     pub fn id(self, position: Position) -> PacketId {
         let step = u16::try_from(position.0 % u64::from(self.len)).expect("below a u16");
         PacketId::new(self.first + step).expect("the first identifier of a part is at least 1")
     }
 
-    /// The position with this identifier that is not below `base` and less than a part's length
-    /// above it.
+    /// Returns the first position at or above `base` that maps to `id`, or `None` if `id` is
+    /// outside this range.
     pub fn position(self, id: PacketId, base: Position) -> Option<Position> {
         let step = id.get().checked_sub(self.first).filter(|step| *step < self.len)?;
         let len = u64::from(self.len);
@@ -59,7 +59,7 @@ impl Part {
     }
 }
 
-/// What a position that was sent waits for.
+/// The acknowledgement state of a sent position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum InFlight {
     AwaitingPubAck,
@@ -74,22 +74,22 @@ enum InFlight {
 pub enum PubRec {
     /// The message at this position was received.
     Received(Position),
-    /// PUBREL was sent already, or will be when the first PUBREC is on disk.
+    /// A duplicate: PUBREL was already sent or will follow, or the message is about to be resent.
     Repeated,
-    /// No message with this identifier waits for it.
+    /// No message with this identifier awaits PUBREC.
     Unknown,
 }
 
-/// The window of one queue.
+/// The in-flight window of one queue.
 #[derive(Debug)]
 pub struct Window {
     part: Part,
     base: Position,
     slots: VecDeque<InFlight>,
     open: u16,
-    /// How many of the open messages have QoS 2.
+    /// The number of in-flight QoS 2 messages.
     open_exactly: u16,
-    /// Everything below may have been sent on an earlier connection.
+    /// Messages below this position may have been sent on an earlier connection.
     sent_before: Position,
 }
 
@@ -100,7 +100,7 @@ impl Window {
         Window { part, base, slots: VecDeque::new(), open: 0, open_exactly: 0, sent_before }
     }
 
-    /// Everything below is complete.
+    /// Returns the lowest position whose delivery is not complete.
     pub fn base(&self) -> Position {
         self.base
     }
@@ -110,24 +110,25 @@ impl Window {
         Position(self.base.0 + self.slots.len() as u64)
     }
 
-    /// Whether one more message can be sent without coming near to using an identifier twice. The
-    /// oldest message may stay unacknowledged while any number of later ones is completed.
+    /// Whether another message can be sent without risking reuse of a packet identifier. This is
+    /// separate from Receive Maximum: the oldest message may stay unacknowledged while later ones
+    /// complete.
     pub fn has_room(&self) -> bool {
         self.slots.len() < usize::from(self.part.span_max())
     }
 
-    /// How many sent messages are not complete: they count against Receive Maximum.
+    /// Returns the number of in-flight messages, which count against Receive Maximum.
     /// \[MQTT-4.9.0-2\]
     pub fn open(&self) -> u16 {
         self.open
     }
 
-    /// How many of them are of QoS 2.
+    /// Returns the number of in-flight QoS 2 messages.
     pub fn open_exactly(&self) -> u16 {
         self.open_exactly
     }
 
-    /// Whether the identifier is of this window's part.
+    /// Whether `id` is in this window's packet identifier range.
     pub fn owns(&self, id: PacketId) -> bool {
         self.part.has(id)
     }
@@ -147,7 +148,7 @@ impl Window {
         self.take_next(InFlight::AwaitingPubAck)
     }
 
-    /// Takes the next position for a PUBREL that is owed from before.
+    /// Takes the next position for a PUBREL that is outstanding from an earlier connection.
     pub fn send_release(&mut self) -> PacketId {
         self.open += 1;
         self.open_exactly += 1;
@@ -160,18 +161,18 @@ impl Window {
         self.trim();
     }
 
-    /// PUBACK: the position that is complete.
+    /// Handles PUBACK. Returns the position that it completes, if any.
     pub fn on_puback(&mut self, id: PacketId) -> Option<Position> {
         self.complete(id, |slot| slot == InFlight::AwaitingPubAck)
     }
 
-    /// PUBREC with success.
+    /// Handles a PUBREC with a success reason code.
     pub fn on_pubrec(&mut self, id: PacketId) -> PubRec {
         let Some(position) = self.part.position(id, self.base) else { return PubRec::Unknown };
         let Some((position, slot)) = self.slot(id) else {
-            // It answers a message of an earlier connection, which will be sent again. If we said
-            // that the identifier is unknown, the client would take the resend for a new message.
-            // [MQTT-4.3.3-10]
+            // The PUBREC may acknowledge a message from an earlier connection, which will be
+            // resent. Replying that the identifier is unknown would make the client treat the
+            // resend as a new message. [MQTT-4.3.3-10]
             return if position < self.sent_before { PubRec::Repeated } else { PubRec::Unknown };
         };
         match slot {
@@ -184,13 +185,14 @@ impl Window {
         }
     }
 
-    /// PUBREC with an error: the position that is complete. \[MQTT-4.4.0-2\]
+    /// Handles a PUBREC with an error reason code. Returns the position that it completes, if any.
+    /// \[MQTT-4.4.0-2\]
     pub fn on_pubrec_error(&mut self, id: PacketId) -> Option<Position> {
         self.complete(id, |slot| slot == InFlight::AwaitingPubRec)
     }
 
-    /// PUBREC of the message at `position` is on disk. Returns the identifier of the PUBREL to
-    /// send.
+    /// Records that the PUBREC for `position` is durable. Returns the packet identifier of the
+    /// PUBREL to send.
     pub fn on_received_committed(&mut self, position: Position) -> Option<PacketId> {
         let id = self.part.id(position);
         let (found, slot) = self.slot(id)?;
@@ -201,12 +203,13 @@ impl Window {
         Some(id)
     }
 
-    /// PUBCOMP: the position that is complete.
+    /// Handles PUBCOMP. Returns the position that it completes, if any.
     pub fn on_pubcomp(&mut self, id: PacketId) -> Option<Position> {
         self.complete(id, |slot| slot == InFlight::AwaitingPubComp)
     }
 
-    /// Whether this acknowledgement does not fit the QoS of the message with identifier `id`.
+    /// Whether an acknowledgement for QoS `answered` mismatches the QoS of the in-flight message
+    /// `id`.
     pub fn contradicts(&mut self, id: PacketId, answered: QoS) -> bool {
         match self.slot(id) {
             Some((_, InFlight::AwaitingPubAck)) => answered == QoS::ExactlyOnce,
@@ -266,7 +269,7 @@ mod tests {
         assert_eq!(low.position(low.id(Position(100_009)), base), Some(Position(100_009)));
         assert_eq!(low.position(high.id(Position(100_009)), base), None);
         assert_eq!(low.position(high.id(Position(0)), base), None, "the next one is of the next part");
-        // Three parts use every identifier that there is.
+        // Three ranges cover the identifier space exactly.
         let last = Part::of(2, 3);
         assert_eq!(last.id(Position(21_844)).get(), u16::MAX);
         assert!(last.has(last.id(Position(21_844))) && !high.has(last.id(Position(21_844))));

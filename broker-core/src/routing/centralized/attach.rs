@@ -1,8 +1,9 @@
-//! CONNECT on a single node.
+//! Handles CONNECT on a standalone node.
 //!
-//! A will counts only if its CONNECT is accepted. The connection may be gone when its attach
-//! commits; its detach then deletes the will. A later attach of the same client must not be logged
-//! between the two, because a takeover would publish the will. So that attach is deferred.
+//! A will is valid only if its CONNECT is accepted. If the connection has closed by the time its
+//! attach commits, the following detach discards the will. A later attach of the same client must
+//! not be logged between the two, because that takeover would publish the will. Such an attach is
+//! therefore deferred.
 
 use super::{Centralized, SHARD, Ticket};
 use crate::base::ids::ConnId;
@@ -55,7 +56,8 @@ impl Centralized {
         self.propose_connection(gateway, op, Ticket::Attach { receipt }, true);
     }
 
-    /// Proposes the attaches that need not wait any more. False if there are none.
+    /// Proposes the deferred attaches whose predecessor has committed. Returns false if no client
+    /// was unblocked.
     pub(super) fn release_attaches(&mut self, gateway: &mut Gateway) -> bool {
         // The detach that deletes a will may still be among the intents.
         if self.pending_wills.committed.is_empty() || gateway.has_intents() {
@@ -70,7 +72,7 @@ impl Centralized {
         true
     }
 
-    /// CONNACK.
+    /// Sends CONNACK for a committed attach, accepting or refusing the client.
     pub(super) fn confirm_attach(
         &mut self,
         receipt: Receipt,

@@ -1,5 +1,5 @@
-//! Changes a session while its client is not connected, because the session comes from another node
-//! or goes there.
+//! Operations on a session whose client is not connected, used to migrate it between federated
+//! nodes.
 
 use super::{Centralized, Ticket};
 use crate::base::ids::{Lsn, Offset, PacketId, Position};
@@ -12,12 +12,12 @@ use crate::shard::{Attachment, Moved, Op, Owner, SessionRecord, Step};
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 
-/// The most positions of a queue in one piece of a session.
+/// The maximum number of queue positions in one migration chunk.
 const PIECE_MESSAGES: usize = 512;
 const PIECE_BYTES: u64 = 1 << 20;
 
 impl Centralized {
-    /// Adds a part of a client's session that another node had. Makes the session if there is none.
+    /// Imports a chunk of a migrating session, and creates the session if it does not exist.
     pub(in crate::routing) fn adopt(
         &mut self,
         client_id: ByteString,
@@ -30,8 +30,9 @@ impl Centralized {
         self.propose(gateway, op, Ticket::Silent, true);
     }
 
-    /// The next piece of a session for another node, without messages that `has` says it has, and
-    /// whether it is the last. The last piece has the subscriptions, if they are `asked` for.
+    /// Builds the next migration chunk of a session, and returns whether it is the last. Messages
+    /// for which `has` returns true are omitted. If `asked` is set, the chunk includes the
+    /// unreleased QoS 2 identifiers, and the last chunk also the subscriptions.
     pub(in crate::routing) fn next_piece(
         &self,
         session: &SessionRecord,
@@ -67,7 +68,7 @@ impl Centralized {
             }
         }
         if is_last && asked {
-            // Retained messages were sent when the client subscribed.
+            // The client already received the retained messages when it subscribed.
             let again = |held: &Subscription| Subscription {
                 options: SubscriptionOptions { retain_handling: RetainHandling::Never, ..held.options },
                 ..*held
@@ -78,8 +79,8 @@ impl Centralized {
         (moved, is_last)
     }
 
-    /// Forgets the queue of a client's session below a position, and its received QoS 2
-    /// identifiers: another node has them.
+    /// Deletes a session's queue below `upto` and its unreleased QoS 2 identifiers, after another
+    /// node has stored them.
     pub(in crate::routing) fn forget_piece(&mut self, client_id: &str, upto: Position, gateway: &Gateway) {
         let Some(session) = self.machine.session_of(client_id).map(SessionRecord::attachment) else { return };
         let held = self.machine.participant(session.incarnation);
@@ -92,24 +93,24 @@ impl Centralized {
         self.propose(gateway, Op::Progress { session, steps }, Ticket::Silent, true);
     }
 
-    /// Where the queue of a client's session ends now.
+    /// Returns the current tail position of a session's queue.
     pub(in crate::routing) fn queue_end(&self, client_id: &str) -> Position {
         let session = self.machine.session_of(client_id);
         let held = session.and_then(|session| self.machine.participant(session.incarnation));
         held.map(|held| held.queue.tail()).unwrap_or_default()
     }
 
-    /// The last proposed record.
+    /// Returns the sequence number of the last proposed WAL record.
     pub(in crate::routing) fn proposed(&self) -> Lsn {
         self.group.proposed()
     }
 
-    /// Whether a record is on disk and applied.
+    /// Whether a WAL record is committed and applied.
     pub(in crate::routing) fn has_applied(&self, lsn: Lsn) -> bool {
         self.group.applied() >= lsn
     }
 
-    /// Ends all subscriptions of a session.
+    /// Removes all subscriptions of a session.
     pub(in crate::routing) fn unsubscribe_for(&mut self, session: Attachment, gateway: &Gateway) {
         let held = self.machine.session(session.incarnation);
         let filters: Vec<TopicFilter> =

@@ -1,4 +1,4 @@
-//! The begin and the end of connections, as far as nobody has to wait for the disk.
+//! Fast paths for connects and disconnects that need not wait for fsync.
 
 use super::{Centralized, Ticket};
 use crate::codec::ReasonCode;
@@ -8,8 +8,8 @@ use crate::session::confirm::Answer;
 use crate::shard::{Detach, Entry, Op};
 
 impl Centralized {
-    /// Proposes the begin or the end of a connection. If that leaves no trace behind, and nothing
-    /// waits for the disk, it takes effect at once, and is written when something else is.
+    /// Proposes an attach or detach. If it leaves no durable state and no earlier entry is waiting
+    /// for the disk, it is applied immediately and written with a later batch.
     pub(super) fn propose_connection(&mut self, gateway: &Gateway, op: Op, ticket: Ticket, urgent: bool) {
         if self.group.is_settled() && self.machine.is_passing(&op, gateway.wall()) {
             self.last_entry_at = gateway.now();
@@ -19,10 +19,10 @@ impl Centralized {
         }
     }
 
-    /// Proposes the end of a connection. A client that has said DISCONNECT waits only for what it can
-    /// rely on: that its will is deleted, that its session has the expiry that it named, and that
-    /// earlier packets are answered. The rest can be written later: after a crash its session is taken
-    /// for one that was connected until then.
+    /// Proposes a detach. After DISCONNECT, the socket stays open until the detach commits only if
+    /// the client relies on it: to discard its will, to change its session expiry, or to get
+    /// responses to earlier packets. Otherwise the entry is written lazily; if it is lost, recovery
+    /// treats the session as connected until the crash.
     pub(super) fn end_connection(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &mut Gateway) {
         let session = self.machine.session(detach.session.incarnation);
         let changes = detach.expiry_s.is_some() || session.is_none_or(|session| session.will.is_some());

@@ -1,5 +1,5 @@
-//! What the node does while its disk is nearly full: it refuses what it would have to store, and
-//! goes on with everything else.
+//! Admission control on a standalone node with a nearly full disk. Requests that would store new
+//! data are refused; all others are served.
 
 use super::{AskedFilter, Centralized, Ticket};
 use crate::base::ids::{ConnId, Incarnation, PacketId};
@@ -18,20 +18,20 @@ use crate::topic::TopicFilter;
 
 /// Why a valid publish is refused.
 pub(in crate::routing) struct Obstacle {
-    /// For a client that gets an answer.
+    /// The reason code for the acknowledgement or DISCONNECT.
     pub(in crate::routing) reason: ReasonCode,
-    /// For the record, with QoS 0.
+    /// The drop reason to report for a QoS 0 message.
     pub(in crate::routing) dropped: DropReason,
-    /// For the log, and for a client whose connection is closed.
+    /// The explanation for the log and for a client whose connection is closed.
     pub(in crate::routing) text: &'static str,
 }
 
-/// There is no room to keep it.
+/// The refusal for lack of disk space.
 pub(super) const NO_ROOM: Obstacle =
     Obstacle { reason: ReasonCode::QuotaExceeded, dropped: DropReason::NoRoom, text: "the disk has no room" };
 
 impl Centralized {
-    /// How much the log can still take.
+    /// Updates the free disk space for the WAL.
     pub fn set_room(&mut self, room: Room, gateway: &mut Gateway) {
         self.allowance.set(room).into_iter().for_each(|event| gateway.event(event));
     }
@@ -56,7 +56,7 @@ impl Centralized {
             || self.has_room_for(message.size(), gateway)
     }
 
-    /// Whether an entry with `bytes` from a client may be stored.
+    /// Whether there is disk space for a client's entry with `bytes` of data.
     fn has_room_for(&mut self, bytes: u64, gateway: &mut Gateway) -> bool {
         let admitted = self.allowance.admit(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
         match admitted {
@@ -68,20 +68,20 @@ impl Centralized {
         }
     }
 
-    /// Whether the disk has room for existing work.
+    /// Whether there is disk space for work that is already in progress.
     pub(in crate::routing) fn may_go_on(&self) -> bool {
         self.allowance.may_go_on(2 * ENTRY_BYTES, self.group.unwritten_bytes())
     }
 
-    /// Whether a client may connect. Its will needs room, and so does its leaving.
+    /// Whether there is disk space for a client's attach, including its will and its later detach.
     pub(super) fn may_attach(&self, attach: &Attach) -> bool {
         let will = attach.will.as_ref().map_or(0, |will| will.message.size());
         let (bytes, pending) = (will + 2 * ENTRY_BYTES, self.group.unwritten_bytes());
         self.allowance.may_connect(&self.machine, &attach.client_id, bytes, pending)
     }
 
-    /// Refuses a publish. A client that cannot be told loses its connection. Otherwise it would
-    /// take the message for acknowledged, and the message would be lost.
+    /// Refuses a publish. If the acknowledgement cannot carry an error, the connection is closed
+    /// instead; the publisher would otherwise consider the lost message accepted.
     pub(in crate::routing) fn refuse_publish(
         &mut self,
         conn: ConnId,
@@ -108,8 +108,8 @@ impl Centralized {
         }
     }
 
-    /// Refuses subscriptions that would have to be stored. A consumer that comes back may repeat
-    /// those it has.
+    /// Refuses subscriptions for which there is no disk space. A resuming client may repeat its
+    /// existing subscriptions.
     pub(super) fn refuse_filters(
         &mut self,
         session: Attachment,
@@ -122,7 +122,7 @@ impl Centralized {
         let is_held = |filter| record.is_some_and(|record| record.subscriptions.contains_key(filter));
         let is_repeated = for_machine.iter().all(|(filter, _)| is_held(filter))
             && self.allowance.may_go_on(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
-        // Another node does not ask twice. Its clients would miss messages after space has returned.
+        // Never refuse a peer node: it does not retry, so its clients would keep missing messages.
         let is_route = record.is_some_and(|record| is_node(&record.client_id));
         if for_machine.is_empty() || is_repeated || is_route || self.has_room_for(bytes, gateway) {
             return;
@@ -133,7 +133,8 @@ impl Centralized {
         }
     }
 
-    /// Sends an answer without effect.
+    /// Sends a response that needs no log entry. A QoS 2 duplicate of an accepted publish gets
+    /// Success instead of `reason`.
     pub(super) fn answer(
         &self,
         receipt: Receipt,
@@ -146,7 +147,7 @@ impl Centralized {
         gateway.confirm(receipt, committed, Answer::Reason(reason));
     }
 
-    /// Sends an answer without effect, in order with the other answers of the connection.
+    /// Sends a response that needs no log entry, in order with the connection's other responses.
     pub(super) fn answer_in_turn(
         &mut self,
         receipt: Receipt,
@@ -163,7 +164,7 @@ impl Centralized {
         }
     }
 
-    /// Whether a publish with this packet identifier was accepted, and is not released.
+    /// Whether a QoS 2 publish with this packet identifier was accepted and still awaits PUBREL.
     pub(super) fn has_taken(&self, id: Option<(Incarnation, PacketId)>) -> bool {
         id.is_some_and(|(session, id)| {
             self.machine.participant(session).is_some_and(|held| held.inbound.contains(&id))

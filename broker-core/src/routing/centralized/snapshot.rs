@@ -1,4 +1,4 @@
-//! The node's snapshots.
+//! Takes snapshots on a standalone node.
 
 use super::{Centralized, SHARD};
 use crate::base::time::Instant;
@@ -9,7 +9,7 @@ use crate::session::Gateway;
 use bytes::Bytes;
 
 impl Centralized {
-    /// Begins a snapshot of the state as it is now.
+    /// Starts a snapshot of the current shard state.
     pub(super) fn begin_snapshot(&mut self, now: Instant, gateway: &mut Gateway) {
         let state_bytes = self.machine.size();
         self.snapshots.begin(state_bytes);
@@ -19,7 +19,8 @@ impl Centralized {
         gateway.event(Event::Snapshot { upto: self.snapshot_upto });
     }
 
-    /// Encodes the next piece, if one is due, and hands the snapshot out if that was the last.
+    /// Encodes the next slice of the snapshot if one is due, and passes the finished snapshot to
+    /// the driver.
     pub(super) fn go_on_with_snapshot(&mut self, now: Instant, gateway: &mut Gateway) {
         if let Some(encoding) = self.encoding.take_if(|encoding| encoding.go_on(now)) {
             let chunks: Vec<Bytes> =
@@ -29,17 +30,17 @@ impl Centralized {
         }
     }
 
-    /// A snapshot is on disk.
+    /// Records that the pending snapshot is durable.
     pub fn on_snapshot_stored(&mut self) {
         self.snapshots.end(true);
     }
 
-    /// There was no room for the last snapshot.
+    /// Records that the pending snapshot was discarded for lack of disk space.
     pub fn on_snapshot_given_up(&mut self) {
         self.snapshots.end(false);
     }
 
-    /// Bytes of records since the last snapshot. 0 if another one would have the same state.
+    /// Returns the WAL bytes since the last snapshot, or 0 if no entry has been applied since.
     pub(super) fn new_log_bytes(&self) -> u64 {
         if self.group.applied() > self.snapshot_upto { self.group.log_bytes() } else { 0 }
     }

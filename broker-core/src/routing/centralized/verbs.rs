@@ -1,4 +1,4 @@
-//! The single node as an [`Architecture`].
+//! The [`Architecture`] implementation of a standalone node.
 
 use super::Centralized;
 use crate::base::ids::{Lsn, WriteId};
@@ -61,12 +61,12 @@ impl Architecture for Centralized {
 }
 
 impl Centralized {
-    /// The last record that was on disk at the start.
+    /// Returns the last WAL record that was on disk at startup.
     pub(in crate::routing) fn opened_at(&self) -> Lsn {
         self.opened_at
     }
 
-    /// Whether the disk was empty at the start.
+    /// Whether the node started without any stored data.
     pub(in crate::routing) fn began_empty(&self) -> bool {
         self.opened_at == Lsn(0)
     }

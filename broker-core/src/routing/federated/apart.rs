@@ -1,4 +1,4 @@
-//! What a node refuses its clients while it cannot reach all others, if it is told to.
+//! The partition policy: refuses client requests while a peer is unreachable, if so configured.
 
 use super::{Federated, is_stand_in};
 use crate::base::ids::{ConnId, NodeId};
@@ -11,13 +11,14 @@ use std::collections::BTreeSet;
 
 const WHY: &str = "this node cannot reach all others";
 
-/// MQTT has no code for it.
+/// MQTT has no specific reason code for a network partition.
 const REFUSED: ReasonCode = ReasonCode::ImplementationSpecificError;
 
 const OBSTACLE: Obstacle = Obstacle { reason: REFUSED, dropped: DropReason::Apart, text: WHY };
 
 impl Federated {
-    /// Refuses what a client asks for if it is not to be served now. What is left is to be done.
+    /// Applies the partition policy to a client request. Returns the intent to process, or `None`
+    /// if it was refused here.
     pub(super) fn refuse_apart(&mut self, intent: Intent, gateway: &mut Gateway) -> Option<Intent> {
         let apart = self.federation.apart;
         let refuses = |service: Service, conn: ConnId| {
@@ -45,7 +46,7 @@ impl Federated {
                     filters.into_iter().map(|filter| Err(filter.err().unwrap_or(REFUSED))).collect();
                 Some(Intent::Subscribe { session, durable, receipt, subscription_id, filters })
             }
-            // UNSUBACK of v3.1.1 cannot say no.
+            // The UNSUBACK of MQTT 3.1.1 cannot carry an error, so close the connection.
             Intent::Unsubscribe { receipt, .. }
                 if refuses(apart.unsubscribe, receipt.conn()) && !gateway.can_be_told(receipt.conn()) =>
             {
@@ -63,7 +64,8 @@ impl Federated {
         }
     }
 
-    /// Why a client is not let in, of which these nodes have not said what they have.
+    /// Returns the CONNACK error, if the policy refuses a client because the `silent` peers have
+    /// not responded to its migration request.
     pub(super) fn refusal_without(&self, silent: &BTreeSet<NodeId>) -> Option<ReasonCode> {
         let refuses = self.federation.apart.register == Service::Refuse && !silent.is_empty();
         refuses.then_some(ReasonCode::ServerUnavailable)

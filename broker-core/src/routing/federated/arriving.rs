@@ -1,4 +1,4 @@
-//! Sessions that come to this node with their clients. [`moving`](super::moving) tells how.
+//! The receiving side of session migration. The protocol is described in [`moving`](super::moving).
 
 use super::Federated;
 use super::frame::{Frame, tell};
@@ -13,11 +13,12 @@ use crate::shard::{Attach, Claim};
 use bytestring::ByteString;
 use std::collections::{BTreeSet, VecDeque};
 
-/// A client waits so long for a node from which nothing comes. What that one has of it comes later.
+/// How long a CONNECT waits for an unresponsive peer. Session state held by that peer is migrated
+/// later.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 impl Federated {
-    /// A client connects: all other nodes are asked for what they have of it.
+    /// Handles CONNECT by requesting the client's session from all peers.
     pub(super) fn on_arrival(
         &mut self,
         receipt: Receipt,
@@ -55,7 +56,8 @@ impl Federated {
         self.moving.arrivals.insert(number, arrival);
     }
 
-    /// Asks a node for all that it may still have of clients here.
+    /// Repeats the outstanding migration requests to a peer, for clients whose sessions are on this
+    /// node.
     pub(super) fn ask_again(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let open =
             self.moving.elsewhere.iter().filter(|((node, _), known)| *node == peer && known.asked.is_none());
@@ -77,7 +79,7 @@ impl Federated {
         }
     }
 
-    /// Another node gives nothing.
+    /// Handles a peer's response that it will not send a session.
     pub(super) fn on_answer(&mut self, peer: NodeId, number: u64, client_id: ByteString, answer: MoveAnswer) {
         let key = (peer, client_id);
         if self.moving.elsewhere.get(&key).is_none_or(|known| known.asked != Some(number)) {
@@ -95,7 +97,7 @@ impl Federated {
         }
     }
 
-    /// Another node gives a piece of a session.
+    /// Handles a chunk of a migrating session from a peer.
     pub(super) fn on_piece(
         &mut self,
         peer: NodeId,
@@ -125,19 +127,20 @@ impl Federated {
         coming.pieces.push_back(piece);
     }
 
-    /// Another node has nothing more of a session.
+    /// Records that a peer has sent all chunks of a session.
     pub(super) fn on_moved(&mut self, peer: NodeId, number: u64) {
         self.moving.coming.entry((peer, number)).and_modify(|coming| coming.is_all = true);
     }
 
-    /// Whether a session is on its way here, and not whole yet, or a piece of it is not written
-    /// down.
+    /// Whether a client's session is migrating to this node and is still incomplete or has an
+    /// unpersisted chunk.
     pub(super) fn is_coming(&self, client_id: &ByteString) -> bool {
         let mut coming = self.moving.coming.values().filter(|coming| coming.client_id == *client_id);
         coming.any(|coming| !coming.is_whole || !coming.pieces.is_empty())
     }
 
-    /// Takes nothing more of what comes from some nodes for a client. They keep it.
+    /// Cancels a client's inbound migrations from the peers selected by `from`. Those peers keep
+    /// the remaining state.
     pub(super) fn decline(
         &mut self,
         client_id: &ByteString,
@@ -151,7 +154,7 @@ impl Federated {
         }
     }
 
-    /// Writes down what has come, and says so.
+    /// Persists the received chunks, and acknowledges each to its sender once it is applied.
     pub(super) fn keep_pieces(&mut self, gateway: &mut Gateway) {
         let (mut done, mut ended) = (Vec::new(), Vec::new());
         for (&(peer, number), coming) in &mut self.moving.coming {
@@ -198,7 +201,7 @@ impl Federated {
         }
     }
 
-    /// A session has ended while it was still coming from another node: that one is to end it, too.
+    /// Asks the source node to end a session too, after it has ended here during its migration.
     fn end_elsewhere(&mut self, key: (NodeId, u64), gateway: &mut Gateway) {
         let Some(Coming { client_id, claim, .. }) = self.moving.coming.remove(&key) else { return };
         tell(key.0, &Frame::Declines { number: key.1 }, gateway);
@@ -210,8 +213,8 @@ impl Federated {
         tell(key.0, &Frame::Asks(question), gateway);
     }
 
-    /// A client that was about to be let in is at another node. What it sent before it hung up
-    /// counts.
+    /// Aborts the pending CONNECTs of a client that has since connected to another node. If such a
+    /// connection has already hung up, its buffered packets are still processed.
     pub(super) fn end_arrivals(&mut self, client_id: &ByteString, gateway: &mut Gateway) {
         for arrival in self.moving.arrivals.values_mut().filter(|one| one.attach.client_id == *client_id) {
             arrival.waits_for.clear();
@@ -221,7 +224,8 @@ impl Federated {
         }
     }
 
-    /// Takes a question back, as its client is not let in: what is not under way stays where it is.
+    /// Withdraws a migration request whose client will not be accepted. Transfers that have started
+    /// continue.
     fn withdraw(&mut self, number: u64, gateway: &mut Gateway) {
         let Moving { elsewhere, coming, .. } = &mut self.moving;
         let is_open = |(node, _): &(NodeId, ByteString), known: &mut Elsewhere| {
@@ -232,7 +236,7 @@ impl Federated {
         }
     }
 
-    /// Lets clients in that have waited long enough.
+    /// Accepts or refuses the pending CONNECTs whose peers have all responded or timed out.
     pub(super) fn let_arrivals_in(&mut self, gateway: &mut Gateway) {
         let now = gateway.now();
         let is_ready = |_: &u64, arrival: &mut Arrival| arrival.waits_for.is_empty() || arrival.until <= now;
@@ -253,8 +257,8 @@ impl Federated {
         }
     }
 
-    /// Tells all nodes, behind what this one listens to, that it has the sessions that it asked
-    /// for.
+    /// Sends `Settled` for each session that has arrived. It follows this node's subscription
+    /// updates, so peers already route to this node when they receive it.
     pub(super) fn tell_settled(&mut self, out: &mut Vec<Output>) {
         for (holder, number) in std::mem::take(&mut self.moving.settled) {
             let frame = Frame::Settled { asker: self.own, holder, number }.encode(&[]);
@@ -264,7 +268,8 @@ impl Federated {
         }
     }
 
-    /// Tells a node, which was out of reach, the same of all sessions that are not here to the end.
+    /// Resends `Settled` to a reconnected peer for each session that has arrived but is still
+    /// catching up.
     pub(super) fn tell_settled_again(&self, peer: NodeId, gateway: &mut Gateway) {
         for ((holder, number), _) in self.moving.coming.iter().filter(|(_, coming)| coming.is_whole) {
             if *holder != peer {

@@ -1,5 +1,5 @@
-//! Publishes go along the [tree](super::tree): each node passes on what it is told, to all its
-//! edges but the one it came from.
+//! Forwards publishes along the [spanning tree](super::tree). Each node relays a message on all its
+//! tree edges except the one on which it arrived.
 
 use super::frame::Frame;
 use super::tree::{Tree, View};
@@ -12,36 +12,37 @@ use crate::session::Gateway;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long changes are gathered before they are told: when many nodes start, each would be told on
-/// by all others.
+/// How long link-state changes are batched before they are advertised. Without batching, every node
+/// would relay each single change when many nodes start.
 const GATHERING: Duration = Duration::from_millis(50);
 
-/// What a node of a tree knows.
+/// A node's state for spanning-tree forwarding.
 #[derive(Debug)]
 pub(super) struct Branches {
     tree: Tree,
-    /// The nodes to which there is a connection.
+    /// The connected peers.
     conns: BTreeMap<NodeId, ConnId>,
-    /// Those that know nothing of this node's picture yet.
+    /// Newly connected peers, which still need the full link state.
     begun: BTreeSet<NodeId>,
-    /// The nodes of whose links others are to be told, and when.
+    /// The nodes whose link state must be advertised when `due` is reached.
     news: BTreeSet<NodeId>,
     due: Option<Instant>,
-    /// The edges of this node, and its picture, as others were told.
+    /// This node's tree edges as of the last advertisement; `picture` is the matching topology
+    /// hash.
     edges: BTreeSet<NodeId>,
     picture: u64,
-    /// The picture that each node has told that it has.
+    /// The topology hash that each peer has advertised.
     pictures: BTreeMap<NodeId, u64>,
-    /// The nodes that are told what is published here, and their connections.
+    /// The peers to which publishes are currently forwarded, with their connections.
     carrying: BTreeMap<NodeId, ConnId>,
-    /// Whether something of that may have changed.
+    /// Whether `carrying` must be recomputed.
     is_stale: bool,
 }
 
 impl Branches {
     pub(super) fn new(own: NodeId, life: u64) -> Self {
         Branches {
-            // An earlier life has told fewer changes than that.
+            // The boot epoch in the high bits keeps sequence numbers above those of earlier runs.
             tree: Tree::new(own, life << 32),
             conns: BTreeMap::new(),
             begun: BTreeSet::new(),
@@ -55,7 +56,7 @@ impl Branches {
         }
     }
 
-    /// Another node tells the links of some.
+    /// Merges a link-state advertisement from a peer, and schedules new entries for relaying.
     pub(super) fn on_views(&mut self, views: Vec<(NodeId, View)>, now: Instant) {
         for (node, view) in views {
             if self.tree.learn(node, view) {
@@ -65,13 +66,13 @@ impl Branches {
         }
     }
 
-    /// Another node tells which picture it has.
+    /// Records the topology hash that a peer has advertised.
     pub(super) fn on_picture(&mut self, peer: NodeId, picture: u64) {
         self.pictures.insert(peer, picture);
         self.is_stale = true;
     }
 
-    /// These are the connections now.
+    /// Updates the set of connected peers, and schedules an advertisement if it has changed.
     fn on_conns(&mut self, conns: BTreeMap<NodeId, ConnId>, now: Instant) {
         if conns == self.conns {
             return;
@@ -85,7 +86,7 @@ impl Branches {
         self.is_stale = true;
     }
 
-    /// Tells what was gathered, if it is time.
+    /// Advertises the batched link-state changes and the new topology hash, if they are due.
     fn tell_news(&mut self, own: NodeId, now: Instant, mut tell: impl FnMut(NodeId, &Frame)) {
         if self.due.is_none_or(|due| due > now) {
             return;
@@ -115,7 +116,8 @@ impl Branches {
         (self.edges, self.picture, self.is_stale) = (edges, picture, true);
     }
 
-    /// The nodes with the same picture: with them it is settled where messages go.
+    /// Returns the peers whose topology hash equals this node's, and which therefore compute the
+    /// same tree.
     fn agreeing(&self) -> BTreeMap<NodeId, ConnId> {
         let agrees = |peer: &NodeId| self.pictures.get(peer) == Some(&self.picture);
         self.conns.iter().filter(|(peer, _)| agrees(peer)).map(|(peer, conn)| (*peer, *conn)).collect()
@@ -123,7 +125,7 @@ impl Branches {
 }
 
 impl Federated {
-    /// Follows what has changed: links, pictures, and so the edges that carry messages.
+    /// Updates the link state and the topology hash, and from them the edges that carry messages.
     pub(super) fn follow_tree(&mut self, gateway: &mut Gateway) {
         let Some(branches) = &mut self.branches else { return };
         let now = gateway.now();
@@ -139,7 +141,7 @@ impl Federated {
         due.into_iter().for_each(|at| self.look_at(at, gateway));
     }
 
-    /// Has those nodes told what is published here to which an edge leads.
+    /// Subscribes the peers on agreed tree edges to all topics, and unsubscribes former neighbours.
     fn carry_along(&mut self, gateway: &mut Gateway) {
         let Some(branches) = &mut self.branches else { return };
         let agreeing = branches.agreeing();
@@ -151,7 +153,8 @@ impl Federated {
             ended.filter(|(peer, _)| !carrying.contains_key(peer)).map(|(_, conn)| *conn).collect();
         let everything = || vec![ByteString::from_static(EVERYTHING)];
         for (peer, conn) in agreeing {
-            // Who has no edge to this node is given what is retained by another one.
+            // A new node without an edge to this one gets the retained messages from its own
+            // neighbour.
             let is_new = std::mem::take(&mut self.road(peer).is_new);
             if carrying.contains_key(&peer) && before.get(&peer) != Some(&conn) {
                 let retained = if is_new { RetainHandling::Always } else { RetainHandling::Never };

@@ -1,5 +1,5 @@
-//! What nodes of a federation say to each other: a version byte, a [`Frame`] in postcard, and
-//! behind [`Frame::Packets`] the packets.
+//! The wire format between federated nodes: a version byte, a postcard-encoded [`Frame`], and for
+//! [`Frame::Packets`] the MQTT bytes that follow.
 
 use super::moves::{MoveAnswer, MoveQuestion, Piece};
 use super::tree::View;
@@ -11,56 +11,58 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
-/// The version. None of the frames between members of another architecture begins with it.
+/// The format version. No frame of another architecture starts with this byte.
 const VERSION: u8 = 32;
 
-/// One thing said. The order of variants is part of the format: new ones go to the end.
+/// A message between federated nodes. The variant order is part of the wire format, so append new
+/// variants.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Frame {
-    /// The sender begins anew.
+    /// The sender starts or restarts the handshake.
     Hello(Hello),
-    /// MQTT packets for the end with this number, a part of a stream; and how many bytes of its
-    /// packets were taken since it was told last.
+    /// A chunk of the MQTT byte stream for link generation `to`. For flow control, `taken` is the
+    /// number of the recipient's bytes that the sender has consumed since its last report.
     Packets { to: u64, taken: u64 },
-    /// What clients of the sender have begun to subscribe to, and what they have ended. `all`: they
-    /// have subscribed to nothing else.
+    /// The topic filters that the sender's clients have added (`begun`) and removed (`ended`). If
+    /// `all` is set, `begun` is the complete list.
     Listens { all: bool, begun: Vec<ByteString>, ended: Vec<ByteString> },
-    /// The links of nodes, as each has told them.
+    /// Link-state advertisements, each with its originating node.
     Links(Vec<(NodeId, View)>),
-    /// What the sender knows of all links, as one number.
+    /// The hash of the sender's view of the topology.
     Picture(u64),
-    /// A client has connected to the sender: whoever has a session of it is to give it away.
+    /// Requests the session of a client that has connected to the sender.
     Asks(MoveQuestion),
-    /// The answer to the question with this number.
+    /// Responds to migration request `number` without sending session state.
     Answers { number: u64, client_id: ByteString, answer: MoveAnswer },
-    /// A piece of the session that was asked for.
+    /// A chunk of the requested session.
     Gives { number: u64, client_id: ByteString, piece: Piece },
-    /// The last piece is on disk.
+    /// Acknowledges that the latest chunk is persisted.
     Has { number: u64 },
-    /// Nothing of what was asked for with this number is wanted any more.
+    /// Cancels migration request `number`.
     Declines { number: u64 },
-    /// Node `asker` has the session that it has asked `holder` for, and the sender knows what it
-    /// listens to.
+    /// Node `asker` has received the session that it requested from `holder`, and the sender knows
+    /// the updated subscriptions of `asker`.
     Settled { asker: NodeId, holder: NodeId, number: u64 },
-    /// Nothing is left of the session that this question was for.
+    /// The migration is complete: the sender holds nothing more of the session.
     Moved { number: u64 },
 }
 
-/// How an end of a road introduces itself.
+/// The handshake message of a federation link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
-    /// Its number, higher than those before in this life of its node.
+    /// The sender's link generation, which increases with each handshake since its process started.
     pub(super) end: u64,
-    /// How many QoS 1 and 2 messages it takes at once.
+    /// The maximum number of in-flight QoS 1 and 2 messages that the sender accepts.
     pub(super) receive_max: u16,
-    /// The largest packet that it takes, in bytes.
+    /// The largest packet that the sender accepts, in bytes.
     pub(super) packet_bytes_max: u32,
-    /// Whether its node has nothing of the other one yet.
+    /// Whether the sender started without data and has not yet completed a handshake with the
+    /// recipient.
     pub(super) is_new: bool,
 }
 
 impl Frame {
-    /// The frame, with `packets` behind it.
+    /// Encodes the frame, followed by `packets`.
     pub(super) fn encode(&self, packets: &[u8]) -> Bytes {
         let head = format::encode(VERSION, self);
         if packets.is_empty() {
@@ -72,7 +74,7 @@ impl Frame {
         bytes.freeze()
     }
 
-    /// The frame and the packets behind it; `None` if it cannot be read.
+    /// Decodes a frame and the MQTT bytes that follow it. Returns `None` if it is malformed.
     pub(super) fn decode(bytes: &Bytes) -> Option<(Self, Bytes)> {
         Self::split(bytes).map(|(frame, packets)| (frame, bytes.slice_ref(packets)))
     }
@@ -85,8 +87,8 @@ impl Frame {
     }
 }
 
-/// What nodes say to each other in `bytes`, a frame, in a few words, and the MQTT packets in it;
-/// `None` of what is said all the time, and of what cannot be read.
+/// Returns a short description of an encoded frame, and the MQTT bytes in it. Returns `None` for
+/// routine frames (topology hashes and flow control) and for malformed ones.
 pub fn told(bytes: &[u8]) -> Option<(String, &[u8])> {
     let (frame, packets) = Frame::split(bytes)?;
     let text = match &frame {

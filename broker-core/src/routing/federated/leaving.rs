@@ -1,5 +1,5 @@
-//! Sessions that leave this node, because their clients have connected to another one.
-//! [`moving`](super::moving) tells how.
+//! The sending side of session migration, for clients that have connected to another node. The
+//! protocol is described in [`moving`](super::moving).
 
 use super::Federated;
 use super::frame::{Frame, tell};
@@ -16,13 +16,13 @@ use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Federated {
-    /// Another node asks for the session of a client that has connected there.
+    /// Handles a peer's request for the session of a client that has connected there.
     pub(super) fn on_question(&mut self, peer: NodeId, question: MoveQuestion, gateway: &mut Gateway) {
         let is_arriving = self.moving.arrivals.values().any(|one| one.attach.client_id == question.client_id);
         let is_attaching = !is_arriving && gateway.attaches(&question.client_id);
         let is_given = self.moving.leaving.values().any(|one| one.is_given(&question.client_id));
         if is_attaching || is_given || self.is_coming(&question.client_id) {
-            // It is answered when it is settled which node has what.
+            // Defer the request until the session's location is no longer in flux.
             return self.moving.questions.push((peer, question));
         }
         let MoveQuestion { number, client_id, claim, clean, late } = question;
@@ -70,9 +70,8 @@ impl Federated {
         self.moving.leaving.insert((peer, number), leaving);
     }
 
-    /// Whether a client has connected here later than where it is asked for, as far as can be told:
-    /// of two connections that were made at once, or while the nodes could not reach each other,
-    /// that at the higher node counts.
+    /// Whether the client's connection to this node counts as newer than its connection to `peer`.
+    /// If the two were concurrent or made during a partition, the higher node identifier wins.
     fn has_later(&self, peer: NodeId, client_id: &ByteString, late: bool, gateway: &Gateway) -> bool {
         let mut arrivals = self.moving.arrivals.values();
         if arrivals.any(|one| one.attach.client_id == *client_id && !gateway.has_hung_up(one.receipt.conn()))
@@ -82,14 +81,14 @@ impl Federated {
         late && self.own > peer && self.moving.elsewhere.contains_key(&(peer, client_id.clone()))
     }
 
-    /// Answers the questions that had to wait.
+    /// Retries the deferred migration requests.
     pub(super) fn answer_late(&mut self, gateway: &mut Gateway) {
         for (peer, question) in std::mem::take(&mut self.moving.questions) {
             self.on_question(peer, question, gateway);
         }
     }
 
-    /// A node that has asked for a session has kept the last piece.
+    /// Handles a peer's acknowledgement of the latest chunk, and deletes that chunk locally.
     pub(super) fn on_has(&mut self, peer: NodeId, number: u64, gateway: &mut Gateway) {
         let Some(leaving) = self.moving.leaving.get_mut(&(peer, number)) else { return };
         let (upto, stage) = match leaving.stage {
@@ -104,23 +103,23 @@ impl Federated {
         leaving.written = Some(self.home.proposed());
     }
 
-    /// A node knows where the client of a question is now: the one that has the session is to know
-    /// that, too.
+    /// Handles `Settled` from a peer. If this node is not the session's old holder, it passes the
+    /// notice on to the holder.
     pub(super) fn on_settled(&mut self, from: NodeId, asker: NodeId, holder: NodeId, number: u64) {
         if holder != self.own {
             return self.note_settled(asker, holder, number);
         }
         let Some(leaving) = self.moving.leaving.get_mut(&(asker, number)) else { return };
-        // What it has told before may not be in the queue yet.
+        // Messages that the peer forwarded earlier may not be in the session's queue yet.
         let written = self.home.proposed();
         leaving.settling.push((from, written));
         if from == asker {
-            // Behind what its clients listen to.
+            // This node is settled too: the asker sent its subscriptions before this frame.
             leaving.settling.push((self.own, written));
         }
     }
 
-    /// A node does not want the session any more: its client has gone on.
+    /// Handles a peer's cancellation of a migration request.
     pub(super) fn on_declined(&mut self, peer: NodeId, number: u64, gateway: &mut Gateway) {
         self.moving.questions.retain(|(node, question)| (*node, question.number) != (peer, number));
         let leaving = self.moving.leaving.remove(&(peer, number));
@@ -132,7 +131,8 @@ impl Federated {
         self.moving.notices.push(Notice { asker, holder, number, written, behind: None });
     }
 
-    /// Tells nodes what they are to know behind all that waits for them.
+    /// Sends each pending `Settled` notice, once all messages queued earlier for the session's old
+    /// holder are sent.
     pub(super) fn give_notice(&mut self, out: &mut Vec<Output>, gateway: &Gateway) {
         for mut notice in std::mem::take(&mut self.moving.notices) {
             if notice.behind.is_none() && self.home.has_applied(notice.written) {
@@ -149,7 +149,7 @@ impl Federated {
         }
     }
 
-    /// Goes on with the sessions that leave.
+    /// Advances all outbound migrations.
     pub(super) fn see_off(&mut self, gateway: &mut Gateway) {
         let (mut over, origin) = (Vec::new(), name_of_node(self.own));
         let coming: BTreeSet<ByteString> =
@@ -166,7 +166,7 @@ impl Federated {
             }
             let session = self.home.machine().session_of(&client_id);
             let (true, Some(session)) = (gateway.has(conn), session) else {
-                // The client is back, or its session has ended.
+                // The client has reconnected here, or the session has ended.
                 let is_kept = session.is_some() && matches!(leaving.stage, LeavingStage::Closing { .. });
                 let answer = if is_kept { MoveAnswer::Stays } else { MoveAnswer::Nothing };
                 tell(peer, &Frame::Answers { number, client_id, answer }, gateway);
@@ -227,7 +227,7 @@ impl Federated {
     }
 }
 
-/// Ends a session together with its connection.
+/// Ends a session and its placeholder connection, by injecting DISCONNECT with expiry 0.
 fn end_session(conn: ConnId, gateway: &mut Gateway) {
     let mut disconnect = Disconnect::new(ReasonCode::NORMAL_DISCONNECTION);
     disconnect.properties.session_expiry_s = Some(0);

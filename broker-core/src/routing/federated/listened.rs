@@ -1,24 +1,25 @@
-//! What the clients of this node have subscribed to, as other nodes are told.
+//! Tracks the topic filters of local clients, which are advertised to peers.
 
 use crate::base::ids::Incarnation;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The filters of all sessions, each counted.
+/// The reference-counted topic filters of all local sessions.
 #[derive(Debug, Default)]
 pub(super) struct Listened {
     sessions: BTreeMap<Incarnation, BTreeSet<TopicFilter>>,
-    /// The sessions of a client: a new one may begin before the end of the old one is told.
+    /// The sessions of each client. A new session may start before the end of the old one is
+    /// reported.
     clients: BTreeMap<ByteString, BTreeSet<Incarnation>>,
-    /// By filter, without a share name: how many sessions have subscribed to it.
+    /// The number of subscriptions for each filter, with any share name removed.
     counts: BTreeMap<ByteString, usize>,
-    /// What other nodes have been told, and what may have changed since.
+    /// The filters advertised to peers. `touched` holds those that may have changed since.
     told: BTreeSet<ByteString>,
     touched: BTreeSet<ByteString>,
 }
 
-/// What has changed since it was told last.
+/// The filters added and removed since the last advertisement.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Changes {
     pub(super) begun: Vec<ByteString>,
@@ -26,7 +27,7 @@ pub(super) struct Changes {
 }
 
 impl Listened {
-    /// A session has subscribed, or is about to.
+    /// Records a subscription, which may not be committed yet.
     pub(super) fn begin(&mut self, client_id: &ByteString, session: Incarnation, filter: &TopicFilter) {
         self.clients.entry(client_id.clone()).or_default().insert(session);
         if self.sessions.entry(session).or_default().insert(filter.clone()) {
@@ -36,14 +37,14 @@ impl Listened {
         }
     }
 
-    /// A session has unsubscribed, or is about to.
+    /// Removes a subscription; the UNSUBSCRIBE may not be committed yet.
     pub(super) fn end(&mut self, session: Incarnation, filter: &TopicFilter) {
         if self.sessions.get_mut(&session).is_some_and(|filters| filters.remove(filter)) {
             self.discount(filter);
         }
     }
 
-    /// Sessions of a client have ended: those that are not `held` any more.
+    /// Removes the subscriptions of a client's ended sessions, for which `held` returns false.
     pub(super) fn end_sessions(&mut self, client_id: &str, held: impl Fn(Incarnation) -> bool) {
         let Some(sessions) = self.clients.get_mut(client_id) else { return };
         let ended: Vec<Incarnation> = sessions.iter().copied().filter(|session| !held(*session)).collect();
@@ -68,7 +69,7 @@ impl Listened {
         self.touched.insert(filter);
     }
 
-    /// What is to be told now, if anything.
+    /// Takes the changes to advertise, if there are any.
     pub(super) fn changes(&mut self) -> Option<Changes> {
         let mut changes = Changes { begun: Vec::new(), ended: Vec::new() };
         for filter in std::mem::take(&mut self.touched) {
@@ -81,7 +82,7 @@ impl Listened {
         (!changes.begun.is_empty() || !changes.ended.is_empty()).then_some(changes)
     }
 
-    /// All that other nodes have been told.
+    /// Returns all filters that are currently advertised to peers.
     pub(super) fn told(&self) -> Vec<ByteString> {
         self.told.iter().cloned().collect()
     }

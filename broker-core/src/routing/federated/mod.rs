@@ -1,13 +1,12 @@
-//! Nodes that hold everything themselves, and tell each other what is published.
+//! The federated architectures: independent brokers that forward publishes to each other.
 //!
-//! A session lives at the node that its client has connected to, and moves with it if the
-//! [`Policy`] is so; a publish is heard at the nodes that the policy chooses; it is acknowledged
-//! when what this node has to keep of it is on this disk; what is on a disk survives a crash, and
-//! is out of reach until its node is back.
+//! A session lives on the node that its client connected to. The [`Policy`] decides whether
+//! sessions migrate with their clients and which nodes receive a publish. A publish is acknowledged
+//! once the local node has persisted what it must keep. Data is not replicated: it survives a
+//! crash, but is unavailable until its node is back.
 //!
-//! Each node has a session at every other one, as a bridge has. So what is for a node that cannot
-//! be reached waits in a queue, what is sent again is not doubled, and what a node does not take
-//! holds its sender back: the same code does it that does it for clients.
+//! Like an MQTT bridge, each node has a session on every peer. Peers thus reuse the client code for
+//! queueing while unreachable, for deduplication of retransmissions, and for backpressure.
 
 mod apart;
 mod arriving;
@@ -47,47 +46,50 @@ use road::{Road, RoadStage};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU16, NonZeroU32};
 
-/// The numbers of connections that are not the driver's begin here.
+/// The first identifier of internal connections. The driver's connections use lower identifiers.
 const FIRST_CONN: u64 = 1 << 63;
 
-/// All that is published, but for what brokers say of themselves.
+/// The filter for all topics except those that start with `$`, such as `$SYS`.
 const EVERYTHING: &str = "#";
 
-/// The identifier of every SUBSCRIBE and UNSUBSCRIBE: nobody waits for the answers.
+/// The packet identifier of all injected SUBSCRIBE and UNSUBSCRIBE packets, whose responses are
+/// discarded.
 const REQUEST_ID: PacketId = PacketId::new(1).expect("1 is one");
 
-/// How long a node waits before it begins anew with another one whose connection it has closed.
+/// The delay before a new handshake with a peer whose connection this node has closed.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The other end is told how much was taken when it is so much, or with the next packets, or after
-/// [`TELL_TAKEN`]: it may wait for the last of it to send something large.
+/// Consumed bytes are reported to the peer at this threshold, with the next packets, or after
+/// [`TELL_TAKEN`]. The timeout is needed because the peer may wait for the last bytes before
+/// sending a large message.
 const TAKEN_BYTES: u64 = 4 << 10;
 const TELL_TAKEN: Duration = Duration::from_secs(1);
 
-/// A node of a federation.
+/// The routing layer of a federated node.
 pub struct Federated {
     own: NodeId,
     home: Centralized,
     federation: Federation,
     roads: BTreeMap<NodeId, Road>,
     last_conn: ConnId,
-    /// Higher at each start on the same data.
+    /// The boot epoch, which increases at each start on the same data.
     life: u64,
     receive_max: u16,
     packet_bytes_max: u32,
     is_stopping: bool,
-    /// What clients here have subscribed to, if other nodes are to know.
+    /// The local clients' topic filters, if the policy advertises them to peers.
     listened: Option<Listened>,
-    /// The tree, if publishes go along one.
+    /// The spanning tree state, if the policy uses a tree.
     branches: Option<Branches>,
     moving: Moving,
-    /// When to look after the roads.
+    /// When link maintenance is next due.
     looks_at: Option<Instant>,
 }
 
 impl Federated {
-    /// Goes on from what `home` has, together with `peers`. It knows them before it has met them,
-    /// so that nothing is missed that is published until then.
+    /// Creates a federated node around the standalone broker `home`. With durable forwarding,
+    /// sessions for `peers` are created immediately, so that messages published before the first
+    /// handshake are queued.
     pub fn new(
         own: NodeId,
         home: Centralized,
@@ -133,8 +135,8 @@ impl Federated {
         federated
     }
 
-    /// Ends the sessions of nodes that are no members any more: what waits for them nobody will
-    /// take.
+    /// Ends the sessions of nodes that are no longer members, because their queues would never
+    /// drain.
     fn forget_former(&mut self, gateway: &mut Gateway) {
         let names: BTreeSet<ByteString> = self.roads.keys().map(|peer| self.name_of(*peer)).collect();
         let held = self.home.machine().sessions().map(|session| session.client_id.clone());
@@ -147,7 +149,7 @@ impl Federated {
         }
     }
 
-    /// The client identifier of another node.
+    /// Returns the client identifier of a peer's session on this node.
     fn name_of(&self, peer: NodeId) -> ByteString {
         match self.federation.policy {
             Policy::Tree | Policy::Bridges => name_of_edge(peer),
@@ -159,13 +161,13 @@ impl Federated {
         self.roads.entry(peer).or_insert_with(Road::new)
     }
 
-    /// Whether nothing is held here for another node.
+    /// Whether a peer has no session with subscriptions on this node.
     fn is_unknown(&self, peer: NodeId) -> bool {
         let session = self.home.machine().session_of(&self.name_of(peer));
         session.is_none_or(|session| session.subscriptions.is_empty())
     }
 
-    /// Says Hello, and begins anew.
+    /// Resets the link to a peer and sends `Hello` with a new link generation.
     fn greet(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let is_new = self.home.began_empty() && !self.road(peer).was_met;
         let (receive_max, packet_bytes_max) = (self.receive_max, self.packet_bytes_max);
@@ -176,16 +178,17 @@ impl Federated {
         gateway.output(Output::SendPeer { peer, frame: Frame::Hello(hello).encode(&[]) });
     }
 
-    /// The other end has begun anew, and so does this one, if it has not.
+    /// Handles a peer's `Hello`: replies unless this node has already sent its own, and opens the
+    /// peer's connection.
     fn on_hello(&mut self, peer: NodeId, hello: Hello, gateway: &mut Gateway) {
         if self.road(peer).stage != RoadStage::Greeting {
             self.greet(peer, gateway);
         }
         let conn = self.open(peer, hello.receive_max, hello.packet_bytes_max, gateway);
-        // Of two retained messages nobody knows which is the later one, so a node that has some
-        // gets no others.
+        // Retained messages from different nodes cannot be ordered, so existing ones are sent only
+        // to a peer that started without data.
         let retained = if hello.is_new { RetainHandling::Always } else { RetainHandling::Never };
-        // What it has subscribed to already is not given up for a moment.
+        // Subscribing again would briefly narrow a known peer's existing `#` subscription.
         let is_known = self.federation.forward == Forward::Durable && !self.is_unknown(peer);
         if hello.is_new || !is_known {
             self.listen(conn, retained, gateway);
@@ -197,8 +200,7 @@ impl Federated {
         self.tell_settled_again(peer, gateway);
     }
 
-    /// Opens the connection of another node, which takes so many messages at once, and packets of
-    /// that size.
+    /// Opens a peer's internal connection, with the peer's Receive Maximum and Maximum Packet Size.
     fn open(
         &mut self,
         peer: NodeId,
@@ -217,8 +219,8 @@ impl Federated {
         self.last_conn
     }
 
-    /// Subscribes another node to what it is told without asking: everything, what is retained, or
-    /// nothing before it has an edge.
+    /// Adds a peer's default subscription, which depends on the policy: all messages, only retained
+    /// messages, or none for a spanning tree.
     fn listen(&self, conn: ConnId, retain_handling: RetainHandling, gateway: &mut Gateway) {
         let all = match self.federation.policy {
             Policy::Tree => return,
@@ -254,7 +256,7 @@ impl Federated {
             }
             Frame::Moved { number } => self.on_moved(peer, number),
             Frame::Listens { all, begun, ended } => self.on_listens(peer, all, &begun, ended, gateway),
-            // For an end that is no more.
+            // Ignore packets for an earlier link generation.
             Frame::Packets { to, .. } if to != road.own => {}
             Frame::Packets { taken, .. } => {
                 if !packets.is_empty() {
@@ -266,7 +268,7 @@ impl Federated {
         }
     }
 
-    /// Takes the packets that have come from other nodes.
+    /// Passes the MQTT bytes received from peers to the gateway, unless reading is paused.
     fn take_packets(&mut self, gateway: &mut Gateway) {
         for road in self.roads.values_mut() {
             let Some(conn) = road.conn() else { continue };
@@ -280,7 +282,8 @@ impl Federated {
         }
     }
 
-    /// Closes the connections that made sessions of nodes, when they have.
+    /// Closes each temporary connection that creates a peer's session, once its subscription is
+    /// committed.
     fn end_enlisting(&mut self, gateway: &mut Gateway) {
         let done = |(peer, road): (&NodeId, &Road)| {
             let conn = road.enlisting?;
@@ -294,8 +297,8 @@ impl Federated {
         }
     }
 
-    /// Tells other nodes how much was taken of what they have sent; `all`, or those that may be
-    /// waiting for it.
+    /// Reports consumed bytes to peers for flow control: any non-zero count if `all` is set,
+    /// otherwise only counts that have reached the threshold.
     fn tell_taken(&mut self, all: bool, gateway: &mut Gateway) {
         let mut waits = false;
         for (peer, road) in &mut self.roads {
@@ -311,14 +314,14 @@ impl Federated {
         }
     }
 
-    /// The node to which a connection belongs.
+    /// Returns the peer that an internal connection belongs to.
     fn node_of(&self, conn: ConnId) -> Option<NodeId> {
         let mut roads = self.roads.iter();
         roads.find(|(_, road)| road.conn() == Some(conn)).map(|(peer, _)| *peer)
     }
 
-    /// Turns what is for the connection of a node into what is said to that node. False if the
-    /// driver has nothing to do with it.
+    /// Rewrites an output for a peer's internal connection into a peer frame. Returns false if the
+    /// output was handled here and must not reach the driver.
     fn divert(&mut self, output: &mut Output, gateway: &mut Gateway) -> bool {
         let conn = match output {
             Output::SendClient { conn, .. }
@@ -352,21 +355,21 @@ impl Federated {
                     self.look_at(now, gateway);
                 }
             }
-            // What becomes of the link is the driver's to say.
+            // Drop connection events: the driver reports the state of peer links itself.
             _ => {}
         }
         false
     }
 
-    /// Has the roads looked after at that time.
+    /// Schedules link maintenance for `at` or earlier.
     fn look_at(&mut self, at: Instant, gateway: &mut Gateway) {
         self.looks_at = Some(self.looks_at.map_or(at, |planned| planned.min(at)));
         let next = gateway.timers().get(TimerKind::Expiry).map_or(at, |next| next.min(at));
         gateway.timers().set(TimerKind::Expiry, next);
     }
 
-    /// Looks after the roads: tells what was taken, and begins anew with nodes whose connection was
-    /// closed here.
+    /// Runs link maintenance if it is due: reports consumed bytes, restarts the handshake with
+    /// peers whose connection this node has closed, and repeats migration requests.
     fn look_after_roads(&mut self, now: Instant, gateway: &mut Gateway) {
         if self.is_stopping || self.looks_at.is_none_or(|at| at > now) {
             return;
@@ -383,12 +386,13 @@ impl Federated {
     }
 }
 
-/// Whether a connection is not the driver's.
+/// Whether a connection is internal, rather than a socket of the driver.
 fn is_stand_in(conn: ConnId) -> bool {
     conn.0 >= FIRST_CONN
 }
 
-/// Has another node subscribe: to `all` that the filters match, or to what is retained of it.
+/// Subscribes a peer's session to `filters`: to all matching messages if `all` is set, otherwise to
+/// retained messages only.
 fn subscribe(
     conn: ConnId,
     filters: Vec<ByteString>,
@@ -407,7 +411,7 @@ fn subscribe(
     );
 }
 
-/// Has this node take a packet as if another one had sent it.
+/// Injects a packet into an internal connection, as if the peer had sent it.
 fn say(conn: ConnId, packet: &Packet, gateway: &mut Gateway) {
     let mut bytes = BytesMut::new();
     codec::encode(Version::V5, packet, &mut bytes);

@@ -1,4 +1,4 @@
-//! The state of sessions that move between nodes. How they move: [`moving`](super::moving).
+//! The state of session migrations. The protocol is described in [`moving`](super::moving).
 
 use crate::base::ids::{ConnId, Lsn, NodeId, Position};
 use crate::base::time::{Instant, WallTime};
@@ -12,73 +12,76 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// A request for the session of a client that has connected to another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MoveQuestion {
-    /// The request's number. It rises within a life of the node that asks.
+    /// The request number. It increases within one boot epoch of the requesting node.
     pub(super) number: u64,
     pub(super) client_id: ByteString,
-    /// The user as which the client has connected.
+    /// The user that the client has connected as.
     pub(super) claim: Claim,
-    /// Whether the client wants a new session.
+    /// Whether the session is to be discarded instead of migrated, as for Clean Start.
     pub(super) clean: bool,
-    /// Whether the client connected earlier, when the two nodes could not reach each other.
+    /// Whether this is a delayed request, for a client that connected while the two nodes were
+    /// partitioned.
     pub(super) late: bool,
 }
 
-/// The answer to a [`MoveQuestion`] without anything to give.
+/// A response to a [`MoveQuestion`] that transfers no session state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MoveAnswer {
-    /// The node has no session of the client, or has ended it.
+    /// The responding node has no session for the client, or has ended it.
     Nothing,
     /// The session belongs to another user.
     Stranger,
-    /// The client has a later connection, at the node that answers.
+    /// The session stays, because the client has a newer connection to the responding node.
     Stays,
 }
 
-/// A piece of a session.
+/// One chunk of a migrating session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Piece {
-    /// Seconds that the session outlives its connection.
+    /// The session expiry interval in seconds.
     pub(super) expiry_s: u32,
-    /// The clock of the node that gives it. Expiry times refer to it.
+    /// The sender's shard time, to which the expiry times in the chunk refer.
     pub(super) at: WallTime,
     pub(super) moved: Moved,
-    /// Whether everything has been sent that was there, so that the client can be let in.
+    /// Whether this chunk completes the initial transfer, so that the client can be accepted.
     pub(super) is_whole: bool,
 }
 
-/// A client whose session may still be at another node.
+/// A client whose session may still be on another node.
 #[derive(Clone, Debug)]
 pub(super) struct Elsewhere {
-    /// The user as which the client has connected here.
+    /// The user that the client has connected as on this node.
     pub(super) claim: Claim,
     pub(super) clean: bool,
-    /// The number of the last request, while there is a link.
+    /// The number of the outstanding request, or `None` if it must be repeated when the link is
+    /// back.
     pub(super) asked: Option<u64>,
 }
 
-/// All sessions that are moving.
+/// The state of all session migrations on this node.
 #[derive(Debug, Default)]
 pub(super) struct Moving {
-    /// The number of the last request.
+    /// The number of the last request sent.
     pub(super) last: u64,
-    /// Clients that wait for answers.
+    /// CONNECTs that wait for responses from peers, by request number.
     pub(super) arrivals: BTreeMap<u64, Arrival>,
     pub(super) elsewhere: BTreeMap<(NodeId, ByteString), Elsewhere>,
-    /// Sessions that come from other nodes, by request.
+    /// Inbound migrations, by source node and request number.
     pub(super) coming: BTreeMap<(NodeId, u64), Coming>,
-    /// Sessions that go to other nodes, by their request.
+    /// Outbound migrations, by requesting node and request number.
     pub(super) leaving: BTreeMap<(NodeId, u64), Leaving>,
-    /// Clients whose sessions have gone. Their end here is not reported.
+    /// Clients whose sessions have migrated away. Ending the local copy emits no event.
     pub(super) gone: BTreeSet<ByteString>,
-    /// Requests that are complete, of which other nodes must be told in this turn.
+    /// Completed initial transfers to announce with `Settled` in this event-loop turn.
     pub(super) settled: Vec<(NodeId, u64)>,
-    /// Requests for sessions that are still on their way here.
+    /// Requests from peers that are deferred, for example because the session is still migrating
+    /// here.
     pub(super) questions: Vec<(NodeId, MoveQuestion)>,
-    /// Notices for nodes that must first get what waits for them.
+    /// `Settled` notices that wait until earlier messages for their recipient are sent.
     pub(super) notices: Vec<Notice>,
 }
 
-/// A CONNECT that waits for answers of other nodes.
+/// A CONNECT that waits for peers to respond to its migration request.
 #[derive(Debug)]
 pub(super) struct Arrival {
     pub(super) receipt: Receipt,
@@ -89,72 +92,73 @@ pub(super) struct Arrival {
     pub(super) refused: Option<ReasonCode>,
 }
 
-/// The session that another node is sending.
+/// An inbound migration: a session that a peer is sending to this node.
 #[derive(Debug)]
 pub(super) struct Coming {
     pub(super) client_id: ByteString,
     pub(super) claim: Claim,
     pub(super) pieces: VecDeque<Piece>,
-    /// The record that stores the first piece.
+    /// The WAL record that stores the first chunk in `pieces`, once it is proposed.
     pub(super) written: Option<Lsn>,
-    /// Whether the client can be let in.
+    /// Whether the initial transfer is persisted, so that the client can be accepted.
     pub(super) is_whole: bool,
-    /// Whether everything has come.
+    /// Whether the peer has sent all chunks, including catch-up messages.
     pub(super) is_all: bool,
 }
 
-/// A session that another node has asked for.
+/// An outbound migration: a session that a peer has requested.
 #[derive(Debug)]
 pub(super) struct Leaving {
     pub(super) client_id: ByteString,
-    /// The connection that holds the session in place of the client's.
+    /// The placeholder connection that holds the session during the migration.
     pub(super) conn: ConnId,
     pub(super) stage: LeavingStage,
-    /// Whether the client was last connected here, and its session was not already on its way to
-    /// another node. Only then is it known which of its QoS 2 publishes are not released.
+    /// Whether the client was last connected here, and its session was not already migrating to
+    /// another node. Only then are its unreleased QoS 2 packet identifiers known to be current.
     pub(super) was_last: bool,
-    /// The record of the last step.
+    /// The WAL record of the last step, which must be applied before the next.
     pub(super) written: Option<Lsn>,
-    /// Nodes that now send the client's messages to its new node, each with the end of the queue at
-    /// that moment.
+    /// The nodes that now route the client's messages to its new node, each with the queue's tail
+    /// position at that moment.
     pub(super) settled: BTreeMap<NodeId, Position>,
-    /// Nodes for which that becomes true when this record is applied.
+    /// Nodes that move to `settled` once the given WAL record is applied.
     pub(super) settling: Vec<(NodeId, Lsn)>,
 }
 
 impl Leaving {
-    /// Whether a piece of a client's session is on its way to another node, and may or may not have
-    /// arrived.
+    /// Whether a chunk of this client's session has been sent and is not acknowledged yet.
     pub(super) fn is_given(&self, client_id: &ByteString) -> bool {
         self.client_id == *client_id
             && matches!(self.stage, LeavingStage::Given { .. } | LeavingStage::Caught { .. })
     }
 }
 
-/// A notice that this node knows the new node of a client.
+/// A pending `Settled` frame, which informs a session's old holder that this node routes to the new
+/// node.
 #[derive(Debug)]
 pub(super) struct Notice {
     pub(super) asker: NodeId,
     pub(super) holder: NodeId,
     pub(super) number: u64,
-    /// The last record that may concern messages for the client on the old way.
+    /// The last WAL record that may hold messages for the client's old route.
     pub(super) written: Lsn,
-    /// The other node's queue must be delivered up to here first.
+    /// The holder's queue on this node must be sent up to this position first.
     pub(super) behind: Option<Position>,
 }
 
-/// The next step.
+/// The stage of an outbound migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LeavingStage {
-    /// Close the client's last connection. Its session ends too, if `ends`.
+    /// The client's old connection is being closed. If `ends` is set, the session is discarded too.
     Closing { ends: bool },
-    /// Send a piece, or the rest.
+    /// The next chunk of the initial transfer is to be sent.
     Giving,
-    /// A piece was sent. The other node has the queue up to here when it says so, and everything if
-    /// `is_whole`.
+    /// A chunk with the queue up to `upto` awaits its acknowledgement. If `is_whole` is set, it
+    /// completes the initial transfer.
     Given { upto: Position, is_whole: bool },
-    /// Everything was sent. New messages still come.
+    /// The initial transfer is complete; messages that still arrive here are forwarded in catch-up
+    /// chunks.
     Following,
-    /// New messages were sent. The other node has the queue up to here when it says so.
+    /// A catch-up chunk with the queue up to `upto` awaits its acknowledgement.
     Caught { upto: Position },
 }

@@ -1,24 +1,25 @@
-//! A client has one session, and it moves with its client: the node that a client connects to asks
-//! all others for what they have of it.
+//! Session migration. A client has one session, which follows it: the node that the client connects
+//! to requests the session from all peers.
 //!
 //! ```text
-//!  client      this node                       the node that has the session
-//!  CONNECT ──► Asks ─────────────────────────► closes the old connection, and holds the session in its place
-//!              keeps it ◄───────────────────── Gives: its queue, piece by piece, then what it has subscribed to
-//!              Has ──────────────────────────► forgets the piece
-//!  ◄── CONNACK
-//!              Settled ──────────────────────► has this from all nodes: they know where to send what is published, and it ends the
-//!                                              subscriptions
-//!              keeps it ◄───────────────────── Gives: what was published meanwhile
-//!              is done ◄────────────────────── Moved: nothing is left, and the session has ended there
+//!   client      new node                 old node (the holder)
+//!   CONNECT ──► Asks ──────────────────► replaces the old connection with a placeholder
+//!               persists ◄────────────── Gives: the queue in chunks, then the subscriptions
+//!               Has ───────────────────► deletes the chunk
+//!   ◄── CONNACK
+//!               Settled ───────────────► once all nodes have sent Settled, they route to
+//!                                        the new node; removes the subscriptions
+//!               persists ◄────────────── Gives: messages published in the meantime
+//!               finishes ◄────────────── Moved: nothing is left; the old copy has ended
 //! ```
 //!
-//! Positions stay, so an exchange that was begun at one node is finished at the other. What breaks
-//! off is asked for again when the two nodes meet again.
+//! Queue positions, and hence packet identifiers, are preserved, so a QoS exchange started on one
+//! node can finish on the other. An interrupted migration is requested again when the two nodes
+//! reconnect.
 //!
-//! A node says Settled behind all that it has told the one that had the session. From then on its
-//! messages take the new way only, and those that come the old way too are passed over. A message
-//! that is under way just then may come twice, also with QoS 2.
+//! Each node sends `Settled` after all messages that it has already forwarded to the holder. Its
+//! later messages reach the new node directly, so the holder skips its copies of them. A message in
+//! flight during the switch may be delivered twice, even with QoS 2.
 
 use super::Federated;
 use crate::base::ids::{ConnId, NodeId};
@@ -29,19 +30,19 @@ use crate::session::Gateway;
 use crate::shard::{Claim, Owner};
 
 impl Federated {
-    /// Whether sessions move with their clients.
+    /// Whether sessions migrate with their clients.
     pub(super) fn moves_sessions(&self) -> bool {
         self.federation.policy == Policy::Routes
     }
 
-    /// The owner of a session here.
+    /// Returns a claim for the user who owns the local session of `client_id`.
     pub(super) fn owner_of(&self, client_id: &str) -> Claim {
         let machine = self.home.machine();
         let owner = machine.session_of(client_id).and_then(|session| machine.owner(session.incarnation));
         Claim { user: owner.cloned().unwrap_or(Owner::Anonymous), takes_anonymous: false }
     }
 
-    /// Continues all moves as far as possible.
+    /// Advances all migrations as far as possible.
     pub(super) fn follow_moves(&mut self, gateway: &mut Gateway) {
         self.keep_pieces(gateway);
         self.let_arrivals_in(gateway);
@@ -49,7 +50,8 @@ impl Federated {
         self.answer_late(gateway);
     }
 
-    /// The link to a node is lost. Interrupted moves are requested again when it is back.
+    /// Aborts the migrations to and from a disconnected peer. They are requested again when the
+    /// link is back.
     pub(super) fn interrupt_moves(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let moving = &mut self.moving;
         for (_, known) in moving.elsewhere.iter_mut().filter(|((node, _), _)| *node == peer) {
@@ -71,7 +73,7 @@ impl Federated {
     /// Whether `output` reports the end of a session that continues at another node.
     pub(super) fn has_moved(&mut self, output: &Output) -> bool {
         let Output::Event(Event::SessionEnded { client_id, .. }) = output else { return false };
-        // Nobody will ask for its remains.
+        // The session has ended, so drop the migration requests that were waiting for a link.
         for peer in self.roads.keys() {
             let key = (*peer, client_id.clone());
             if self.moving.elsewhere.get(&key).is_some_and(|known| known.asked.is_none()) {

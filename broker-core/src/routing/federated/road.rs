@@ -1,58 +1,58 @@
-//! The road to another node: what the two say to each other is what clients and brokers say,
-//! without CONNECT and SUBSCRIBE.
+//! The link to one federated peer. After a handshake it carries ordinary MQTT packets, without
+//! CONNECT and SUBSCRIBE.
 //!
 //! ```text
-//!              link                 the other's Hello
-//!   (apart) ──────────► (greeting) ──────────────────► (met): a connection here, one there
-//!      ▲                    ▲                              │ the other's next Hello
-//!      │ the link is gone   └──────────────────────────────┤
-//!      └───────────────────────────────────────────────────┘ the link is gone, or this node has closed its connection
+//!              link up              peer's Hello
+//!   (Apart) ──────────► (Greeting) ──────────────────► (Met): a connection on each node
+//!      ▲                    ▲                              │ another Hello from the peer
+//!      │                    └──────────────────────────────┤
+//!      └───────────────────────────────────────────────────┘ link down, or closed by this node
 //! ```
 
 use crate::base::ids::ConnId;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// How far two nodes have got with each other.
+/// The handshake state of a federation link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RoadStage {
-    /// There is no link, or this end must begin anew.
+    /// The transport is down, or this node must restart the handshake.
     Apart,
-    /// This end has sent Hello, and waits for the other's.
+    /// This node has sent `Hello` and is waiting for the peer's.
     Greeting,
-    /// Both have sent Hello.
+    /// Both nodes have sent `Hello`.
     Met {
-        /// The number of the other end.
+        /// The peer's link generation.
         theirs: u64,
-        /// The connection that the other node has here.
+        /// The peer's internal connection on this node.
         conn: ConnId,
     },
 }
 
-/// One end of the connection between two nodes.
+/// This node's end of the link to a federated peer.
 #[derive(Debug)]
 pub(super) struct Road {
     pub(super) stage: RoadStage,
     pub(super) is_linked: bool,
-    /// The number of this end. Packets for an earlier one are lost.
+    /// This node's link generation. Packets addressed to an earlier generation are dropped.
     pub(super) own: u64,
-    /// The connection that creates the other node's session before there is a link.
+    /// The temporary connection that creates the peer's session before the first handshake.
     pub(super) enlisting: Option<ConnId>,
-    /// Whether the two nodes have met in this life of this node.
+    /// Whether a handshake with the peer has completed since this process started.
     pub(super) was_met: bool,
-    /// Whether the other node has said that it has no data yet, and retained messages were not sent
-    /// to it.
+    /// Whether the peer has reported that it started without data, and still needs the retained
+    /// messages.
     pub(super) is_new: bool,
-    /// Whether packets of the other node are read.
+    /// False while reading from the peer is paused for backpressure.
     pub(super) reads: bool,
-    /// Packets that have come and are not handled yet. The other end counts them.
+    /// Received MQTT bytes that are not processed yet. They count against the peer's send buffer.
     pub(super) unread: VecDeque<Bytes>,
-    /// Bytes that were handled, and not yet confirmed to the other end.
+    /// The number of processed bytes that have not been reported to the peer.
     pub(super) taken: u64,
 }
 
 impl Road {
-    /// Nothing was said yet.
+    /// Creates a link that is down.
     pub(super) fn new() -> Self {
         Road {
             stage: RoadStage::Apart,
@@ -67,7 +67,7 @@ impl Road {
         }
     }
 
-    /// The connection that the other node has here.
+    /// Returns the peer's internal connection, if the handshake is complete.
     pub(super) fn conn(&self) -> Option<ConnId> {
         match self.stage {
             RoadStage::Met { conn, .. } => Some(conn),
@@ -75,7 +75,7 @@ impl Road {
         }
     }
 
-    /// Begins anew. Returns the connection that is no longer needed.
+    /// Resets the link to `stage`. Returns the previous connection, which the caller must close.
     pub(super) fn leave(&mut self, stage: RoadStage) -> Option<ConnId> {
         let conn = self.conn();
         (self.stage, self.reads, self.taken) = (stage, true, 0);

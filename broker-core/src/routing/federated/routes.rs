@@ -1,5 +1,5 @@
-//! Sends publishes only where somebody subscribes: each node tells the others the subscriptions of
-//! its clients.
+//! Subscription-based forwarding. Each node advertises its clients' topic filters, and peers
+//! forward only matching publishes.
 
 use super::frame::Frame;
 use super::listened::{Changes, Listened};
@@ -14,11 +14,11 @@ use crate::session::{Gateway, Intent};
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 
-/// The most filters in one packet.
+/// The maximum number of filters in one injected SUBSCRIBE or UNSUBSCRIBE.
 const FILTERS_AT_ONCE: usize = 512;
 
 impl Federated {
-    /// The subscriptions of all sessions that were on disk.
+    /// Collects the filters of all client sessions recovered from disk.
     pub(super) fn held_subscriptions(&self) -> Listened {
         let mut listened = Listened::default();
         for session in self.home.machine().sessions().filter(|session| !is_node(&session.client_id)) {
@@ -30,7 +30,8 @@ impl Federated {
         listened
     }
 
-    /// Notes that a client is about to subscribe or unsubscribe.
+    /// Updates the advertised filters for a client's SUBSCRIBE or UNSUBSCRIBE, before it is
+    /// applied.
     pub(super) fn note_subscriptions(&mut self, intent: &Intent) {
         let Some(listened) = &mut self.listened else { return };
         match intent {
@@ -48,7 +49,7 @@ impl Federated {
         }
     }
 
-    /// Tells other nodes what has changed, at the end of a turn.
+    /// Advertises the changed filters to all peers, at the end of an event-loop turn.
     pub(super) fn tell_listened(&mut self, out: &mut Vec<Output>) {
         let Some(listened) = &mut self.listened else { return };
         for output in &*out {
@@ -62,14 +63,14 @@ impl Federated {
         out.extend(met.map(|(peer, _)| Output::SendPeer { peer: *peer, frame: frame.clone() }));
     }
 
-    /// Tells a node about all subscriptions of clients here.
+    /// Sends a peer the complete list of local filters.
     pub(super) fn tell_all_listened(&self, peer: NodeId, gateway: &mut Gateway) {
         let Some(listened) = &self.listened else { return };
         let frame = Frame::Listens { all: true, begun: listened.told(), ended: Vec::new() };
         gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
     }
 
-    /// Another node has told the subscriptions of its clients.
+    /// Applies a peer's advertised filters to its session on this node.
     pub(super) fn on_listens(
         &mut self,
         peer: NodeId,
@@ -88,7 +89,7 @@ impl Federated {
             let held = asked.map(|(filter, _)| ByteString::from(filter.as_str()));
             ended = held.filter(|held| !begun.contains(held)).collect();
         }
-        // Retained messages are sent to it all the same.
+        // Keep `#` as a retained-only subscription, because retained messages go to all peers.
         if ended.extract_if(.., |filter| filter == EVERYTHING).next().is_some() {
             self.listen(conn, RetainHandling::Never, gateway);
         }

@@ -1,23 +1,24 @@
-//! The spanning tree. Every node knows the links of all nodes, and so computes the same tree.
+//! The link-state spanning tree. Every node learns the links of all nodes, and so computes the same
+//! tree.
 //!
-//! A node tells all others its links, with a number that rises. The tree consists of the shortest
-//! ways from the smallest node. An edge carries messages only while both its ends know the same
-//! links, so no message comes back.
+//! Each node advertises its links with an increasing sequence number. The tree consists of the
+//! shortest paths from the node with the lowest identifier. An edge carries messages only while
+//! both ends agree on the topology, which prevents loops.
 
 use crate::base::ids::NodeId;
 use crate::base::rng::mix;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The links of a node, as told by it.
+/// A node's link-state advertisement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct View {
-    /// Rises with each change.
+    /// The sequence number, which increases with each change.
     pub(super) number: u64,
     pub(super) links: BTreeSet<NodeId>,
 }
 
-/// The links of all nodes, as far as known.
+/// The link-state database: the latest known links of every node.
 #[derive(Debug)]
 pub(super) struct Tree {
     own: NodeId,
@@ -25,12 +26,13 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// Without links. `number` is higher than in all earlier lives of the node.
+    /// Creates a database without links. `number` must exceed all sequence numbers from the node's
+    /// earlier runs.
     pub(super) fn new(own: NodeId, number: u64) -> Self {
         Tree { own, views: BTreeMap::from([(own, View { number, links: BTreeSet::new() })]) }
     }
 
-    /// Everything that is known.
+    /// Returns the latest advertisement of each known node.
     pub(super) fn views(&self) -> &BTreeMap<NodeId, View> {
         &self.views
     }
@@ -45,7 +47,8 @@ impl Tree {
         is_new
     }
 
-    /// A node has told its links. True if they are new.
+    /// Stores another node's advertisement if it is newer than the known one. Returns whether it
+    /// was.
     pub(super) fn learn(&mut self, node: NodeId, view: View) -> bool {
         let is_new = node != self.own && self.views.get(&node).is_none_or(|known| known.number < view.number);
         if is_new {
@@ -54,7 +57,7 @@ impl Tree {
         is_new
     }
 
-    /// The nodes that share an edge with this one, and a number that stands for all links.
+    /// Returns this node's neighbours in the tree, and a hash of the reachable topology.
     pub(super) fn edges(&self) -> (BTreeSet<NodeId>, u64) {
         let reached = self.reached();
         let picture = reached.keys().fold(0, |sum, node| {
@@ -72,15 +75,15 @@ impl Tree {
         (reached.iter().filter_map(is_edge).collect(), picture)
     }
 
-    /// All nodes that can be reached from here, each with the one before it on the way from the
-    /// smallest.
+    /// Returns all reachable nodes, each with its parent in the tree rooted at the lowest
+    /// identifier.
     fn reached(&self) -> BTreeMap<NodeId, NodeId> {
         let root = *self.walk(self.own).keys().next().expect("a node reaches itself");
         self.walk(root)
     }
 
-    /// All nodes that can be reached from `start` over links that both ends confirm, nearest first,
-    /// each with the one before it.
+    /// Runs a breadth-first search from `start` over links that both ends advertise. Returns each
+    /// reached node with its parent.
     fn walk(&self, start: NodeId) -> BTreeMap<NodeId, NodeId> {
         let mut reached = BTreeMap::from([(start, start)]);
         let mut round = vec![start];
@@ -106,7 +109,7 @@ impl Tree {
 mod tests {
     use super::{BTreeSet, NodeId, Tree, View};
 
-    /// The trees of nodes 1 to 4, of which these pairs have a link.
+    /// Returns the trees of nodes 1 to 4, given the linked pairs.
     fn trees(links: &[(u32, u32)]) -> Vec<Tree> {
         let of = |node: u32| {
             let ends = links.iter().flat_map(|(a, b)| [(*a, *b), (*b, *a)]);
@@ -132,7 +135,7 @@ mod tests {
     fn all_nodes_come_to_the_same_tree() {
         let mesh = [(1, 2), (1, 3), (1, 4), (2, 3), (2, 4), (3, 4)];
         assert_eq!(edges(&mesh), [vec![2, 3, 4], vec![1], vec![1], vec![1]]);
-        // Without the link between 1 and 4 the way leads over the smallest that has both.
+        // Without the link between 1 and 4, the path goes through their lowest common neighbour.
         assert_eq!(
             edges(&[(1, 2), (1, 3), (2, 3), (2, 4), (3, 4)]),
             [vec![2, 3], vec![1, 4], vec![1], vec![2]]

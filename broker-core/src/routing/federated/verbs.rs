@@ -1,5 +1,5 @@
-//! A node of a federation as an [`Architecture`]: the single node, and beside it the roads to
-//! others.
+//! The [`Architecture`] implementation of a federated node: a standalone broker plus links to its
+//! peers.
 
 use super::road::RoadStage;
 use super::{Federated, is_stand_in};
@@ -105,7 +105,7 @@ impl Architecture for Federated {
     fn led(&self) -> Led {
         let mut led = self.home.led();
         if self.federation.forward == Forward::Durable {
-            // Other nodes are not clients.
+            // Exclude the sessions of peer nodes from the client statistics.
             let nodes = self.roads.len();
             led.sessions = led.sessions.saturating_sub(nodes);
             led.subscriptions = led.subscriptions.saturating_sub(nodes);
