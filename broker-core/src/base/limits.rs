@@ -48,9 +48,9 @@ pub struct Limits {
     pub topic_alias_out_max: u16,
     /// Maximum session expiry granted, in seconds; 0xFFFFFFFF means that sessions may never expire.
     pub session_expiry_max_s: u32,
-    /// Maximum keep alive of MQTT 5.0 clients, in seconds. A longer or disabled keep alive is
-    /// overridden in CONNACK. 0 means no limit. MQTT 3.1.1 has no such override, so those clients
-    /// keep their own value.
+    /// Maximum keep alive in seconds; 0 means no limit. For MQTT 5.0 clients, a longer or disabled
+    /// keep alive is overridden in CONNACK. MQTT 3.1.1 has no such override, so those clients are
+    /// refused.
     pub keep_alive_max_s: u16,
     /// Time within which a new connection must send CONNECT, in milliseconds.
     pub connect_timeout_ms: u32,

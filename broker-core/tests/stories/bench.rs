@@ -136,8 +136,7 @@ impl Bench {
         self.turn();
     }
 
-    /// Applies the current `permissions` to all connected clients, and revokes access for those in
-    /// `out`.
+    /// Applies `permissions` to all connected clients, and revokes access for those in `out`.
     pub(crate) fn review(&mut self, out: &[&'static str]) {
         for client in self.node.connected() {
             let is_out = out.iter().any(|name| self.names[name] == client.conn);
@@ -163,7 +162,7 @@ impl Bench {
         self.turn();
     }
 
-    /// Marks the connection named `name` as authenticated as `user` by the transport.
+    /// Marks the connection named `name` as authenticated by a certificate of `user`.
     pub(crate) fn prove_user(&mut self, name: &'static str, user: &str) {
         self.node.prove_user(self.names[name], user);
     }
@@ -185,7 +184,7 @@ impl Bench {
         self.turn();
     }
 
-    /// Sends raw bytes on the connection named `name`, without recording them in the timeline.
+    /// Sends raw bytes on the connection named `name`, without recording them.
     pub(crate) fn send_bytes(&mut self, name: &'static str, bytes: Bytes) {
         let conn = self.names[name];
         self.input(Input::ClientBytes { conn, bytes });
@@ -220,8 +219,7 @@ impl Bench {
         self.now = end;
     }
 
-    /// Advances time and wakes the node only afterwards, as if its process or host had been
-    /// suspended.
+    /// Advances time before waking the node, as if its process or host had been suspended.
     pub(crate) fn stand_still(&mut self, duration: Duration) {
         let _ = writeln!(self.timeline, "--- stands still for {} ms", duration.as_millis());
         self.now = self.now + duration;
