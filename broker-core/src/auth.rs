@@ -151,7 +151,7 @@ mod tests {
     use super::{ByteString, Credentials, Password};
 
     #[test]
-    fn printed_credentials_tell_who_it_is_and_not_how_it_is_proved() {
+    fn credentials_debug_output_redacts_password() {
         let credentials = Credentials {
             client_id: ByteString::from_static("c1"),
             user_name: Some(ByteString::from_static("alice")),

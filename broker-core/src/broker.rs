@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 /// If a deadline is handled this late, the process is assumed to have been suspended rather than
 /// busy.
-const STOOD_STILL: Duration = Duration::from_secs(1);
+const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// A broker node.
 pub struct Node {
@@ -107,7 +107,7 @@ pub fn open_as(program: Level, setup: Setup, recovered: Recovered, now: Instant)
     let wall = setup.wall;
     let mut node = match setup.cluster.clone() {
         Some(cluster) => open_member(program, setup, cluster, &recovered, now),
-        None => open_alone(program, setup, recovered, now),
+        None => open_standalone(program, setup, recovered, now),
     }?;
     node.set_wall(now, wall);
     Ok(node)
@@ -128,7 +128,8 @@ pub fn open_federated(
     let founders = setup.cluster.as_ref().map(|cluster| cluster.founders.keys().copied().collect());
     let peers: Vec<NodeId> = founders.unwrap_or_default();
     let peers = peers.into_iter().filter(|node| *node != own).collect();
-    let Home { routing, mut gateway, time_at_opening } = open_home(Level::NEWEST, setup, recovered, now)?;
+    let StandaloneParts { routing, mut gateway, time_at_opening } =
+        open_standalone_parts(Level::NEWEST, setup, recovered, now)?;
     let routing = Federated::new(own, routing, federation, peers, &limits, &mut gateway);
     let routing = Box::new(routing);
     let mut node = Node { id: own, opened: now, time_at_opening, now, gateway, routing };
@@ -164,20 +165,31 @@ fn open_member(
     Ok(Node { id, opened: now, time_at_opening: setup.wall, now, gateway, routing })
 }
 
-fn open_alone(program: Level, setup: Setup, recovered: Recovered, now: Instant) -> Result<Node, OpenError> {
+fn open_standalone(
+    program: Level,
+    setup: Setup,
+    recovered: Recovered,
+    now: Instant,
+) -> Result<Node, OpenError> {
     let id = setup.node;
-    let Home { routing, gateway, time_at_opening } = open_home(program, setup, recovered, now)?;
+    let StandaloneParts { routing, gateway, time_at_opening } =
+        open_standalone_parts(program, setup, recovered, now)?;
     Ok(Node { id, opened: now, time_at_opening, now, gateway, routing: Box::new(routing) })
 }
 
 /// The components of a standalone broker, which is also the basis of a federated node.
-struct Home {
+struct StandaloneParts {
     routing: Centralized,
     gateway: Gateway,
     time_at_opening: WallTime,
 }
 
-fn open_home(program: Level, setup: Setup, recovered: Recovered, now: Instant) -> Result<Home, OpenError> {
+fn open_standalone_parts(
+    program: Level,
+    setup: Setup,
+    recovered: Recovered,
+    now: Instant,
+) -> Result<StandaloneParts, OpenError> {
     let (mut last, mut log_bytes, mut snapshot_bytes) = (Lsn(0), 0, 0);
     let mut machine = match recovered.snapshot {
         Some(snapshot) => {
@@ -218,7 +230,7 @@ fn open_home(program: Level, setup: Setup, recovered: Recovered, now: Instant) -
     let mut routing = Centralized::new_as(program, opened, setup.durability, setup.snapshot_log_bytes, now);
     routing.boot(queue_limits, &mut gateway);
     setup.report_every.into_iter().for_each(|period| gateway.report_every(setup.node, period));
-    Ok(Home { routing, gateway, time_at_opening })
+    Ok(StandaloneParts { routing, gateway, time_at_opening })
 }
 
 /// Returns the event to emit for an effect of WAL replay. No clients are connected yet, so only
@@ -277,10 +289,10 @@ impl Node {
         let before = self.now;
         self.now = before.max(now);
         self.gateway.set_time(self.now, self.time_at_opening + self.now.saturating_since(self.opened));
-        if now.saturating_since(before) >= STOOD_STILL {
+        if now.saturating_since(before) >= SUSPENSION_THRESHOLD {
             let awaited = self.gateway.deadline().map_or(now, |(deadline, _)| deadline.max(before));
             let late = now.saturating_since(awaited);
-            if late >= STOOD_STILL {
+            if late >= SUSPENSION_THRESHOLD {
                 self.gateway.stood_still(late);
             }
         }

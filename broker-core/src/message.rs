@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 /// The prefix of the client identifiers of peer nodes. Real clients cannot use it, because MQTT
 /// strings must not contain U+0000. \[MQTT-1.5.4-2\]
-const NODE_MARK: char = '\0';
+const NODE_ID_PREFIX: char = '\0';
 
 /// The memory overhead of one user property, in addition to its name and value.
 const USER_PROPERTY_BYTES: usize = 64;
@@ -102,25 +102,25 @@ pub fn expires_at(now: WallTime, seconds: Option<u32>) -> Option<WallTime> {
 
 /// Returns the client identifier of a peer node's session on this node.
 pub fn name_of_node(node: NodeId) -> ByteString {
-    ByteString::from(format!("{NODE_MARK}node {node}"))
+    ByteString::from(format!("{NODE_ID_PREFIX}node {node}"))
 }
 
 /// Returns the client identifier of a peer node's session for multi-hop forwarding, where received
 /// messages are forwarded on to other peers.
 pub fn name_of_edge(node: NodeId) -> ByteString {
-    ByteString::from(format!("{NODE_MARK}edge {node}"))
+    ByteString::from(format!("{NODE_ID_PREFIX}edge {node}"))
 }
 
 /// Returns the peer node that the client identifier `publisher` denotes, or `None` for a real
 /// client.
 pub fn node_of(publisher: &str) -> Option<NodeId> {
-    let (_, node) = publisher.strip_prefix(NODE_MARK)?.split_once(' ')?;
+    let (_, node) = publisher.strip_prefix(NODE_ID_PREFIX)?.split_once(' ')?;
     node.parse().ok().map(NodeId)
 }
 
 /// Whether a client identifier denotes a peer node.
 pub fn is_node(client_id: &str) -> bool {
-    client_id.starts_with(NODE_MARK)
+    client_id.starts_with(NODE_ID_PREFIX)
 }
 
 /// Prevents forwarding loops: whether `subscriber` is a peer node that must not receive messages
@@ -128,7 +128,7 @@ pub fn is_node(client_id: &str) -> bool {
 /// not forwarded a second time at all, because the origin sends it to every node directly.
 pub fn is_second_hop(subscriber: &str, publisher: &str) -> bool {
     let tells_all =
-        |client_id: &str| client_id.strip_prefix(NODE_MARK).is_some_and(|name| name.starts_with("node"));
+        |client_id: &str| client_id.strip_prefix(NODE_ID_PREFIX).is_some_and(|name| name.starts_with("node"));
     (subscriber == publisher && is_node(subscriber)) || (tells_all(subscriber) && tells_all(publisher))
 }
 
@@ -137,7 +137,7 @@ mod tests {
     use super::{NodeId, is_second_hop, name_of_edge, name_of_node, node_of};
 
     #[test]
-    fn a_node_is_not_told_what_came_from_a_node() {
+    fn mesh_message_is_not_forwarded_twice() {
         let [one, two] = [1, 2].map(|node| name_of_node(NodeId(node)));
         assert!(is_second_hop(&one, &two) && is_second_hop(&one, &one));
         assert_eq!((node_of(&two), node_of("node 2")), (Some(NodeId(2)), None));
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_along_an_edge_is_passed_on_but_not_back() {
+    fn tree_message_is_relayed_but_not_back_to_its_sender() {
         let [one, two] = [1, 2].map(|node| name_of_edge(NodeId(node)));
         assert!(is_second_hop(&one, &one) && !is_second_hop(&one, &two));
     }

@@ -5,18 +5,18 @@
 
 pub mod health;
 mod latency;
+mod list_query;
 mod trace;
-mod wanted;
 
 use crate::base::ids::{NodeId, ShardId};
 use crate::event::DropReason;
 use bytestring::ByteString;
 use health::Health;
 pub use latency::{LATENCY_BOUNDS_US, Latency};
+pub use list_query::{ClientOrder, Found, Wanted};
 use serde::Serialize;
 use std::collections::BTreeMap;
 pub use trace::{Direction, TraceOf, Traced, TracedMessage, TracedPacket};
-pub use wanted::{ClientOrder, Found, Wanted};
 
 /// Read-only queries of a node's state, for monitoring and administration.
 pub trait View {

@@ -149,7 +149,7 @@ fn order(trie: &SubscriptionTrie<u32, TopicFilter>, topic: &TopicName) -> Vec<(u
 }
 
 #[test]
-fn share_names_are_not_looked_at() {
+fn share_names_are_ignored() {
     let mut trie = SubscriptionTrie::new();
     trie.insert(&filter("$share/g/a/+"), 1, filter("a/+"));
     assert_eq!(order(&trie, &topic("a/b")), [(1, filter("a/+"))]);
@@ -161,7 +161,7 @@ fn share_names_are_not_looked_at() {
 }
 
 #[test]
-fn a_topic_of_the_greatest_depth_needs_no_stack() {
+fn deepest_topic_does_not_overflow_stack() {
     let deepest = "/".repeat(usize::from(u16::MAX));
     let wild = format!("{}/#", "+/".repeat(32_766).trim_end_matches('/'));
     let mut trie = SubscriptionTrie::new();

@@ -216,7 +216,7 @@ mod tests {
     use super::{Address, Host};
 
     #[test]
-    fn numbers_and_names_are_read_and_shown_as_they_were_written() {
+    fn ip_addresses_and_host_names_round_trip() {
         for text in
             ["192.0.2.1:1883", "[2001:db8::1]:7001", "localhost:1", "broker-1.lab:7001", "a_b.lab.:80"]
         {
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_neither_is_refused() {
+    fn malformed_addresses_are_rejected() {
         let long = format!("{}:1", "a".repeat(64));
         for text in [
             "here",
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn localhost_is_this_machine_and_other_names_may_not_be() {
+    fn only_localhost_names_and_loopback_ips_are_loopback() {
         let is_loopback = |text: &str| text.parse::<Address>().expect(text).is_loopback();
         assert!(
             ["localhost:1", "a.localhost.:1", "127.1.2.3:1", "[::ffff:127.0.0.1]:1"]

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 const BURST: Duration = Duration::from_secs(1);
 
 /// Minimum number of tracked addresses before idle entries are evicted.
-const KNOWN_LEAST: usize = 1_024;
+const EVICTION_THRESHOLD_MIN: usize = 1_024;
 
 /// Per-address limits. 0 means unlimited.
 #[derive(Clone, Copy, Debug, Default)]
@@ -82,9 +82,9 @@ impl Admission {
         if self.listener_max > 0 && *listener >= self.listener_max {
             return Err("the listener has as many connections as `tls.connections_max` allows".to_owned());
         }
-        let (address, now) = (place_of(peer.ip()), Instant::now());
+        let (address, now) = (address_key(peer.ip()), Instant::now());
         let mut addresses = self.addresses.borrow_mut();
-        addresses.forget_idle(now);
+        addresses.evict_idle(now);
         let known = addresses.known.entry(address).or_insert(Address { open: 0, spent_until: now });
         if per_address_max > 0 && known.open >= per_address_max {
             return Err(
@@ -110,8 +110,8 @@ impl Admission {
 }
 
 impl Addresses {
-    fn forget_idle(&mut self, now: Instant) {
-        if self.known.len() >= self.look_at.max(KNOWN_LEAST) {
+    fn evict_idle(&mut self, now: Instant) {
+        if self.known.len() >= self.look_at.max(EVICTION_THRESHOLD_MIN) {
             self.known.retain(|_, address| address.open > 0 || address.spent_until > now);
             // Doubling the threshold keeps the amortized cost of eviction constant per connection.
             self.look_at = 2 * self.known.len();
@@ -131,7 +131,7 @@ impl Drop for Seat {
 
 /// The key under which `address` is counted. IPv6 addresses are grouped by /64 prefix, because a
 /// provider assigns at least a /64 to each customer.
-fn place_of(address: IpAddr) -> IpAddr {
+fn address_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() >> 64 << 64)),
@@ -140,7 +140,7 @@ fn place_of(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
-    use super::{Admission, AdmissionBounds, Duration, KNOWN_LEAST, SocketAddr};
+    use super::{Admission, AdmissionBounds, Duration, EVICTION_THRESHOLD_MIN, SocketAddr};
     use tokio::runtime::Builder;
 
     /// Runs `test` with tokio's clock paused.
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_so_many_connections_and_gets_places_back() {
+    fn connections_per_address_are_limited_and_permits_are_released() {
         paused(async {
             let admission = Admission::new(AdmissionBounds { per_address_max: 2, per_second_max: 0 });
             let first = admission.admit(from("192.0.2.1:1")).expect("the first");
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_connects_so_many_times_a_second() {
+    fn connect_rate_per_address_is_limited() {
         paused(async {
             let admission = Admission::new(AdmissionBounds { per_address_max: 0, per_second_max: 5 });
             let connect = || admission.admit(from("192.0.2.1:1")).is_ok();
@@ -184,18 +184,18 @@ mod tests {
     }
 
     #[test]
-    fn listeners_have_their_own_bound_and_idle_addresses_are_forgotten() {
+    fn listeners_have_their_own_limit_and_idle_addresses_are_evicted() {
         paused(async {
             let admission = Admission::new(AdmissionBounds::default());
             let tls = admission.for_listeners(1);
             let only = tls.admit(from("192.0.2.1:1")).expect("the first");
             assert!(tls.admit(from("192.0.2.2:1")).is_err() && admission.admit(from("192.0.2.2:1")).is_ok());
             drop(only);
-            for number in 0..4 * KNOWN_LEAST {
+            for number in 0..4 * EVICTION_THRESHOLD_MIN {
                 let address = format!("10.0.{}.{}:1", number / 256, number % 256);
                 assert!(tls.admit(from(&address)).is_ok());
             }
-            assert!(admission.addresses.borrow().known.len() <= KNOWN_LEAST);
+            assert!(admission.addresses.borrow().known.len() <= EVICTION_THRESHOLD_MIN);
         });
     }
 }

@@ -57,13 +57,13 @@ impl Default for Alarm {
 #[cfg(test)]
 mod tests {
     use super::{Alarm, Duration, Instant};
-    use crate::tasks::run_in_leaps;
+    use crate::tasks::run_in_virtual_time;
     use std::future::poll_fn;
     use std::task::Poll;
 
     #[test]
-    fn it_rings_at_the_last_deadline_whichever_way_that_moved() {
-        run_in_leaps(async {
+    fn fires_at_the_most_recently_set_deadline() {
+        run_in_virtual_time(async {
             let mut alarm = Alarm::new();
             for deadlines in [[50, 80], [80, 50], [10, 10]] {
                 let begun = Instant::now();

@@ -73,7 +73,7 @@ where
             name: "stopping", target: "node",
             signal = name, "stopping"
         ),
-        Err(ended) => return turns_ended(ended),
+        Err(ended) => return event_loop_result(ended),
     }
     accepting.iter().for_each(JoinHandle::abort);
     node.borrow_mut().shut_down();
@@ -89,7 +89,7 @@ async fn until_stopped<S: Stream>(
     let mut time_is_up = pin!(tokio::time::sleep(timeout));
     poll_fn(|context| {
         if let Poll::Ready(ended) = Pin::new(&mut turns).poll(context) {
-            return Poll::Ready(turns_ended(ended));
+            return Poll::Ready(event_loop_result(ended));
         }
         if stop.poll_next(context).is_ready() {
             return Poll::Ready(Err(Ended::AtOnce));
@@ -107,7 +107,7 @@ async fn until_stopped<S: Stream>(
     .await
 }
 
-fn turns_ended(ended: Result<Result<(), StorageError>, JoinError>) -> Result<(), Ended> {
+fn event_loop_result(ended: Result<Result<(), StorageError>, JoinError>) -> Result<(), Ended> {
     ended.map_err(Ended::Bug)?.map_err(Ended::Disk)
 }
 

@@ -5,7 +5,7 @@
 //! behind, lines are dropped and a later line reports their number. The file is recreated if it is
 //! renamed or removed.
 
-use crate::plain_text::plain_json;
+use crate::escape::escape_json;
 use broker_core::auth::Credentials;
 use broker_core::event::{Event, Trouble};
 use broker_core::ids::ConnId;
@@ -158,7 +158,7 @@ impl Writer {
             let rest = std::iter::from_fn(|| lines.try_recv().ok());
             let written = std::iter::once(line)
                 .chain(rest.take(WAITING_MAX))
-                .try_for_each(|line| writeln!(self.file, "{}", plain_json(&line)))
+                .try_for_each(|line| writeln!(self.file, "{}", escape_json(&line)))
                 .and_then(|()| self.file.flush());
             if let Err(error) = &written
                 && works
@@ -218,7 +218,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn days_become_dates() {
+    fn converts_days_to_dates() {
         let known =
             [(0, (1970, 1, 1)), (11_016, (2000, 2, 29)), (11_017, (2000, 3, 1)), (20_807, (2026, 12, 20))];
         for (days, expected) in known {
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_renamed_is_made_anew() {
+    fn renamed_file_is_recreated() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("audit.log");
         let mut audit = Audit::start(&path).expect("writable");

@@ -34,7 +34,7 @@ fn first_version() -> u16 {
 /// The contents of the identity file: settings that are fixed for the lifetime of the data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Belongs {
+struct DataDirIdentity {
     cluster: String,
     node: u32,
     /// The founding members of the cluster. Empty if this node joined later.
@@ -50,20 +50,20 @@ struct Belongs {
 
 /// The file format from version 2 on.
 #[derive(Serialize)]
-struct Marked<'a> {
+struct VersionedIdentity<'a> {
     version: u16,
     #[serde(flatten)]
-    belongs: &'a Belongs,
+    belongs: &'a DataDirIdentity,
 }
 
-impl Belongs {
+impl DataDirIdentity {
     fn of(options: &ClusterOptions) -> Self {
         // For a joining node, `members` only lists the nodes to contact. They are not part of its
         // identity.
         let founders = options.members.iter().filter(|_| !options.joins);
         let mut members: Vec<u32> = founders.map(|member| member.node).collect();
         members.sort_unstable();
-        Belongs {
+        DataDirIdentity {
             cluster: options.name.clone(),
             node: options.node,
             members,
@@ -74,12 +74,12 @@ impl Belongs {
     }
 
     /// The first setting that differs: its name, its configured value, and its value on disk.
-    fn difference(&self, on_disk: &Belongs) -> Option<(&'static str, String, String)> {
-        let architecture = |one: &Belongs| one.architecture.unwrap_or_default().name();
+    fn difference(&self, on_disk: &DataDirIdentity) -> Option<(&'static str, String, String)> {
+        let architecture = |one: &DataDirIdentity| one.architecture.unwrap_or_default().name();
         // In a federated architecture each node holds all of its own state, so the member list may
         // change.
         let is_whole = self.architecture.is_some() && self.architecture == on_disk.architecture;
-        let texts = |one: &Belongs| {
+        let texts = |one: &DataDirIdentity| {
             [
                 ("cluster.name", format!("{:?}", one.cluster)),
                 ("cluster.node", one.node.to_string()),
@@ -100,7 +100,7 @@ impl Belongs {
 /// none is needed, for example because the directory already has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "a folder that is not marked is taken for that of a node that stands alone"]
-pub struct Mark(Option<Belongs>);
+pub struct Mark(Option<DataDirIdentity>);
 
 /// Verifies that the data on `disk` belongs to a node with this configuration. Writes the identity
 /// file if the directory is new to the cluster.
@@ -141,7 +141,7 @@ pub fn judge(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<Ma
     let on_disk = read(&folder).map_err(|error| {
         Failure::run(format!("cannot use the data in {shown}: {NAME}: {error}; restore that file"))
     })?;
-    match (cluster.map(Belongs::of), on_disk) {
+    match (cluster.map(DataDirIdentity::of), on_disk) {
         (None, None) => Ok(Mark(None)),
         (None, Some(found)) => Err(Failure::run(format!(
             "the data in {shown} is that of node {} of the cluster {:?}; start it with the [cluster] section of its configuration, \
@@ -165,7 +165,7 @@ pub fn judge(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<Ma
     }
 }
 
-fn read(folder: &Path) -> io::Result<Option<Belongs>> {
+fn read(folder: &Path) -> io::Result<Option<DataDirIdentity>> {
     match std::fs::read_to_string(folder.join(NAME)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
@@ -173,7 +173,7 @@ fn read(folder: &Path) -> io::Result<Option<Belongs>> {
     }
 }
 
-fn parse(text: &str) -> io::Result<Belongs> {
+fn parse(text: &str) -> io::Result<DataDirIdentity> {
     // The parser's message may span several lines, but a `Failure` is a single line.
     let one_line = |error: toml::de::Error| {
         io::Error::other(error.message().split_whitespace().collect::<Vec<_>>().join(" "))
@@ -190,10 +190,10 @@ fn parse(text: &str) -> io::Result<Belongs> {
 }
 
 /// Writes the identity file atomically and durably.
-fn write(folder: &Path, belongs: &Belongs) -> io::Result<()> {
+fn write(folder: &Path, belongs: &DataDirIdentity) -> io::Result<()> {
     let text = match belongs.architecture {
         None => toml::to_string(belongs),
-        Some(_) => toml::to_string(&Marked { version: VERSION, belongs }),
+        Some(_) => toml::to_string(&VersionedIdentity { version: VERSION, belongs }),
     };
     let text = text.map_err(io::Error::other)?;
     let temporary = folder.join(TEMPORARY);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_stays_with_the_member_that_began_it() {
+    fn data_dir_is_bound_to_the_member_that_created_it() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         assert_eq!(open(folder.path(), Some(&member(1))), Ok(()));
         let mut moved = member(1);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_a_node_that_joins_asks_may_change_and_that_it_joins_may_not() {
+    fn joiner_may_change_its_member_list_but_not_the_joins_option() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mut joiner = ClusterOptions { joins: true, ..member(4) };
         assert_eq!(open(folder.path(), Some(&joiner)), Ok(()));
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_before_nodes_could_join_is_that_of_a_founder() {
+    fn version_1_file_with_members_identifies_a_founder() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let text = "cluster = \"lab\"\nnode = 1\nmembers = [1, 2]\nshards = 16\nreplicas = 3\n";
         std::fs::write(folder.path().join(NAME), text).expect("writable");
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_alone_and_a_member_do_not_use_each_other_s_data() {
+    fn standalone_node_and_member_reject_each_others_data() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         assert_eq!(open(folder.path(), None), Ok(()));
         let refused = open(folder.path(), Some(&member(1))).expect_err("it stood alone");
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn who_holds_everything_itself_may_have_begun_alone_and_get_other_members() {
+    fn federated_node_may_reuse_standalone_data_and_change_members() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         assert_eq!(open(folder.path(), None), Ok(()));
         let flooding = ClusterOptions { architecture: ArchitectureOption::Flooding, ..member(1) };
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_ended_before_the_log_was_begun_is_tried_again() {
+    fn interrupted_first_start_is_retried_and_bad_identity_files_are_rejected() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         for _ in 0..2 {
             let mut disk = FileDisk::open(folder.path()).expect("a folder of ours");

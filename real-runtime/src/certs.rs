@@ -89,7 +89,7 @@ fn revoke_names(folder: &Path, names: &[&str]) -> Result<(), Failure> {
             folder.display()
         )));
     };
-    revoke::revoke(folder, &known_authority(folder, &certificate, &key)?, names)?;
+    revoke::revoke(folder, &load_authority(folder, &certificate, &key)?, names)?;
     print(&format!(
         "{}.crt: revokes {}; copy this file to every node, and send SIGHUP",
         folder.join(AUTHORITY).display(),
@@ -223,7 +223,7 @@ fn names_in(text: &str) -> Vec<String> {
 fn authority(folder: &Path, tell: &Tell) -> Result<Authority, Failure> {
     let (certificate, key) = (read(folder, AUTHORITY, "crt")?, read(folder, AUTHORITY, "key")?);
     match (certificate, key) {
-        (Some(certificate), Some(key)) => known_authority(folder, &certificate, &key),
+        (Some(certificate), Some(key)) => load_authority(folder, &certificate, &key),
         (None, None) => new_authority(folder, tell),
         // An earlier run was interrupted between writing the key and writing the certificate.
         (None, Some(_)) if !has_certificates(folder) => new_authority(folder, tell),
@@ -238,7 +238,7 @@ fn authority(folder: &Path, tell: &Tell) -> Result<Authority, Failure> {
     }
 }
 
-fn known_authority(folder: &Path, certificate: &str, key: &str) -> Result<Authority, Failure> {
+fn load_authority(folder: &Path, certificate: &str, key: &str) -> Result<Authority, Failure> {
     let unusable = |why: &dyn Display| {
         Failure::run(format!(
             "cannot use the authority in {}: {why}; bring its files back, or choose another folder for a new one",

@@ -100,13 +100,13 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn it_says_what_a_node_would_do() {
+    fn summary_describes_the_configuration() {
         let said = summary(&Config::default(), &Findings::default());
         assert!(said.starts_with("mqtt      127.0.0.1:1883, [::1]:1883\nusers     everybody"), "{said}");
     }
 
     #[test]
-    fn a_file_that_is_named_and_missing_is_found() {
+    fn missing_referenced_file_is_reported() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("q.toml");
         fs::write(&path, "password_file = \"/nowhere/passwords\"\n").expect("writable");

@@ -1,10 +1,10 @@
 //! Command-line parsing.
 
 mod bench;
-mod makers;
-mod watchers;
+mod monitoring_commands;
+mod setup_commands;
 
-pub use makers::CertsArgs;
+pub use setup_commands::CertsArgs;
 
 use crate::address::Address;
 use crate::config::ArchitectureOption;
@@ -113,8 +113,8 @@ pub struct PasswdArgs {
 /// exit too.
 pub fn parse() -> Request {
     let matches = command().get_matches();
-    let carried_out = makers::carry_out(&matches)
-        .or_else(|| watchers::carry_out(&matches))
+    let carried_out = setup_commands::carry_out(&matches)
+        .or_else(|| monitoring_commands::carry_out(&matches))
         .or_else(|| bench::carry_out(&matches))
         .or_else(|| dev_with_replicas(&matches));
     match carried_out {
@@ -167,9 +167,9 @@ fn command() -> Command {
                 .about("Print a configuration file with every option, its default and its meaning")
                 .arg(flag("markdown", "Print it as a page of documentation")),
         )
-        .subcommands(watchers::commands())
+        .subcommands(monitoring_commands::commands())
         .subcommand(bench::command())
-        .subcommands(makers::commands())
+        .subcommands(setup_commands::commands())
 }
 
 fn passwd(matches: &ArgMatches) -> PasswdArgs {
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_start_is_a_cluster_and_a_bare_serve_a_node_alone() {
+    fn no_subcommand_means_dev_and_serve_has_defaults() {
         assert_eq!(parse("quorate"), Request::Dev(DevArgs::default()));
         assert_eq!(parse("quorate dev"), Request::Dev(DevArgs::default()));
         assert_eq!(parse("quorate serve"), Request::Serve(ServeArgs::default()));
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn members_takes_a_change_and_its_options_before_and_behind_it() {
+    fn members_accepts_options_before_and_after_the_subcommand() {
         let args = |change| Request::Members(MembersArgs { config: Some("q".into()), change, wait: false });
         assert_eq!(parse("quorate members --config q"), args(None));
         for (line, change) in [

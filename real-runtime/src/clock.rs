@@ -31,14 +31,14 @@ impl Clock {
 
     /// The current time.
     pub fn now(&self) -> Instant {
-        Instant::ZERO + self.system_passed().unwrap_or_else(|| self.start.elapsed())
+        Instant::ZERO + self.system_elapsed().unwrap_or_else(|| self.start.elapsed())
     }
 
     /// Converts `at` to a deadline for a tokio timer. A distant deadline may be capped at
     /// `TIMER_MAX` from now.
     pub fn timer(&self, at: Instant) -> tokio::time::Instant {
         let at = at.saturating_since(Instant::ZERO);
-        let Some(passed) = self.system_passed() else { return self.start + at };
+        let Some(passed) = self.system_elapsed() else { return self.start + at };
         let (now, ahead) = (tokio::time::Instant::now(), at.saturating_sub(passed));
         if ahead > TIMER_MAX {
             return now + TIMER_MAX;
@@ -49,7 +49,7 @@ impl Clock {
         self.start + at.saturating_sub(Duration::from_millis(whole_millis(suspended)))
     }
 
-    fn system_passed(&self) -> Option<Duration> {
+    fn system_elapsed(&self) -> Option<Duration> {
         Some(system::time()?.saturating_sub(self.system_start?))
     }
 }
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(madsim, ignore = "time is simulated there")]
-    fn time_goes_on_while_the_machine_is_suspended() {
+    fn clock_advances_while_the_host_is_suspended() {
         run(async {
             let Some((clock, suspended)) = after_a_suspension() else { return };
             assert!(clock.now() >= Instant::ZERO + suspended);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_suspension_a_timer_rings_when_its_time_has_come() {
+    fn timer_fires_at_its_deadline_without_a_suspension() {
         run(async {
             for clock in [Clock::start(), Clock::start_with_system()] {
                 let due = clock.now() + Duration::from_millis(20);

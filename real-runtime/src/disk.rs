@@ -18,7 +18,7 @@ const ZEROS_BYTES: usize = 1 << 20;
 /// Minimum file size at which freeing the file's blocks is slow enough to move to another thread.
 const LARGE_BYTES: u64 = 1 << 20;
 /// Free disk space above which the blocks of a removed file need not be freed immediately.
-const AMPLE_BYTES: u64 = 4 << 30;
+const DEFERRED_CLOSE_FREE_BYTES_MIN: u64 = 4 << 30;
 
 /// A directory of files, locked against other processes until this value is dropped.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl FileDisk {
 
     /// Like [`FileDisk::look`], but does not take the lock. For read-only use.
     #[cfg(not(madsim))]
-    pub(crate) fn look_without_lock(folder: &Path) -> Result<FileDisk, FolderError> {
+    pub(crate) fn open_unlocked(folder: &Path) -> Result<FileDisk, FolderError> {
         Self::look_with(folder, |folder| Ok(FolderLock::not_held(folder)))
     }
 
@@ -106,10 +106,10 @@ impl FileDisk {
     /// Opens the file `name` before it is unlinked, so that the slow final close can run in the
     /// background. Returns `None` if the file is small, or if disk space is low: the caller then
     /// needs the space to be free as soon as `remove` returns.
-    fn opened_to_close_later(&mut self, name: &str) -> Option<File> {
+    fn open_for_deferred_close(&mut self, name: &str) -> Option<File> {
         let file = File::open(self.folder.join(name)).ok()?;
         let is_small = file.metadata().ok()?.len() < LARGE_BYTES;
-        (!is_small && self.free_bytes()? > AMPLE_BYTES).then_some(file)
+        (!is_small && self.free_bytes()? > DEFERRED_CLOSE_FREE_BYTES_MIN).then_some(file)
     }
 
     /// Closes `file` on a background thread, or on this one if that thread could not be spawned.
@@ -204,7 +204,7 @@ impl Disk for FileDisk {
 
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
         self.hold_for("remove", name)?;
-        let file = self.opened_to_close_later(name);
+        let file = self.open_for_deferred_close(name);
         std::fs::remove_file(self.folder.join(name)).map_err(|error| failed("remove", name, &error))?;
         self.open.remove(name);
         file.into_iter().for_each(|file| self.close_later(file));
@@ -273,13 +273,13 @@ mod tests {
     const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataId(7), segment_bytes: 4096 };
 
     #[test]
-    fn the_real_disk_does_what_every_disk_must() {
+    fn file_disk_passes_the_conformance_suite() {
         let folder = tempfile::tempdir().unwrap();
         conformance::check(&mut FileDisk::open(folder.path()).unwrap()).unwrap();
     }
 
     #[test]
-    fn a_log_on_real_files_is_found_again() {
+    fn wal_on_real_files_is_recovered() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("new").join("data");
         let mut expected = Vec::new();
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_in_use_is_refused_with_the_process_that_uses_it() {
+    fn locked_directory_is_rejected_with_the_pid_of_the_holder() {
         let folder = tempfile::tempdir().unwrap();
         let first = FileDisk::open(folder.path()).unwrap();
         let refused = FileDisk::open(folder.path()).unwrap_err().to_string();
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_place_of_the_folder_is_told() {
+    fn file_in_place_of_the_directory_is_reported() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         std::fs::write(&path, "").unwrap();

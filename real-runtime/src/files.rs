@@ -5,10 +5,10 @@
 const OWN: u64 = 40;
 /// Additional descriptors reserved for a cluster member: peer links, peer handshakes in progress,
 /// and admin connections.
-const OF_MEMBER: u64 = 120;
+const MEMBER_RESERVE: u64 = 120;
 /// Descriptors for connections over the limit, which are accepted only to send the client a
 /// refusal.
-const TO_REFUSE: u64 = 64;
+const REFUSAL_RESERVE: u64 = 64;
 
 /// The number of file descriptors available for client connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,10 +22,10 @@ pub struct ClientFiles {
 impl ClientFiles {
     /// Computes the clients' share of a limit of `files` descriptors.
     pub fn of(files: u64, is_member: bool) -> Self {
-        let own = if is_member { OWN + OF_MEMBER } else { OWN };
+        let own = if is_member { OWN + MEMBER_RESERVE } else { OWN };
         // With a low limit, cap the node's reserve so that clients get at least a quarter.
         let left = files - own.min(files / 4 * 3);
-        let refused = TO_REFUSE.min(left / 4);
+        let refused = REFUSAL_RESERVE.min(left / 4);
         let narrow = |files| u32::try_from(files).unwrap_or(u32::MAX);
         ClientFiles { served: narrow(left - refused), refused: narrow(refused) }
     }
@@ -36,7 +36,7 @@ mod tests {
     use super::ClientFiles;
 
     #[test]
-    fn clients_are_given_what_the_node_does_not_need_itself() {
+    fn clients_get_the_descriptors_left_after_the_reserve() {
         let of = |files, is_member| {
             let share = ClientFiles::of(files, is_member);
             (share.served, share.refused)

@@ -1,8 +1,8 @@
 //! `quorate health`: a readiness probe for service managers and container runtimes.
 
+use crate::escape::plain;
 use crate::failure::Failure;
 use crate::monitoring::client::{Answer, Client};
-use crate::plain_text::plain;
 use hyper::StatusCode;
 use std::io::{self, Write as _};
 use std::time::Duration;

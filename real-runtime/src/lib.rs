@@ -15,6 +15,7 @@ pub mod belongs;
 pub mod clock;
 pub mod config;
 pub mod disk;
+mod escape;
 pub mod failure;
 pub mod files;
 pub mod lock;
@@ -23,7 +24,6 @@ mod monitoring;
 pub mod net;
 pub mod node;
 pub mod peers;
-mod plain_text;
 pub mod storage;
 mod tasks;
 pub mod text_file;
@@ -47,6 +47,8 @@ pub mod dev;
 mod discovery;
 #[cfg(not(madsim))]
 mod health;
+#[cfg(all(not(madsim), any(target_os = "linux", target_os = "android")))]
+mod idle_sockets;
 #[cfg(not(madsim))]
 pub mod import_acl;
 #[cfg(not(madsim))]
@@ -71,8 +73,6 @@ pub mod reload;
 mod replica_count;
 #[cfg(not(madsim))]
 pub mod serve;
-#[cfg(all(not(madsim), any(target_os = "linux", target_os = "android")))]
-mod shelf;
 #[cfg(not(madsim))]
 pub mod signals;
 #[cfg(not(madsim))]

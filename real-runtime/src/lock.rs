@@ -98,7 +98,7 @@ impl FolderLock {
             };
         }
         let file = self.file.as_ref().expect("it was just made");
-        match leave_number(file) {
+        match write_pid(file) {
             // The PID is only informational, so a full disk is not an error here.
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
             written => written.map_err(|error| unusable(folder, error))?,
@@ -122,7 +122,7 @@ fn locked(folder: &Path, mut file: File) -> Result<File, FolderError> {
 }
 
 /// Overwrites the previous PID in place, which needs no new block on a full disk.
-fn leave_number(file: &File) -> io::Result<()> {
+fn write_pid(file: &File) -> io::Result<()> {
     let number = format!("{}\n", std::process::id());
     file.write_all_at(number.as_bytes(), 0)?;
     file.set_len(number.len() as u64)
@@ -170,7 +170,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_look_leaves_no_trace_and_keeps_others_out() {
+    fn look_writes_nothing_but_excludes_other_processes() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join(NAME);
         drop(FolderLock::look(folder.path()).expect("nobody else knows it"));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_of_a_folder_is_worth_nothing_once_another_process_has_used_it() {
+    fn sign_fails_if_another_process_used_the_directory_since_look() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mut first = FolderLock::look(folder.path()).expect("nobody else knows it");
         drop(FolderLock::take(folder.path()).expect("nobody uses it"));

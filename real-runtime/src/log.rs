@@ -1,29 +1,29 @@
 //! Logging to standard error, including the translation of core events into log lines.
 
-mod lines;
+mod client_limiter;
 mod recent;
 mod recovery;
-mod troubles;
+mod subscriber;
 
-pub use lines::{change, recent, start};
 pub use recent::{Line, Recent};
+pub use subscriber::{change, recent, start};
 
 use crate::net::Unserved;
 use broker_core::codec::ReasonCode;
 use broker_core::event::{Event, Trouble};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
+use client_limiter::ClientLogLimiter;
 use std::collections::BTreeMap;
 use std::io;
 use tracing::{debug, error, info, trace, warn};
-use troubles::Troubles;
 
 /// Minimum interval between log lines for a recurring event.
-const LINE_EVERY: Duration = Duration::from_secs(1);
+const EVENT_LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// How many bytes of an undelivered message's payload are logged.
-const BEGINNING_BYTES: usize = 32;
+const PAYLOAD_PREFIX_BYTES: usize = 32;
 /// Minimum interval between log lines for a persistent problem that needs an operator.
-const MISTAKE_EVERY: Duration = Duration::from_secs(10);
+const PROBLEM_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Logs the core's events. Events that a client can trigger at will are rate-limited or logged
 /// below the default level. Client-supplied text (identifiers, topics) is quoted and escaped to
@@ -31,7 +31,7 @@ const MISTAKE_EVERY: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct EventLog {
     limits: Seldom<&'static str>,
-    troubles: Troubles,
+    troubles: ClientLogLimiter,
     peers: Seldom<NodeId>,
     other_shape: Seldom<()>,
     old_programs: Seldom<NodeId>,
@@ -55,10 +55,10 @@ impl Default for EventLog {
             limits,
             troubles,
             peers,
-            other_shape: Seldom::every(MISTAKE_EVERY),
-            old_programs: Seldom::every(MISTAKE_EVERY),
-            own_program: Seldom::every(MISTAKE_EVERY),
-            accepts: Seldom::every(MISTAKE_EVERY),
+            other_shape: Seldom::every(PROBLEM_LOG_INTERVAL),
+            old_programs: Seldom::every(PROBLEM_LOG_INTERVAL),
+            own_program: Seldom::every(PROBLEM_LOG_INTERVAL),
+            accepts: Seldom::every(PROBLEM_LOG_INTERVAL),
             has_no_room: false,
         }
     }
@@ -129,7 +129,7 @@ impl EventLog {
             Event::Dropped { client_id, topic, payload, reason } => {
                 let client = client_id.as_deref().unwrap_or_default();
                 // Enough of the payload for the publisher to recognize the message.
-                let begins = payload[..payload.len().min(BEGINNING_BYTES)].escape_ascii();
+                let begins = payload[..payload.len().min(PAYLOAD_PREFIX_BYTES)].escape_ascii();
                 let bytes = payload.len();
                 debug!(
                     name: "message_dropped", target: "clients",
@@ -351,7 +351,7 @@ impl<K: Ord> Seldom<K> {
 
 impl<K: Ord> Default for Seldom<K> {
     fn default() -> Self {
-        Seldom::every(LINE_EVERY)
+        Seldom::every(EVENT_LOG_INTERVAL)
     }
 }
 
@@ -360,7 +360,7 @@ mod tests {
     use super::{Instant, Seldom};
 
     #[test]
-    fn a_flood_is_a_line_a_second_that_counts_the_others() {
+    fn flood_is_limited_to_one_line_per_second_with_a_suppressed_count() {
         let mut lines = Seldom::default();
         let at = Instant::from_millis;
         assert_eq!(lines.admit(at(0), "a"), Some(0));

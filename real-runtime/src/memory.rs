@@ -1,7 +1,7 @@
 //! Monitors the memory usage of this process. When usage approaches the limit, the core is notified
 //! and sheds load in a [documented order](broker_core::face::Memory).
 
-use crate::monitoring::machine::memory_bytes;
+use crate::monitoring::host_stats::memory_bytes;
 use crate::net::Stream;
 use crate::node::SharedNode;
 use broker_core::face::Memory;
@@ -13,9 +13,9 @@ use tokio::time::sleep;
 /// Shortest polling interval, used near the memory limit.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Longest polling interval. It is long because an idle node has no other reason to wake up.
-const LOOK_LEAST: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Assumed upper bound on memory growth, in bytes per second.
-const GROWTH_MOST: u64 = 4 << 30;
+const GROWTH_PER_SECOND_MAX: u64 = 4 << 30;
 
 /// The memory limit in bytes: `configured_mib`, or if that is 0, three quarters of the host's
 /// memory or the cgroup limit, whichever is lower. `None` if neither can be determined.
@@ -23,12 +23,12 @@ pub fn bound(configured_mib: u32) -> Option<u64> {
     if configured_mib > 0 {
         return Some(u64::from(configured_mib) << 20);
     }
-    let there = [machine_bytes(), container_bytes(Path::new("/"))].into_iter().flatten().min()?;
+    let there = [host_memory_bytes(), container_bytes(Path::new("/"))].into_iter().flatten().min()?;
     Some(there / 4 * 3)
 }
 
 /// Total physical memory of the host, in bytes.
-fn machine_bytes() -> Option<u64> {
+fn host_memory_bytes() -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
@@ -61,7 +61,7 @@ fn judge(used: u64, bound: u64, before: Memory) -> Memory {
 /// The delay until the next poll, chosen so that usage cannot go from `Ample` to `Full` in between.
 fn pause(used: u64, bound: u64) -> Duration {
     let room = (bound / 100 * 90).saturating_sub(used);
-    Duration::from_millis(room / (GROWTH_MOST / 1_000)).clamp(LOOK_EVERY, LOOK_LEAST)
+    Duration::from_millis(room / (GROWTH_PER_SECOND_MAX / 1_000)).clamp(LOOK_EVERY, POLL_INTERVAL_MAX)
 }
 
 /// Polls the memory usage and reports the pressure to `node`. Returns only if the usage cannot be
@@ -110,7 +110,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn the_least_bound_of_a_control_group_and_those_above_it_counts() {
+    fn lowest_limit_in_the_cgroup_hierarchy_applies() {
         let root = tempfile::tempdir().expect("a temporary folder");
         assert_eq!(container_bytes(root.path()), None);
         let file = |name: &str, text: &str| {
@@ -127,14 +127,14 @@ mod tests {
     }
 
     #[test]
-    fn where_much_is_free_there_is_seldom_a_look() {
+    fn poll_interval_grows_with_free_memory() {
         let pauses = [10, 1_500, 2_700, 4_000].map(|used_mib| pause(used_mib << 20, 3 << 30));
         assert_eq!(pauses, [672, 308, 100, 100].map(Duration::from_millis));
         assert_eq!(pause(1 << 30, 100 << 30), Duration::from_secs(1));
     }
 
     #[test]
-    fn memory_that_was_short_is_ample_only_when_a_good_part_is_free() {
+    fn memory_pressure_has_hysteresis() {
         let mut memory = Memory::Ample;
         let said = [50, 89, 90, 85, 100, 96, 94, 79].map(|used| {
             memory = judge(used * 100, 10_000, memory);

@@ -63,7 +63,7 @@ fn ask_twice(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
 }
 
 fn ask(stdin: &Stdin, prompt: &str) -> Result<Vec<u8>, Failure> {
-    let silence = Silence::on(stdin)?;
+    let silence = EchoOffGuard::on(stdin)?;
     let mut stderr = io::stderr();
     let asked = stderr.write_all(prompt.as_bytes()).and_then(|()| stderr.flush());
     asked.map_err(|error| Failure::run(format!("cannot write to the terminal: {error}")))?;
@@ -96,12 +96,12 @@ fn read_line(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
 ///
 /// Keyboard signals are disabled too, because a signal would kill the process and leave echo turned
 /// off. The user can abort by entering an empty password instead.
-struct Silence<'a> {
+struct EchoOffGuard<'a> {
     terminal: &'a Stdin,
     before: Termios,
 }
 
-impl<'a> Silence<'a> {
+impl<'a> EchoOffGuard<'a> {
     fn on(terminal: &'a Stdin) -> Result<Self, Failure> {
         let failed =
             |error| Failure::run(format!("cannot turn off the terminal's echo: {error}; use --stdin"));
@@ -109,11 +109,11 @@ impl<'a> Silence<'a> {
         let mut silent = before.clone();
         silent.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
         tcsetattr(terminal, OptionalActions::Flush, &silent).map_err(failed)?;
-        Ok(Silence { terminal, before })
+        Ok(EchoOffGuard { terminal, before })
     }
 }
 
-impl Drop for Silence<'_> {
+impl Drop for EchoOffGuard<'_> {
     fn drop(&mut self) {
         if let Err(error) = tcsetattr(self.terminal, OptionalActions::Flush, &self.before) {
             eprintln!("quorate: cannot turn the terminal's echo on again: {error}; type `stty sane`");

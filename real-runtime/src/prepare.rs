@@ -36,7 +36,7 @@ pub(crate) struct Ports {
 pub(crate) const PORTS: Ports = Ports { clients: 8883, members: 7001, monitoring: MONITORING_PORT };
 
 /// Minimum cluster size. A smaller cluster loses its quorum when one node fails.
-const NODES_LEAST: usize = 3;
+const NODES_MIN: usize = 3;
 /// Name of the file that holds the dashboard's access token.
 pub(crate) const TOKEN: &str = "monitoring-token";
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -81,9 +81,9 @@ pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
 /// Like [`run`], with the replica count of `--replicas`, if that is given.
 pub(crate) fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Failure> {
     let folder = &args.folder;
-    if args.addresses.len() < NODES_LEAST {
+    if args.addresses.len() < NODES_MIN {
         return Err(Failure::usage(format!(
-            "a cluster that goes on when a node fails needs at least {NODES_LEAST} machines; give the address of each"
+            "a cluster that goes on when a node fails needs at least {NODES_MIN} machines; give the address of each"
         )));
     }
     if args.addresses.iter().collect::<BTreeSet<_>>().len() < args.addresses.len() {
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_there_already_is_said_before_anything_is_written() {
+    fn invalid_input_is_reported_before_anything_is_written() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mut args = PrepareArgs {
             folder: folder.path().join("lab"),

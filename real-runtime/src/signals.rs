@@ -72,7 +72,7 @@ impl StopSignals {
         Ok(StopSignals { input: Some(input), ..self })
     }
 
-    fn poll_asked(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {
+    fn poll_stop_request(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {
         if self.interrupt.poll_recv(context).is_ready() {
             return Poll::Ready("SIGINT");
         }
@@ -104,7 +104,7 @@ impl StopSignals {
 
 impl Stop for StopSignals {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {
-        let asked = self.poll_asked(context);
+        let asked = self.poll_stop_request(context);
         if asked.is_ready() {
             systemd::stopping();
         }

@@ -5,7 +5,7 @@
 pub(crate) use here::{spawn_blocking, unconstrained};
 
 #[cfg(test)]
-pub(crate) use here::{run, run_in_leaps};
+pub(crate) use here::{run, run_in_virtual_time};
 
 #[cfg(not(madsim))]
 mod here {
@@ -19,7 +19,7 @@ mod here {
 
     /// Runs a test in virtual time, which advances to the next timer whenever the runtime is idle.
     #[cfg(test)]
-    pub(crate) fn run_in_leaps<T>(test: impl Future<Output = T>) -> T {
+    pub(crate) fn run_in_virtual_time<T>(test: impl Future<Output = T>) -> T {
         run_on(tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true), test)
     }
 
@@ -52,5 +52,5 @@ mod here {
     }
 
     #[cfg(test)]
-    pub(crate) use run as run_in_leaps;
+    pub(crate) use run as run_in_virtual_time;
 }

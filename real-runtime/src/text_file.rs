@@ -91,7 +91,7 @@ mod tests {
     use super::decode;
 
     #[test]
-    fn text_is_read_as_editors_save_it() {
+    fn strips_the_bom_and_rejects_other_encodings() {
         let read = |bytes: &[u8]| decode(bytes.to_vec()).map_err(|error| error.to_string());
         assert_eq!(read(b"a = 1\n"), Ok("a = 1\n".to_owned()));
         assert_eq!(read("\u{feff}é".as_bytes()), Ok("é".to_owned()));

@@ -22,7 +22,7 @@ fn free_port() -> u16 {
 }
 
 #[test]
-fn a_name_is_listened_on_at_all_its_addresses() {
+fn host_name_is_bound_on_all_its_addresses() {
     let folder = tempdir().expect("a temporary folder");
     let port = free_port();
     let mut command = quorate();
@@ -41,7 +41,7 @@ fn a_name_is_listened_on_at_all_its_addresses() {
 }
 
 #[test]
-fn an_address_that_is_not_there_yet_is_waited_for() {
+fn node_waits_for_unavailable_listen_address() {
     let folder = tempdir().expect("a temporary folder");
     // An address reserved for documentation by RFC 5737, so no host has it.
     let listen = format!("192.0.2.77:{}", free_port());
@@ -74,7 +74,7 @@ fn member(folder: &Path, node: u32, port: u16, members: &[(u32, u16)]) -> PathBu
 }
 
 #[test]
-fn members_know_each_other_by_names_and_their_certificates_have_them() {
+fn members_connect_by_host_name_with_matching_certificates() {
     let folder = tempdir().expect("a temporary folder");
     let folder = folder.path();
     let made = run(quorate().args(["certs", "certs", "node,localhost"]).current_dir(folder));

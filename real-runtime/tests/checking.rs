@@ -82,7 +82,7 @@ fn cluster() -> String {
 }
 
 #[test]
-fn check_fails_where_a_start_does() {
+fn check_and_serve_reject_the_same_configurations() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let taken = format!("websocket.listen = ['{}']", taken.local_addr().expect("bound"));
     for (options, expected) in [
@@ -163,7 +163,7 @@ fn check_warns_of_a_shadowed_rule_and_of_an_address_that_a_start_waits_for() {
 }
 
 #[test]
-fn check_refuses_a_certificate_that_other_members_would() {
+fn check_rejects_certificates_that_peers_would_reject() {
     use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
     let authority = || {
         let mut params = CertificateParams::default();

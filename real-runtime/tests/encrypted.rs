@@ -87,7 +87,7 @@ fn encrypt_with(config: &Arc<ClientConfig>, address: SocketAddr) -> Stream {
 }
 
 #[test]
-fn a_device_with_a_certificate_needs_no_password_and_has_the_rights_of_its_name() {
+fn client_certificate_replaces_password_and_determines_acl_user() {
     let folder = lab(
         "user_name_as_client_id = true\npassword_file = \"PASSWORDS\"\n[[acl]]\nuser = \"lamp\"\naccess = \"allow\"\n\
          action = \"all\"\nfilter = \"%c/#\"\n",
@@ -121,7 +121,7 @@ fn a_device_with_a_certificate_needs_no_password_and_has_the_rights_of_its_name(
 }
 
 #[test]
-fn who_cannot_connect_is_in_the_log_with_what_to_do() {
+fn handshake_failures_are_logged_with_their_cause() {
     let folder = lab("");
     let mut broker = Running::start(&mut serve(folder.path()));
     let address = broker.address_of("mqtts");
@@ -169,7 +169,7 @@ fn a_new_certificate_is_used_without_a_restart() {
 }
 
 #[test]
-fn clients_that_say_nothing_keep_nobody_out() {
+fn silent_connections_do_not_block_handshakes() {
     let folder = lab("");
     let mut broker = Running::start(&mut serve(folder.path()));
     let address = broker.address_of("mqtts");
@@ -183,7 +183,7 @@ fn clients_that_say_nothing_keep_nobody_out() {
 }
 
 #[test]
-fn files_that_do_not_fit_are_refused_at_the_start() {
+fn invalid_certificate_files_are_rejected_at_startup() {
     let folder = lab("");
     let certs = folder.path().join("certs");
     let refusal = |folder: &Path| run(&mut serve(folder)).sentence(1).to_owned();

@@ -11,7 +11,7 @@ type Entry = (String, String, String);
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 #[test]
-fn the_page_of_events_has_every_line_of_the_log() {
+fn events_doc_lists_every_log_event() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut logged = BTreeSet::new();
     read_folder(&root.join("src"), &mut logged);
@@ -28,7 +28,7 @@ fn the_page_of_events_has_every_line_of_the_log() {
 }
 
 #[test]
-fn the_page_of_events_has_every_alert() {
+fn events_doc_lists_every_alert() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(root.join("../docs/events.md")).expect("it is in the repository");
     let rules = fs::read_to_string(root.join("src/alerts/rules.rs")).expect("it is in the repository");

@@ -23,7 +23,7 @@ fn free_port() -> u16 {
 }
 
 #[test]
-fn a_new_machine_joins_with_a_token() {
+fn new_host_joins_with_a_token() {
     let folder = tempdir().expect("a temporary folder");
     let folder = folder.path();
     let passwd = "echo 'correct horse' | \"$0\" passwd --stdin passwords alice";

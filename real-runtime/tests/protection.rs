@@ -22,7 +22,7 @@ fn serve(folder: &Path) -> Command {
 }
 
 #[test]
-fn an_address_has_no_more_connections_than_it_may() {
+fn connections_per_address_are_limited() {
     let folder = protected("[protection]\nconnections_per_address_max = 2");
     let mut node = Running::start(&mut serve(folder.path()));
     let address = node.address();
@@ -38,7 +38,7 @@ fn an_address_has_no_more_connections_than_it_may() {
 }
 
 #[test]
-fn memory_that_is_full_is_not_filled_further() {
+fn memory_limit_rejects_publishes_and_new_clients() {
     let folder = protected(
         "[limits]\nretained_bytes_max = 4000000000\n[protection]\nmemory_max_mib = 100\n[storage]\nsnapshot_log_bytes = 4000000000",
     );
@@ -62,7 +62,7 @@ fn memory_that_is_full_is_not_filled_further() {
 }
 
 #[test]
-fn the_audit_tells_who_came_who_was_refused_and_who_went() {
+fn audit_log_records_connects_denials_and_disconnects() {
     let folder = protected("");
     let audit = folder.path().join("audit.log");
     let text = format!(

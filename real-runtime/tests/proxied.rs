@@ -41,7 +41,7 @@ fn header(host: u8) -> Vec<u8> {
 }
 
 #[test]
-fn the_client_behind_a_proxy_counts_and_not_the_proxy() {
+fn limits_and_audit_use_the_proxied_client_address() {
     let folder = tempdir().expect("a temporary folder");
     let mut node = start(folder.path());
     let address = node.address();
@@ -65,7 +65,7 @@ fn the_client_behind_a_proxy_counts_and_not_the_proxy() {
 }
 
 #[test]
-fn a_proxy_that_names_no_client_is_refused_and_told_in_the_log() {
+fn missing_proxy_header_is_refused_and_logged() {
     let folder = tempdir().expect("a temporary folder");
     let mut node = start(folder.path());
     let address = node.address();

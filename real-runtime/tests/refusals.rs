@@ -57,7 +57,7 @@ fn name(path: &Path) -> &str {
 }
 
 #[test]
-fn an_unknown_option_is_named_with_its_line_and_the_nearest_known_one() {
+fn unknown_option_is_reported_with_line_and_suggestion() {
     let folder = folder();
     let path = config(&folder, "[limits]\n\nqueue_mesages_max = 1\n");
     let data = folder.path().join("data");
@@ -69,7 +69,7 @@ fn an_unknown_option_is_named_with_its_line_and_the_nearest_known_one() {
 }
 
 #[test]
-fn a_value_that_cannot_be_is_named_with_its_line() {
+fn invalid_value_is_reported_with_its_line() {
     let folder = folder();
     let path = config(&folder, "\n[limits]\nreceive_max = 0\n");
     let ended = run(serve(folder.path()).arg("--config").arg(&path));
@@ -78,7 +78,7 @@ fn a_value_that_cannot_be_is_named_with_its_line() {
 }
 
 #[test]
-fn a_configuration_that_cannot_be_read_is_named() {
+fn unreadable_configuration_is_reported() {
     let folder = folder();
     let ended = run(serve(folder.path()).args(["--config", "/nonexistent/q.toml"]));
     assert!(ended.sentence(2).contains("/nonexistent/q.toml"), "{ended:?}");
@@ -100,7 +100,7 @@ fn without_authentication_only_loopback_is_served() {
 }
 
 #[test]
-fn a_port_in_use_is_named_and_the_data_is_not_touched() {
+fn port_conflict_is_reported_before_data_is_touched() {
     let folder = folder();
     let data = folder.path().join("data");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -112,7 +112,7 @@ fn a_port_in_use_is_named_and_the_data_is_not_touched() {
 }
 
 #[test]
-fn a_data_folder_in_use_is_left_to_the_process_that_uses_it() {
+fn locked_data_directory_is_refused() {
     let folder = folder();
     let data = folder.path().join("data");
     let mut first = Running::start(&mut serve(&data));
@@ -125,13 +125,13 @@ fn a_data_folder_in_use_is_left_to_the_process_that_uses_it() {
 }
 
 #[test]
-fn a_data_folder_that_cannot_be_made_is_named() {
+fn uncreatable_data_directory_is_reported() {
     let ended = run(&mut serve(Path::new("/proc/quorate")));
     assert!(ended.sentence(1).contains("/proc/quorate"), "{ended:?}");
 }
 
 #[test]
-fn a_damaged_log_is_named_and_left_as_it_is() {
+fn corrupt_log_is_reported_and_left_unchanged() {
     let folder = folder();
     let data = used_data(&folder);
     let path = segment(&data);
@@ -147,7 +147,7 @@ fn a_damaged_log_is_named_and_left_as_it_is() {
 }
 
 #[test]
-fn a_file_of_somebody_else_is_named_and_left_as_it_is() {
+fn foreign_file_is_reported_and_left_unchanged() {
     let folder = folder();
     let data = used_data(&folder);
     let path = segment(&data);
@@ -161,7 +161,7 @@ fn a_file_of_somebody_else_is_named_and_left_as_it_is() {
 }
 
 #[test]
-fn a_newer_format_is_named_and_left_as_it_is() {
+fn newer_format_is_reported_and_left_unchanged() {
     let folder = folder();
     let data = used_data(&folder);
     let path = segment(&data);
@@ -192,7 +192,7 @@ fn add_newer_record(data: &Path) {
 }
 
 #[test]
-fn a_record_that_only_a_newer_program_can_read_is_named_and_left_as_it_is() {
+fn newer_record_is_reported_and_left_unchanged() {
     let folder = folder();
     let data = used_data(&folder);
     add_newer_record(&data);
@@ -204,7 +204,7 @@ fn a_record_that_only_a_newer_program_can_read_is_named_and_left_as_it_is() {
 }
 
 #[test]
-fn a_member_leaves_a_newer_record_as_it_is_too() {
+fn member_leaves_newer_record_unchanged() {
     let folder = folder();
     let data = folder.path().join("data");
     // A port that was free a moment ago.
@@ -226,7 +226,7 @@ fn a_member_leaves_a_newer_record_as_it_is_too() {
 }
 
 #[test]
-fn a_password_file_that_cannot_be_used_is_named() {
+fn unusable_password_file_is_reported() {
     let folder = folder();
     let data = folder.path().join("data");
     let path = config(&folder, "password_file = \"/nonexistent/passwords\"\n");
@@ -242,7 +242,7 @@ fn a_password_file_that_cannot_be_used_is_named() {
 }
 
 #[test]
-fn members_are_asked_for_with_the_configuration_of_one_that_answers() {
+fn members_command_needs_config_of_a_reachable_member() {
     let folder = folder();
     let members = |arguments: &[&str]| run(support::quorate().arg("members").args(arguments));
     let ended = members(&[]);

@@ -19,7 +19,7 @@ fn set_password(file: &Path, user: &str, password: &str) {
 }
 
 #[test]
-fn it_serves_both_families_and_stops_in_order() {
+fn serves_ipv4_and_ipv6_and_shuts_down_gracefully() {
     let folder = tempdir().expect("a temporary folder");
     let mut broker = Running::start(serve(folder.path()).args(["--listen", "[::1]:0"]));
     let (v4, v6) = (broker.address(), broker.address());
@@ -46,7 +46,7 @@ fn serve_with_files(count: u32, config: &Path, data: &Path) -> Command {
 }
 
 #[test]
-fn clients_are_refused_before_the_log_has_no_files_left() {
+fn clients_are_refused_before_file_descriptors_run_out() {
     let folder = tempdir().expect("a temporary folder");
     let config = folder.path().join("q.toml");
     std::fs::write(&config, "[storage]\nsegment_bytes = 65536\n").expect("writable");
@@ -82,7 +82,7 @@ fn clients_are_refused_before_the_log_has_no_files_left() {
 }
 
 #[test]
-fn clients_do_not_keep_members_from_each_other() {
+fn client_flood_does_not_block_peer_links() {
     let folder = tempdir().expect("a temporary folder");
     // Ports that were free a moment ago.
     let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
@@ -112,12 +112,12 @@ fn clients_do_not_keep_members_from_each_other() {
 }
 
 #[test]
-fn it_goes_on_when_nobody_reads_its_log_any_more() {
+fn keeps_serving_when_stderr_is_closed() {
     let folder = tempdir().expect("a temporary folder");
     let config = folder.path().join("q.toml");
     std::fs::write(&config, "[log]\nlevel = \"debug\"\n").expect("writable");
     let data = folder.path().join("data");
-    let mut broker = Running::start_unheard(serve(&data).arg("--config").arg(&config));
+    let mut broker = Running::start_with_closed_stderr(serve(&data).arg("--config").arg(&config));
     let address = broker.address();
     for name in ["first", "second"] {
         let (mut client, connack) = Client::connect(address, name, true, None);
@@ -129,7 +129,7 @@ fn it_goes_on_when_nobody_reads_its_log_any_more() {
 }
 
 #[test]
-fn what_a_client_calls_itself_is_no_line_of_the_log() {
+fn client_id_cannot_forge_log_lines() {
     let folder = tempdir().expect("a temporary folder");
     let config = folder.path().join("q.toml");
     std::fs::write(&config, "[log]\nlevel = \"debug\"\n").expect("writable");
@@ -144,7 +144,7 @@ fn what_a_client_calls_itself_is_no_line_of_the_log() {
 }
 
 #[test]
-fn a_second_signal_ends_it_at_once() {
+fn second_signal_exits_immediately() {
     let folder = tempdir().expect("a temporary folder");
     let config = folder.path().join("q.toml");
     std::fs::write(&config, "[net]\nclose_timeout_ms = 600000\nshutdown_timeout_ms = 600000\n")
@@ -162,7 +162,7 @@ fn a_second_signal_ends_it_at_once() {
 }
 
 #[test]
-fn what_was_acknowledged_is_there_after_a_kill() {
+fn acknowledged_messages_survive_a_kill() {
     let folder = tempdir().expect("a temporary folder");
     let mut broker = Running::start(&mut serve(folder.path()));
     let mut address = broker.address();
@@ -184,7 +184,7 @@ fn what_was_acknowledged_is_there_after_a_kill() {
 }
 
 #[test]
-fn a_disk_that_takes_no_more_ends_it_and_what_was_acknowledged_is_kept() {
+fn write_failure_stops_node_and_keeps_acknowledged_messages() {
     let folder = tempdir().expect("a temporary folder");
     let config = folder.path().join("q.toml");
     std::fs::write(&config, "[storage]\nsegment_bytes = 65536\n").expect("writable");
@@ -223,7 +223,7 @@ fn a_disk_that_takes_no_more_ends_it_and_what_was_acknowledged_is_kept() {
 }
 
 #[test]
-fn passwords_of_the_file_are_asked_for() {
+fn password_file_and_acl_are_enforced() {
     let folder = tempdir().expect("a temporary folder");
     let passwords = folder.path().join("passwords");
     set_password(&passwords, "alice", "one");
@@ -286,7 +286,7 @@ fn users_have_client_identifiers_of_their_own() {
 }
 
 #[test]
-fn a_password_file_that_was_changed_is_read_anew_and_a_bad_one_changes_nothing() {
+fn sighup_reloads_password_file_and_ignores_an_invalid_one() {
     let folder = tempdir().expect("a temporary folder");
     let passwords = folder.path().join("passwords");
     set_password(&passwords, "alice", "one");
@@ -323,7 +323,7 @@ fn a_password_file_that_was_changed_is_read_anew_and_a_bad_one_changes_nothing()
 }
 
 #[test]
-fn the_log_gets_other_levels_while_it_runs() {
+fn sighup_reloads_log_levels() {
     let folder = tempdir().expect("a temporary folder");
     let config = folder.path().join("q.toml");
     let write =
@@ -351,7 +351,7 @@ fn the_log_gets_other_levels_while_it_runs() {
 }
 
 #[test]
-fn rights_are_taken_back_from_clients_that_are_connected() {
+fn reload_revokes_permissions_of_connected_clients() {
     let folder = tempdir().expect("a temporary folder");
     let passwords = folder.path().join("passwords");
     set_password(&passwords, "alice", "one");
@@ -393,7 +393,7 @@ fn rights_are_taken_back_from_clients_that_are_connected() {
 }
 
 #[test]
-fn a_password_is_not_taken_from_a_pipe_unless_asked_to() {
+fn passwd_reads_a_pipe_only_with_stdin_flag() {
     let folder = tempdir().expect("a temporary folder");
     let file = folder.path().join("passwords");
     let ended = run(quorate().arg("passwd").arg(&file).arg("alice"));
@@ -404,7 +404,7 @@ fn a_password_is_not_taken_from_a_pipe_unless_asked_to() {
 }
 
 #[test]
-fn the_printed_configuration_can_be_served_with() {
+fn printed_configuration_is_valid() {
     let folder = tempdir().expect("a temporary folder");
     let printed = run(quorate().arg("config"));
     assert!(printed.status.success() && printed.stdout.contains("receive_max = 1024"));
@@ -415,7 +415,7 @@ fn the_printed_configuration_can_be_served_with() {
 }
 
 #[test]
-fn wrong_use_ends_with_status_2() {
+fn usage_errors_exit_with_status_2() {
     for args in [&["--nonsense"][..], &["serve", "--listen", "nowhere"], &["passwd"], &["sing"]] {
         let ended = run(quorate().args(args));
         assert_eq!(ended.status.code(), Some(2), "{args:?}");
@@ -424,7 +424,7 @@ fn wrong_use_ends_with_status_2() {
 }
 
 #[test]
-fn the_steps_of_the_manual_end_with_passwords_on() {
+fn documented_setup_enables_passwords() {
     let folder = tempdir().expect("a temporary folder");
     set_password(&folder.path().join("passwords"), "alice", "one");
     let printed = run(quorate().arg("config").current_dir(folder.path()));
@@ -439,7 +439,7 @@ fn the_steps_of_the_manual_end_with_passwords_on() {
 }
 
 #[test]
-fn without_passwords_that_is_said_and_a_hangup_is_no_end() {
+fn missing_password_file_is_logged_and_sighup_is_harmless() {
     let folder = tempdir().expect("a temporary folder");
     let mut broker = Running::start(&mut serve(folder.path()));
     let address = broker.address();
@@ -450,7 +450,7 @@ fn without_passwords_that_is_said_and_a_hangup_is_no_end() {
 }
 
 #[test]
-fn who_speaks_another_protocol_is_told_of_by_its_name() {
+fn foreign_protocol_is_named_in_the_log() {
     let folder = tempdir().expect("a temporary folder");
     let mut broker = Running::start(&mut serve(folder.path()));
     let address = broker.address();
@@ -464,7 +464,7 @@ fn who_speaks_another_protocol_is_told_of_by_its_name() {
 }
 
 #[test]
-fn files_are_read_as_editors_save_them() {
+fn bom_and_crlf_are_accepted_and_utf16_is_rejected() {
     let folder = tempdir().expect("a temporary folder");
     let passwords = folder.path().join("passwords");
     set_password(&passwords, "alice", "one");

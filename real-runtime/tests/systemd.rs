@@ -22,7 +22,7 @@ fn wait_for(socket: &UnixDatagram, lines: &[&str]) {
 }
 
 #[test]
-fn systemd_hears_of_start_reload_and_stop() {
+fn systemd_is_notified_of_start_reload_and_stop() {
     let folder = tempdir().expect("a temporary folder");
     let path = folder.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a socket");

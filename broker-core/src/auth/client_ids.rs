@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_name_takes_the_place_of_any_identifier() {
+    fn user_name_replaces_client_identifier() {
         let ids = ClientIds::UserName;
         assert_eq!(name(&ids, "bob", Some("alice")), given("alice"));
         assert_eq!(name(&ids, "", Some("alice")), given("alice"));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_sent_forges_no_line_of_a_log() {
+    fn client_input_is_escaped_and_truncated_in_errors() {
         let ids = ClientIds::Prefixed(vec!["%u:".to_owned()]);
         let why = name(&ids, "x\nok", Some(&"a".repeat(1_000))).expect_err("not its own");
         assert!(why.contains("`x\\nok`") && why.contains("aaa...`") && why.len() < 200, "{why}");

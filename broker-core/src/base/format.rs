@@ -37,7 +37,7 @@ impl Versions {
     }
 
     /// Whether a build that supports feature levels up to `program` can read `version`.
-    pub(crate) fn are_read_by(self, program: Level, version: u8) -> bool {
+    pub(crate) fn is_readable_by(self, program: Level, version: u8) -> bool {
         self.0.iter().any(|(known, since)| *known == version && *since <= program)
     }
 
@@ -80,14 +80,14 @@ impl std::error::Error for Unreadable {}
 
 /// Serializes `value` and appends it to `out`.
 pub(crate) fn append<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
-    postcard::serialize_with_flavor(value, Appended(out)).expect("encoding into memory does not fail");
+    postcard::serialize_with_flavor(value, VecFlavor(out)).expect("encoding into memory does not fail");
 }
 
 /// A postcard output buffer optimized for short writes. Postcard's own flavors call `memcpy` for
 /// every integer, although most are one byte long.
-struct Appended<'a>(&'a mut Vec<u8>);
+struct VecFlavor<'a>(&'a mut Vec<u8>);
 
-impl Flavor for Appended<'_> {
+impl Flavor for VecFlavor<'_> {
     type Output = ();
 
     #[inline]
@@ -170,7 +170,7 @@ fn put<T: Serialize>(begin: &[u8], value: &T) -> Bytes {
 }
 
 /// Maximum number of unrelated bytes that a zero-copy field may keep alive in its source buffer.
-const BESIDE_BYTES_MAX: usize = 64 << 10;
+const PINNED_EXCESS_BYTES_MAX: usize = 64 << 10;
 
 /// Runs `decode` with zero-copy decoding from `source`. Fields deserialized with [`shared`] become
 /// slices of `source`, which keep the whole buffer alive. A field that is much smaller than
@@ -196,7 +196,7 @@ pub(crate) fn shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes
         fn visit_borrowed_bytes<E>(self, bytes: &'de [u8]) -> Result<Bytes, E> {
             SOURCE.with_borrow(|source| {
                 let is_part = source.as_ptr_range().contains(&bytes.as_ptr());
-                Ok(if is_part && source.len() - bytes.len() <= BESIDE_BYTES_MAX {
+                Ok(if is_part && source.len() - bytes.len() <= PINNED_EXCESS_BYTES_MAX {
                     source.slice_ref(bytes)
                 } else {
                     Bytes::copy_from_slice(bytes)

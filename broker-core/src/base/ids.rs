@@ -128,7 +128,7 @@ mod tests {
     use super::{Incarnation, ShardId};
 
     #[test]
-    fn an_incarnation_says_which_shard_minted_it() {
+    fn incarnation_identifies_its_shard() {
         assert_eq!(Incarnation::first_of(ShardId(0)), Incarnation(1));
         for shard in [0, 1, 63, u16::MAX] {
             let first = Incarnation::first_of(ShardId(shard));

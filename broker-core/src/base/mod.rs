@@ -2,11 +2,11 @@
 //! collections. Independent of MQTT packets.
 
 pub mod boxed_map;
-pub(crate) mod by_name;
 pub mod format;
 pub mod ids;
 pub mod level;
 pub mod limits;
+pub(crate) mod name_index;
 pub mod password;
 pub mod rng;
 pub mod seldom;

@@ -31,7 +31,7 @@ mod tests {
     use super::Password;
 
     #[test]
-    fn a_password_is_not_printed_whatever_holds_it() {
+    fn password_is_redacted_in_debug_output() {
         let password = Password::new("hunter2");
         assert_eq!(format!("{password:?}"), "<hidden>");
         assert_eq!(format!("{:#?}", Some(&password)), "Some(\n    <hidden>,\n)");

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn below_stays_below() {
+    fn draws_stay_within_bounds() {
         let mut rng = Rng::from_seed(1);
         assert!((0..1000).all(|_| rng.below(3) < 3));
         assert!((0..1000).all(|_| (5..=6).contains(&rng.between(5, 6))));

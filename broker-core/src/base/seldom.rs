@@ -109,7 +109,7 @@ mod tests {
     use super::Seldom;
 
     #[test]
-    fn it_takes_memory_only_while_it_has_a_value() {
+    fn allocates_only_while_it_holds_a_value() {
         let mut list = Seldom::<Vec<u8>>::default();
         assert!(list.is_empty() && list.0.is_none());
         list.push(7);

@@ -158,7 +158,7 @@ mod tests {
     proptest! {
         /// Each number encodes an operation: 0 and 1 pop, 2 overwrites an item, and the rest push.
         #[test]
-        fn it_is_a_queue_and_its_copies_stay_as_they_are(
+        fn matches_vec_deque_and_clones_are_isolated(
             before in prop::collection::vec(0_usize..9, 0..4 * BLOCK),
             after in prop::collection::vec(0_usize..9, 0..4 * BLOCK),
         ) {
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_stored_as_any_list() {
+    fn serializes_like_vec() {
         let model: Vec<u16> = (0..500).collect();
         let mut queue = SharedQueue::default();
         model.iter().for_each(|item| queue.push_back(*item));

@@ -135,7 +135,7 @@ mod tests {
     /// Returns the downtime that a node computes after being down for two seconds. `wrong_by_ms`
     /// holds the clock error at first startup and after each step while the node runs.
     /// `at_start_ms` is the clock error at the restart.
-    fn absence_ms(wrong_by_ms: &[i64], at_start_ms: i64) -> u64 {
+    fn computed_downtime_ms(wrong_by_ms: &[i64], at_start_ms: i64) -> u64 {
         let began = ClockOffset::default().time_at_start(WallTime::default(), wrong(wrong_by_ms[0]));
         let mut recorded = ClockOffset::default();
         for (second, by_ms) in (1..).zip(wrong_by_ms) {
@@ -152,29 +152,29 @@ mod tests {
     }
 
     #[test]
-    fn an_absence_is_as_long_as_it_was_whatever_the_clock_showed_before() {
+    fn downtime_is_correct_despite_earlier_clock_steps() {
         for set in [&[0][..], &[-MONTH, 0], &[MONTH, 0], &[-MONTH, MONTH, -5_000, 0], &[0, MONTH, 0]] {
-            assert_eq!(absence_ms(set, 0), 2_000, "{set:?}");
+            assert_eq!(computed_downtime_ms(set, 0), 2_000, "{set:?}");
         }
-        assert_eq!(absence_ms(&[-MONTH], -MONTH), 2_000, "wrong all the time");
+        assert_eq!(computed_downtime_ms(&[-MONTH], -MONTH), 2_000, "wrong all the time");
     }
 
     #[test]
-    fn a_clock_that_went_back_during_an_absence_tells_nothing_of_it() {
+    fn downtime_is_zero_if_clock_went_backwards() {
         for set in [&[0][..], &[MONTH, 0], &[-MONTH, 0]] {
-            assert_eq!(absence_ms(set, -MONTH), 0, "{set:?}");
+            assert_eq!(computed_downtime_ms(set, -MONTH), 0, "{set:?}");
         }
     }
 
     #[test]
-    fn a_small_correction_is_no_step() {
+    fn small_correction_is_not_a_clock_step() {
         let offset = |ms| ClockOffset::between(wrong(ms), TRUE_TIME);
         assert!(!offset(99).is_step_from(offset(0)) && !offset(0).is_step_from(offset(99)));
         assert!(offset(100).is_step_from(offset(0)) && offset(-50).is_step_from(offset(50)));
     }
 
     #[test]
-    fn the_ends_of_time_are_ends() {
+    fn offset_saturates_at_extreme_times() {
         let (first, last) = (WallTime::from_millis(0), WallTime::from_millis(u64::MAX));
         let most = ClockOffset::between(last, first);
         assert_eq!(most.time(first), first);

@@ -70,7 +70,7 @@ mod tests {
     use super::{Instant, Timers};
 
     #[test]
-    fn a_deadline_set_again_moves() {
+    fn setting_a_deadline_again_replaces_it() {
         let mut timers = Timers::new();
         timers.set("a", Instant::from_millis(5));
         timers.set("b", Instant::from_millis(6));

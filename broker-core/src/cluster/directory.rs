@@ -259,7 +259,7 @@ impl Directory {
     /// If the bytes are malformed, or their format version is not supported.
     pub fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
         let (version, value) = format::split_marked(bytes)?;
-        if !VERSIONS.are_read_by(Level::NEWEST, version) {
+        if !VERSIONS.is_readable_by(Level::NEWEST, version) {
             return Err(Unreadable::Version(version));
         }
         let directory = match version {

@@ -8,7 +8,7 @@ use xxhash_rust::xxh64::xxh64;
 /// The discriminants are the seeds, and must never change: topics and sessions would map to shards
 /// that do not hold their data.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Use {
+pub(super) enum HashDomain {
     /// Maps a topic name to its shard.
     Topic = 1,
     /// Maps a client identifier to its shard.
@@ -20,20 +20,20 @@ pub(super) enum Use {
 }
 
 /// Hashes `bytes` with the seed of the given use.
-pub(super) fn hash(of: Use, bytes: &[u8]) -> u64 {
+pub(super) fn hash(of: HashDomain, bytes: &[u8]) -> u64 {
     xxh64(bytes, of as u64)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Use, hash, xxh64};
+    use super::{HashDomain, hash, xxh64};
 
     #[test]
-    fn the_hash_is_what_its_specification_says() {
+    fn hash_matches_reference_vectors() {
         // The test vectors of the reference implementation for an empty input, and the widely
         // published one for "abc".
         assert_eq!(xxh64(b"", 0), 0xef46_db37_51d8_e999);
         assert_eq!(xxh64(b"abc", 0), 0x44bc_2cf5_ad77_0999);
-        assert_ne!(hash(Use::Topic, b"abc"), hash(Use::Session, b"abc"));
+        assert_ne!(hash(HashDomain::Topic, b"abc"), hash(HashDomain::Session, b"abc"));
     }
 }

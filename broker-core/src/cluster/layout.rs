@@ -1,6 +1,6 @@
 //! The preferred members for the replicas of a group, and for its leadership.
 
-use super::hash::{Use, hash};
+use super::hash::{HashDomain, hash};
 use super::ring::Ring;
 use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// This is the ring order from the group's position, so adding or removing a member replaces at
 /// most one of the group's nodes. Nodes whose failure domain is already listed come last.
 pub(super) fn preference(ring: &Ring, group: ShardId) -> Vec<NodeId> {
-    ring.walk(hash(Use::Shard, &group.0.to_le_bytes()))
+    ring.walk(hash(HashDomain::Shard, &group.0.to_le_bytes()))
 }
 
 /// The preferred leader of each group, balanced by weight. Ties go to the first node on the ring.

@@ -1,6 +1,6 @@
 //! Maps topics and sessions to shards.
 
-use super::hash::{Use, hash};
+use super::hash::{HashDomain, hash};
 use crate::base::ids::ShardId;
 use crate::topic::{TopicFilter, TopicName};
 
@@ -51,12 +51,12 @@ impl Placement {
 
     /// The shard that holds the messages of a topic.
     pub fn topic_shard(&self, topic: &TopicName) -> ShardId {
-        self.shard_of(hash(Use::Topic, topic.as_str().as_bytes()))
+        self.shard_of(hash(HashDomain::Topic, topic.as_str().as_bytes()))
     }
 
     /// The shard that holds the session of a client identifier.
     pub fn session_shard(&self, client_id: &str) -> ShardId {
-        self.shard_of(hash(Use::Session, client_id.as_bytes()))
+        self.shard_of(hash(HashDomain::Session, client_id.as_bytes()))
     }
 
     /// The shards in which `filter` can match. The `$share/name/` prefix of a shared subscription
@@ -67,7 +67,7 @@ impl Placement {
         if text.contains(['+', '#']) {
             FilterShards::All
         } else {
-            FilterShards::One(self.shard_of(hash(Use::Topic, text.as_bytes())))
+            FilterShards::One(self.shard_of(hash(HashDomain::Topic, text.as_bytes())))
         }
     }
 

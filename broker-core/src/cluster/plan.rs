@@ -135,7 +135,9 @@ impl<'a> Plan<'a> {
             }
             let able = held.replicas.iter().copied().filter(|from| {
                 let displaced = !preferred || !top.contains(from);
-                displaced && self.has_to_spare(*from) && !self.shares_domain(to, &held.replicas, Some(*from))
+                displaced
+                    && self.is_above_share(*from)
+                    && !self.shares_domain(to, &held.replicas, Some(*from))
             });
             let from = able.max_by_key(|node| self.load[node])?;
             Some(MetaOp::Move { group: *group, epoch: held.epoch, to: Some(to), from: Some(from) })
@@ -190,7 +192,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Whether `node` holds more replicas than its fair share, rounded down.
-    fn has_to_spare(&self, node: NodeId) -> bool {
+    fn is_above_share(&self, node: NodeId) -> bool {
         self.load[&node] > self.share(node)
     }
 

@@ -4,7 +4,7 @@
 //! the first nodes clockwise from its hash. A joining node takes a share from every other node, and
 //! no keys move between the others.
 
-use super::hash::{Use, hash};
+use super::hash::{HashDomain, hash};
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,7 +99,7 @@ fn points_of(node: NodeId, stand: &Stand) -> impl Iterator<Item = (u64, NodeId)>
         let mut name = [0; 8];
         name[..4].copy_from_slice(&seat.0.to_le_bytes());
         name[4..].copy_from_slice(&number.to_le_bytes());
-        (hash(Use::Node, &name), node)
+        (hash(HashDomain::Node, &name), node)
     })
 }
 
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn every_node_is_met_once_from_everywhere() {
+    fn walk_visits_every_node_once() {
         let ring = Ring::new([3, 1, 2].map(|node| (NodeId(node), Stand::plain(NodeId(node)))));
         for place in [0, 1, u64::MAX / 2, u64::MAX] {
             let mut met: Vec<NodeId> = ring.walk(place);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_met_first_as_often_as_it_weighs() {
+    fn key_share_is_proportional_to_weight() {
         let ring = Ring::new([stand(1, 1, ""), stand(2, 3, ""), stand(3, 0, "")]);
         let places = (0..10_000_u64).map(|n| n * (u64::MAX / 10_000));
         let heavy = places.filter(|place| ring.walk(*place).first() == Some(&NodeId(2))).count();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_one_domain_are_met_behind_those_of_others() {
+    fn walk_prefers_distinct_failure_domains() {
         let ring = Ring::new([stand(1, 1, "a"), stand(2, 1, "a"), stand(3, 1, "b"), stand(4, 1, "b")]);
         for place in (0..100).map(|n| n * (u64::MAX / 100)) {
             let met = ring.walk(place);

@@ -101,7 +101,7 @@ impl Framer {
     /// recover: every further call returns the same error.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, DecodeError> {
         if !self.begun.is_empty() {
-            return self.finish_begun();
+            return self.finish_partial_frame();
         }
         match self.head(&self.chunk)? {
             Some(head) if head.frame_bytes() <= self.chunk.len() => {
@@ -133,7 +133,7 @@ impl Framer {
         Head::parse(bytes, self.packet_bytes_max, self.ignores_flags)
     }
 
-    fn finish_begun(&mut self) -> Result<Option<Frame>, DecodeError> {
+    fn finish_partial_frame(&mut self) -> Result<Option<Frame>, DecodeError> {
         loop {
             let head = self.head(&self.begun)?;
             // While the fixed header is incomplete, take one byte at a time.
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn wherever_the_stream_is_cut_the_frames_are_the_same() {
+    fn frames_do_not_depend_on_chunk_boundaries() {
         let long = [b"\x30\xC8\x01\x00\x01a".as_slice(), &[7; 197]].concat();
         let stream = [PUBLISH, &long, b"\xC0\x00", PUBLISH].concat();
         let mut whole = Framer::new(1000);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_pushed_one_by_one_are_copied_seldom() {
+    fn single_byte_pushes_rarely_reallocate() {
         let mut framer = Framer::new(1 << 20);
         let mut copies = 0;
         let mut place = framer.chunk.as_ptr();
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_promise_is_refused_before_anything_is_kept() {
+    fn oversized_length_is_rejected_before_buffering() {
         let mut framer = Framer::new(1 << 20);
         framer.push(Bytes::from_static(b"\x30\xFF\xFF\xFF\x7F\x00\x01a"));
         for _ in 0..2 {
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn an_accepted_promise_costs_what_has_come_of_it() {
+    fn partial_frame_memory_is_proportional_to_bytes_received() {
         let mut framer = Framer::new(1 << 20);
         framer.push(Bytes::from_static(b"\x30\x80\x80\x20\x00\x01a"));
         assert_eq!(framer.next_frame(), Ok(None));

@@ -35,12 +35,12 @@ fn publish(properties: PublishProperties) -> Publish {
 }
 
 #[test]
-fn packets_stay_small_enough_to_be_moved_about() {
+fn packet_enum_stays_small() {
     assert!(size_of::<Packet>() <= 160, "{}", size_of::<Packet>());
 }
 
 #[test]
-fn topic_and_payload_are_slices_of_what_was_read() {
+fn topic_and_payload_are_decoded_without_copying() {
     let bytes = Bytes::from_static(b"\x30\x06\x00\x01a\x00pq");
     let Ok(Packet::Publish(publish)) = decode(Version::V5, Frame::whole(&bytes).expect("a frame")) else {
         panic!("a PUBLISH")
@@ -63,7 +63,7 @@ fn a_publish_may_match_several_subscriptions() {
 }
 
 #[test]
-fn version_5_answers_are_written_in_their_shortest_form() {
+fn v5_responses_use_shortest_encoding() {
     let reason = ReasonCode::SessionTakenOver;
     let cases = [
         (Packet::Disconnect(Disconnect::new(ReasonCode::NORMAL_DISCONNECTION)), b"\xE0\x00".as_slice()),
@@ -82,7 +82,7 @@ fn version_5_answers_are_written_in_their_shortest_form() {
 }
 
 #[test]
-fn version_3_says_no_more_than_it_can() {
+fn v3_encoding_omits_v5_fields() {
     let properties =
         AckProperties { reason_string: Some("because".into()), user: vec![("a".into(), "b".into())] };
     let ack = Ack { id: id(1), reason: ReasonCode::NotAuthorized, properties: properties.clone() };
@@ -106,7 +106,7 @@ fn version_3_says_no_more_than_it_can() {
 }
 
 #[test]
-fn bridges_and_clients_of_3_1_are_told_apart() {
+fn dialect_detects_bridges_and_mqtt_3_1() {
     let cases = [
         (b"\x10\x0d\x00\x04MQTT\x04\x02\x00\x00\x00\x01a".as_slice(), Version::V3, (4, false)),
         (b"\x10\x0d\x00\x04MQTT\x84\x02\x00\x00\x00\x01a", Version::V3, (4, true)),
@@ -123,7 +123,7 @@ fn bridges_and_clients_of_3_1_are_told_apart() {
 }
 
 #[test]
-fn a_client_of_3_1_may_say_dup_with_anything() {
+fn mqtt_3_1_client_may_set_dup_on_subscribe() {
     let again = Bytes::from_static(b"\x8a\x06\x00\x01\x00\x01a\x00");
     let mut framer = Framer::new(1_000);
     framer.push(again.clone());
@@ -136,7 +136,7 @@ fn a_client_of_3_1_may_say_dup_with_anything() {
 }
 
 #[test]
-fn a_refused_connect_tells_in_which_version_to_answer() {
+fn rejected_connect_selects_connack_version() {
     let cases = [
         (b"\x10\x0c\x00\x04MQTT\x03\x02\x00\x00\x00\x00".as_slice(), Some(Version::V3)),
         (b"\x10\x0d\x00\x04MQTT\x06\x02\x00\x00\x00\x00\x00", Some(Version::V5)),
@@ -156,7 +156,7 @@ fn a_refused_connect_tells_in_which_version_to_answer() {
 }
 
 #[test]
-fn a_head_shared_by_many_receivers_is_the_packet_of_each() {
+fn publish_head_encodes_like_full_packet() {
     let stored = PublishProperties {
         message_expiry_s: Some(100),
         topic_alias: NonZeroU16::new(9),
@@ -188,7 +188,7 @@ fn a_head_shared_by_many_receivers_is_the_packet_of_each() {
 }
 
 #[test]
-fn a_publish_fits_up_to_the_largest_packet_there_is() {
+fn publish_fits_up_to_protocol_maximum() {
     let stored = PublishProperties::default();
     // The variable header takes 4 bytes: 2 for the topic length, 1 for the topic, 1 for the
     // property length.
@@ -202,7 +202,7 @@ fn a_publish_fits_up_to_the_largest_packet_there_is() {
 }
 
 #[test]
-fn what_an_answer_can_do_without_is_left_out_to_make_it_fit() {
+fn fit_removes_optional_ack_properties() {
     let properties =
         AckProperties { reason_string: Some("because".into()), user: vec![("name".into(), "value".into())] };
     let whole =
@@ -249,7 +249,7 @@ fn every_type_and_reason_has_one_number() {
 }
 
 #[test]
-fn bounds_of_the_data_types_survive_the_wire() {
+fn boundary_values_round_trip() {
     let filters = vec![SubscribeFilter {
         filter: ByteString::from("x".repeat(65_535)),
         options: SubscriptionOptions::default(),
@@ -276,7 +276,7 @@ fn a_password_is_any_bytes() {
 }
 
 #[test]
-fn a_printed_connect_does_not_tell_the_password() {
+fn connect_debug_output_redacts_password() {
     let mut connect = Connect::new(Version::V5, "c");
     connect.password = Some(Password::new("hunter2"));
     let bytes = written(Version::V5, &Packet::Connect(Box::new(connect)));
@@ -287,7 +287,7 @@ fn a_printed_connect_does_not_tell_the_password() {
 
 #[test]
 #[should_panic(expected = "an identifier goes with QoS 1 and 2")]
-fn a_publish_that_cannot_be_expressed_is_our_bug() {
+fn encoding_invalid_publish_panics() {
     let publish = Publish { qos: QoS::ExactlyOnce, ..Publish::new("a", "") };
     written(Version::V5, &Packet::Publish(publish));
 }

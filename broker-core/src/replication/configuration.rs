@@ -109,7 +109,7 @@ impl Reconfigure {
     /// Decodes a configuration change. Trailing bytes are an error.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
         let (version, value) = format::split_marked(bytes)?;
-        if !VERSIONS.are_read_by(Level::NEWEST, version) {
+        if !VERSIONS.is_readable_by(Level::NEWEST, version) {
             return Err(Unreadable::Version(version));
         }
         format::exactly(value).ok_or(Unreadable::Malformed)
@@ -119,15 +119,15 @@ impl Reconfigure {
 #[cfg(test)]
 mod tests {
     use super::{Configuration, NodeId, Reconfigure};
-    use crate::base::format::tests::hold_bytes;
+    use crate::base::format::tests::check_golden_bytes;
 
     #[test]
-    fn changes_of_members_keep_their_form() {
-        hold_bytes("Reconfigure", |bytes| Reconfigure::decode(bytes).ok(), Reconfigure::encode, &[]);
+    fn reconfigure_encoding_is_stable() {
+        check_golden_bytes("Reconfigure", |bytes| Reconfigure::decode(bytes).ok(), Reconfigure::encode, &[]);
     }
 
     #[test]
-    fn it_is_joint_while_some_are_to_go() {
+    fn configuration_is_joint_while_it_has_outgoing_voters() {
         let mut members = Configuration::of(&[3, 1, 3].map(NodeId));
         assert_eq!((&members.voters[..], members.is_joint()), (&[NodeId(1), NodeId(3)][..], false));
         members.outgoing.push(NodeId(2));

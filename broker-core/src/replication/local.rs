@@ -55,7 +55,7 @@ pub fn decode(record: &Record) -> Result<Entry, RecordError> {
 /// If the record has an unsupported version or is malformed.
 pub fn decode_as(program: Level, record: &Record) -> Result<Entry, RecordError> {
     let entry = match record.body.first() {
-        Some(&version) if !VERSIONS.are_read_by(program, version) => Err(Some(version)),
+        Some(&version) if !VERSIONS.is_readable_by(program, version) => Err(Some(version)),
         _ => decode_entry(&record.body),
     };
     entry.map_err(|version| match version {
@@ -70,7 +70,7 @@ pub fn decode_as(program: Level, record: &Record) -> Result<Entry, RecordError> 
 /// `Some(version)` if the format version is unsupported, or `None` if the bytes are malformed.
 pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Option<u8>> {
     match bytes.split_first() {
-        Some((&version, body)) if VERSIONS.are_read_by(Level::NEWEST, version) => {
+        Some((&version, body)) if VERSIONS.is_readable_by(Level::NEWEST, version) => {
             format::exactly(body).ok_or(None)
         }
         Some((&version, _)) => Err(Some(version)),
@@ -85,7 +85,7 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Option<u8>> {
 /// If the entry is malformed, or its version or feature level is unsupported.
 pub fn check_entry(program: Level, bytes: &[u8]) -> Result<(), Unreadable> {
     match bytes.first() {
-        Some(&version) if !VERSIONS.are_read_by(program, version) => Err(Unreadable::Version(version)),
+        Some(&version) if !VERSIONS.is_readable_by(program, version) => Err(Unreadable::Version(version)),
         _ => match decode_entry(bytes).map_err(|_| Unreadable::Malformed)?.op.level() {
             level if level > program => Err(Unreadable::Level(level)),
             _ => Ok(()),
@@ -311,7 +311,7 @@ mod tests {
         Durability, Entry, Instant, Level, LocalGroup, Lsn, Record, decode, decode_as, decode_entry,
         encode_entry,
     };
-    use crate::base::format::tests::hold_bytes;
+    use crate::base::format::tests::check_golden_bytes;
     use crate::base::time::WallTime;
     use crate::shard::Op;
     use crate::shard::tests::attach_as;
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_another_program_is_told_from_a_damaged_one() {
+    fn unsupported_version_is_distinguished_from_corruption() {
         let known = encode_entry(&tick(1));
         let said = |body: Vec<u8>| {
             let record = Record { lsn: Lsn(7), body: body.into() };
@@ -338,11 +338,11 @@ mod tests {
         let entry = |op| Entry { op, ..tick(1) };
         let new =
             [("Level", entry(Op::Level(Level::OWNED_SESSIONS))), ("AttachAs", entry(attach_as("alice")))];
-        hold_bytes("Entry", |bytes| decode_entry(bytes).ok(), encode_entry, &new);
+        check_golden_bytes("Entry", |bytes| decode_entry(bytes).ok(), encode_entry, &new);
     }
 
     #[test]
-    fn an_older_program_is_not_given_what_it_cannot_apply() {
+    fn older_binary_rejects_entries_of_higher_feature_level() {
         let level = Entry { op: Op::Level(Level::OWNED_SESSIONS), ..tick(1) };
         for (entry, readable) in [(tick(1), true), (level, false)] {
             let record = Record { lsn: Lsn(7), body: encode_entry(&entry) };
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_no_trace_is_committed_at_once_and_holds_nothing_up() {
+    fn lazy_entry_commits_without_waiting_for_fsync() {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(4), 0, Instant::ZERO);
         group.propose_passing(tick(1), "a");
         assert!(!group.is_settled());
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn with_async_durability_it_is_committed_at_once() {
+    fn async_durability_commits_immediately() {
         let mut group = LocalGroup::new(Durability::Async, Lsn(0), 0, Instant::ZERO);
         group.propose(tick(1), (), true);
         assert!(group.next_commit().is_some());
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_idle_when_all_is_on_disk_and_handed_out() {
+    fn log_is_idle_once_synced_and_applied() {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 7, Instant::ZERO);
         assert!(group.is_idle());
         group.propose(tick(1), (), false);
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_urgent_if_somebody_waits_for_any_of_it() {
+    fn write_is_urgent_if_any_of_its_entries_is() {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
         let mut write = |urgent: &[bool]| {
             urgent.iter().for_each(|urgent| group.propose(tick(1), (), *urgent));
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_lazily_is_hurried_when_somebody_comes_to_wait_for_it() {
+    fn barrier_makes_deferred_fsync_urgent() {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
         group.propose(tick(1), "lazy", false);
         let lazy = group.take_write(Instant::ZERO).expect("a record to write");

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_has_not_answered_is_sent_again_to_the_next_in_order() {
+    fn unanswered_requests_are_resent_in_order_to_new_leader() {
         let mut stream = Upstream::new();
         for op in "abcd".chars() {
             stream.request(op, ());
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_link_to_the_leader_means_sending_again_when_it_is_back() {
+    fn requests_are_resent_after_reconnecting_to_leader() {
         let mut stream = Upstream::new();
         stream.request('a', ());
         assert!(stream.on_leader(NodeId(1), 1));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_out_of_order_are_remembered_until_the_first_comes() {
+    fn out_of_order_responses_advance_watermark_only_when_contiguous() {
         let mut stream: Upstream<char, ()> = Upstream::new();
         for op in "abc".chars() {
             stream.request(op, ());
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn it_tells_who_leads_and_what_is_left_to_say() {
+    fn stream_reports_leader_and_unsent_requests() {
         let mut stream = Upstream::new();
         stream.request('a', 1);
         stream.request('b', 2);

@@ -4,19 +4,19 @@
 //! entry is on the local disk, or immediately if no durable state depends on it. Data on that disk
 //! survives a crash.
 
+pub(super) mod admission;
+mod architecture_impl;
 mod attach;
-mod held_for;
-mod passing;
-pub(super) mod room;
+mod lazy_commit;
+mod migration;
 mod snapshot;
-mod verbs;
 
 use super::SHARD;
-use super::allowance::Allowance;
+use super::disk_quota::DiskQuota;
 use super::effects;
-use super::encoding::Encoding;
-use super::snapshots::Snapshots;
-use super::ticket::{AskedFilter, GivenUpFilter, Ticket};
+use super::snapshot_encoder::SnapshotEncoder;
+use super::snapshot_policy::SnapshotPolicy;
+use super::ticket::{SubscribeTarget, Ticket, UnsubscribeTarget};
 use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
 use crate::base::level::Level;
 use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
@@ -27,11 +27,11 @@ use crate::message::Message;
 use crate::replication::{Committed, LocalGroup, Receipt};
 use crate::session::confirm::Answer;
 use crate::session::{Gateway, Intent, Led};
-use crate::shard::machine::due::ALIVE_INTERVAL;
+use crate::shard::machine::deadlines::ALIVE_INTERVAL;
 use crate::shard::{Attachment, Effect, Entry, Machine, Op, Publish, QueueLimits, ReadRules, Step, Verdict};
 use crate::topic::TopicFilter;
+use admission::NO_ROOM;
 use attach::PendingWills;
-use room::NO_ROOM;
 use std::rc::Rc;
 
 /// The interval of heartbeat entries in the log while a session expiry or will delay depends on
@@ -74,12 +74,12 @@ pub struct Centralized {
     pending_subscribes: u32,
     /// The number of `$SYS` statistics entries that are not committed yet.
     reports_pending: u32,
-    snapshots: Snapshots,
+    snapshots: SnapshotPolicy,
     /// The last record included in the last snapshot.
     snapshot_upto: Lsn,
     /// The snapshot that is being encoded, if any.
-    encoding: Option<Encoding>,
-    allowance: Allowance,
+    encoding: Option<SnapshotEncoder>,
+    allowance: DiskQuota,
     /// The last connection that was closed because a publish had to be refused. Its later publishes
     /// are ignored too.
     cut_off: Option<ConnId>,
@@ -112,10 +112,10 @@ impl Centralized {
             tick_proposed: false,
             pending_subscribes: 0,
             reports_pending: 0,
-            snapshots: Snapshots::new(snapshot_log_bytes, opened.snapshot_bytes),
+            snapshots: SnapshotPolicy::new(snapshot_log_bytes, opened.snapshot_bytes),
             snapshot_upto: Lsn(0),
             encoding: None,
-            allowance: Allowance::default(),
+            allowance: DiskQuota::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
         }
@@ -274,9 +274,9 @@ impl Centralized {
         if self.snapshots.is_due(self.new_log_bytes(), || self.machine.size(), &self.allowance, now) {
             self.begin_snapshot(now, gateway);
         }
-        self.go_on_with_snapshot(now, gateway);
-        let look = self.snapshots.next_look(&self.allowance, now);
-        let piece = self.encoding.as_ref().map(Encoding::next_at);
+        self.continue_snapshot(now, gateway);
+        let look = self.snapshots.next_check_at(&self.allowance, now);
+        let piece = self.encoding.as_ref().map(SnapshotEncoder::next_at);
         let next = [Some(alive), due, stall_ends, look, piece].into_iter().flatten().min();
         gateway.timers().set(TimerKind::Expiry, next.unwrap_or(alive));
     }
@@ -303,7 +303,7 @@ impl Centralized {
             return;
         }
         if message.retain || inbound.is_some() || wanted {
-            if !self.has_room_for_message(conn, &message, gateway) {
+            if !self.has_space_for_message(conn, &message, gateway) {
                 return self.refuse_publish(
                     conn,
                     receipt,
@@ -362,14 +362,14 @@ impl Centralized {
     ) {
         let mut for_machine = Vec::new();
         let asked = filters.into_iter().map(|filter| match filter {
-            Err(reason) => AskedFilter::Refused(reason),
+            Err(reason) => SubscribeTarget::Refused(reason),
             Ok((filter, options)) if durable || filter.share().is_some() => {
                 for_machine.push((filter, options));
-                AskedFilter::Machine
+                SubscribeTarget::Machine
             }
-            Ok((filter, options)) => AskedFilter::Hub(filter, options),
+            Ok((filter, options)) => SubscribeTarget::Hub(filter, options),
         });
-        let mut asked: Vec<AskedFilter> = asked.collect();
+        let mut asked: Vec<SubscribeTarget> = asked.collect();
         self.refuse_filters(session, &mut for_machine, &mut asked, gateway);
         if for_machine.is_empty() {
             let committed = self.group.at_once();
@@ -394,14 +394,14 @@ impl Centralized {
     ) {
         let mut for_machine = Vec::new();
         let given_up = filters.into_iter().map(|filter| match filter {
-            Err(reason) => GivenUpFilter::Refused(reason),
+            Err(reason) => UnsubscribeTarget::Refused(reason),
             Ok(filter) if durable || filter.share().is_some() => {
                 for_machine.push(filter);
-                GivenUpFilter::Machine
+                UnsubscribeTarget::Machine
             }
-            Ok(filter) => GivenUpFilter::Hub(filter),
+            Ok(filter) => UnsubscribeTarget::Hub(filter),
         });
-        let given_up: Vec<GivenUpFilter> = given_up.collect();
+        let given_up: Vec<UnsubscribeTarget> = given_up.collect();
         if for_machine.is_empty() {
             effects::confirm_unsubscribe(receipt, self.group.at_once(), given_up, Vec::new(), gateway);
         } else {
@@ -427,7 +427,7 @@ impl Centralized {
                 gateway.evict(*session);
             }
         }
-        if let Some(conn) = ticket.waits_in_turn() {
+        if let Some(conn) = ticket.ordered_connection() {
             gateway.waited_for_log(conn);
         }
         match (ticket, verdict) {

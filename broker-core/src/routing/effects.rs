@@ -1,7 +1,7 @@
 //! Turns the results of a committed entry into responses, deliveries and events.
 
 use super::SHARD;
-use super::ticket::{AskedFilter, GivenUpFilter};
+use super::ticket::{SubscribeTarget, UnsubscribeTarget};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::Event;
@@ -66,7 +66,7 @@ pub(super) fn confirm_publish(
 /// The filters of a SUBSCRIBE and their common subscription identifier.
 pub(super) struct Asked {
     pub(super) subscription_id: Option<u32>,
-    pub(super) filters: Vec<AskedFilter>,
+    pub(super) filters: Vec<SubscribeTarget>,
 }
 
 /// Sends SUBACK, followed by the retained messages for a clean session's gateway-local
@@ -87,9 +87,9 @@ pub(super) fn confirm_subscribe(
     let mut retained = Vec::new();
     let reasons = asked.filters.into_iter().map(|filter| {
         let answer = match filter {
-            AskedFilter::Refused(reason) => Err(reason),
-            AskedFilter::Machine => answers.next().expect("the machine answers every filter"),
-            AskedFilter::Hub(filter, options) => {
+            SubscribeTarget::Refused(reason) => Err(reason),
+            SubscribeTarget::Machine => answers.next().expect("the machine answers every filter"),
+            SubscribeTarget::Hub(filter, options) => {
                 gateway.hub_subscribe(conn, &filter, options, asked.subscription_id).map(|(qos, new)| {
                     let wanted = match options.retain_handling {
                         RetainHandling::Always => true,
@@ -118,7 +118,7 @@ pub(super) fn confirm_subscribe(
 pub(super) fn confirm_unsubscribe(
     receipt: Receipt,
     committed: Committed,
-    filters: Vec<GivenUpFilter>,
+    filters: Vec<UnsubscribeTarget>,
     existed: Vec<bool>,
     gateway: &mut Gateway,
 ) {
@@ -126,9 +126,9 @@ pub(super) fn confirm_unsubscribe(
     let mut existed = existed.into_iter();
     let reasons = filters.into_iter().map(|filter| {
         let existed = match filter {
-            GivenUpFilter::Refused(reason) => return reason,
-            GivenUpFilter::Machine => existed.next().expect("the machine answers every filter"),
-            GivenUpFilter::Hub(filter) => gateway.hub_unsubscribe(conn, &filter),
+            UnsubscribeTarget::Refused(reason) => return reason,
+            UnsubscribeTarget::Machine => existed.next().expect("the machine answers every filter"),
+            UnsubscribeTarget::Hub(filter) => gateway.hub_unsubscribe(conn, &filter),
         };
         unsubscribed(existed)
     });

@@ -5,17 +5,17 @@
 //! [`crate::broker`] selects the implementation at startup, and afterwards uses it only through the
 //! [`Architecture`] trait.
 
-mod allowance;
+mod aggregate_views;
 pub mod centralized;
+mod disk_quota;
 mod effects;
-mod encoding;
 pub mod federated;
-mod gathered;
 pub mod ownership;
-mod snapshots;
+mod snapshot_encoder;
+mod snapshot_policy;
 mod ticket;
 
-pub(crate) use gathered::{sessions, topics};
+pub(crate) use aggregate_views::{sessions, topics};
 
 use crate::base::ids::{NodeId, ShardId, WriteId};
 use crate::base::time::{Instant, WallTime};

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 /// One filter of a SUBSCRIBE, classified by the component that handles it.
 #[derive(Debug)]
-pub(super) enum AskedFilter {
+pub(super) enum SubscribeTarget {
     /// Refused without a log entry.
     Refused(ReasonCode),
     /// Handled by the shard's state machine.
@@ -21,7 +21,7 @@ pub(super) enum AskedFilter {
 
 /// One filter of an UNSUBSCRIBE, classified by the component that handles it.
 #[derive(Debug)]
-pub(super) enum GivenUpFilter {
+pub(super) enum UnsubscribeTarget {
     /// Refused without a log entry.
     Refused(ReasonCode),
     /// Handled by the shard's state machine.
@@ -54,14 +54,14 @@ pub(super) enum Ticket {
     /// Send PUBCOMP.
     Release { receipt: Receipt },
     /// Send SUBACK.
-    Subscribe { receipt: Receipt, subscription_id: Option<u32>, filters: Vec<AskedFilter> },
+    Subscribe { receipt: Receipt, subscription_id: Option<u32>, filters: Vec<SubscribeTarget> },
     /// Send UNSUBACK.
-    Unsubscribe { receipt: Receipt, filters: Vec<GivenUpFilter> },
+    Unsubscribe { receipt: Receipt, filters: Vec<UnsubscribeTarget> },
 }
 
 impl Ticket {
     /// Returns the connection that counts this ticket among its uncommitted packets, if any.
-    pub(super) fn waits_in_turn(&self) -> Option<ConnId> {
+    pub(super) fn ordered_connection(&self) -> Option<ConnId> {
         match self {
             Ticket::Publish { conn, .. } | Ticket::Volatile { conn, .. } => Some(*conn),
             Ticket::Answer { receipt, .. }

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alias_that_was_not_set_names_nothing_and_one_above_the_maximum_is_refused() {
+    fn unset_alias_has_no_topic_and_alias_above_the_maximum_is_refused() {
         let mut aliases = Incoming::default();
         assert_eq!(aliases.set(alias(3), Some(topic("a")), 2), Err(OutOfRange));
         assert_eq!(aliases.set(alias(2), Some(topic("a")), 2), Ok(()));

@@ -1,12 +1,12 @@
 //! Attaches a connection to its session, and closes the old connection on a session takeover.
 
 use super::alias;
+use super::cold_state::ColdState;
 use super::conn::{Attaching, Conn, ConnState};
 use super::feed::{Feed, Feeds};
 use super::gateway::Gateway;
 use super::link::{ClientLimits, Link};
-use super::pauses::Pause;
-use super::rare::Rare;
+use super::pause_reasons::Pause;
 use crate::base::ids::{ConnId, Incarnation, Position, ShardId};
 use crate::base::seldom::Seldom;
 use crate::codec::ReasonCode;
@@ -79,7 +79,7 @@ impl Gateway {
         };
         self.event_of(id, connected);
         self.attached.insert(session.incarnation, id);
-        self.note_name(id, &link.client_id);
+        self.index_client_id(id, &link.client_id);
         if let Some(silence_max) = link.silence_max() {
             self.shared.timers.set(TimerKind::KeepAlive(id), self.shared.now + silence_max);
         }
@@ -119,7 +119,7 @@ impl Gateway {
             topic_alias_max: properties.topic_alias_max.unwrap_or(0).min(self.limits.topic_alias_out_max),
             problem_information: properties.request_problem_information.unwrap_or(true),
         };
-        let mut rare = Seldom::<Rare>::default();
+        let mut rare = Seldom::<ColdState>::default();
         if limits.topic_alias_max > 0 {
             rare.aliases_out = Seldom::new(alias::Outgoing::new(limits.topic_alias_max));
         }
@@ -202,7 +202,7 @@ impl Gateway {
         if let Some(Conn { state: ConnState::Frozen(link), .. }) = self.conns.get(&id)
             && !self.is_wanted(client_id, &link.user)
         {
-            self.close_for_another(id);
+            self.close_for_takeover(id);
         }
     }
 
@@ -213,11 +213,11 @@ impl Gateway {
         if let Some(&id) = self.attached.get(&session)
             && !self.is_ending(id)
         {
-            self.close_for_another(id);
+            self.close_for_takeover(id);
         }
     }
 
-    fn close_for_another(&mut self, id: ConnId) {
+    fn close_for_takeover(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         // Unfreeze, so that delivery progress and the detach are proposed as for any closed
         // connection.
@@ -238,9 +238,9 @@ impl Gateway {
             return;
         }
         let why = "another connection uses this client identifier";
-        self.tell_why_it_ends(id, ReasonCode::SessionTakenOver, why);
+        self.log_close_reason(id, ReasonCode::SessionTakenOver, why);
         self.send_disconnect(id, ReasonCode::SessionTakenOver, why);
-        self.hand_out(id);
+        self.flush_outbox(id);
         self.shared.timers.clear(TimerKind::KeepAlive(id));
         self.shared.timers.clear(TimerKind::Rate(id));
         let Some(Conn { state: ConnState::Open(link) | ConnState::Frozen(link), .. }) =

@@ -5,7 +5,7 @@ use super::client::Client;
 use super::conn::{Conn, ConnState};
 use super::gateway::Gateway;
 use super::hub::{Heard, Way};
-use super::outbound::{Live, Wish};
+use super::outbound::{DeliveryOptions, Live};
 use super::refusal::ConnRefusal;
 use crate::base::ids::{ConnId, PacketId, Position, ShardId};
 use crate::codec::ReasonCode;
@@ -47,7 +47,7 @@ impl Gateway {
                 None => Ok(()),
             },
         };
-        self.tell_new_monitors(id);
+        self.send_initial_statistics(id);
         if let Err(refusal) = result {
             self.refuse(id, refusal);
         }
@@ -55,7 +55,7 @@ impl Gateway {
 
     /// Closes a connection once the detach that its DISCONNECT caused is committed.
     fn close_after_disconnect(&mut self, id: ConnId) {
-        self.hand_out(id);
+        self.flush_outbox(id);
         if self.conns.remove(&id).is_some() {
             self.shared.timers.clear(TimerKind::KeepAlive(id));
             self.shared.timers.clear(TimerKind::Rate(id));
@@ -138,7 +138,8 @@ impl Gateway {
         if client_id.is_some_and(|client_id| is_second_hop(client_id, &message.publisher)) {
             return;
         }
-        let wish = Wish { qos: message.qos.min(qos), retain: true, ids: subscription_id.as_slice() };
+        let wish =
+            DeliveryOptions { qos: message.qos.min(qos), retain: true, ids: subscription_id.as_slice() };
         client.deliver(&mut Live::kept(message), wish);
     }
 }

@@ -1,9 +1,9 @@
 //! A client connection and its lifecycle states.
 
-use super::counters::Tally;
+use super::counters::ConnCounters;
 use super::link::Link;
 use super::outbox::Outbox;
-use super::pauses::Pauses;
+use super::pause_reasons::Pauses;
 use crate::auth::Permissions;
 use crate::base::seldom::{Nothing, Seldom};
 use crate::codec::packet::{Connect, Packet, Version};
@@ -66,7 +66,7 @@ pub(super) struct Conn {
     pub(super) packet_bytes_max: u32,
     /// Whether the connection is in the gateway's `ready` list, scheduled for delivery.
     pub(super) ready: bool,
-    pub(super) tally: Tally,
+    pub(super) tally: ConnCounters,
 }
 
 /// Rarely needed authentication state: certificate identity and enhanced authentication.
@@ -79,7 +79,7 @@ pub(super) struct Proof {
     /// The enhanced authentication exchange in progress, if any.
     pub(super) exchange: Option<Exchange>,
     /// The identity from a refused CONNECT, kept for logging.
-    pub(super) refused_as: Option<Box<Named>>,
+    pub(super) refused_as: Option<Box<ClientIdentity>>,
 }
 
 impl Nothing for Proof {
@@ -96,14 +96,14 @@ pub(super) struct Exchange {
 
 /// The client identifier and user name that a client has presented.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Named {
+pub(super) struct ClientIdentity {
     pub(super) client_id: Option<ByteString>,
     pub(super) user: Option<ByteString>,
 }
 
-impl Named {
+impl ClientIdentity {
     pub(super) fn by(connect: &Connect) -> Self {
-        Named { client_id: Some(connect.client_id.clone()), user: connect.user_name.clone() }
+        ClientIdentity { client_id: Some(connect.client_id.clone()), user: connect.user_name.clone() }
     }
 }
 
@@ -135,7 +135,7 @@ impl Conn {
     /// Size, its user properties and reason string are omitted. Returns false if it is still too
     /// large.
     pub(super) fn write(&mut self, version: Version, mut packet: Packet) -> bool {
-        if self.is_node && !concerns_node(&packet) {
+        if self.is_node && !is_sent_to_peers(&packet) {
             return true;
         }
         let fits =
@@ -148,7 +148,7 @@ impl Conn {
 }
 
 /// Whether this packet is sent to peer nodes, which need only PUBLISH and its acknowledgements.
-fn concerns_node(packet: &Packet) -> bool {
+fn is_sent_to_peers(packet: &Packet) -> bool {
     matches!(packet, Packet::PubAck(_) | Packet::PubRec(_) | Packet::PubRel(_) | Packet::PubComp(_))
 }
 
@@ -157,7 +157,7 @@ mod tests {
     use super::{Conn, Link};
 
     #[test]
-    fn a_silent_client_takes_little_memory() {
+    fn idle_connection_state_is_small() {
         assert!(size_of::<Conn>() <= 200, "{}", size_of::<Conn>());
         assert!(size_of::<Link>() <= 168, "{}", size_of::<Link>());
     }

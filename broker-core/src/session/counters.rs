@@ -45,7 +45,7 @@ impl Counts {
 
 /// Traffic counters of one connection.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct ConnCounters {
     /// When the connection was opened.
     pub(super) since: Instant,
     pub(super) messages_received: u64,
@@ -76,7 +76,7 @@ impl Led {
     pub fn of(machine: &Machine) -> Self {
         let (sessions, messages) = machine.counts();
         let (away, subscriptions, _) = machine.totals();
-        let retained = machine.retained_of_clients();
+        let retained = machine.client_retained_count();
         Led { shards: 1, sessions, away, subscriptions, messages, retained }
     }
 

@@ -1,6 +1,6 @@
 //! Feeds: the delivery state of one connection for its session's queue in each shard.
 
-use super::stretch::Mirror;
+use super::queue_slice::QueueCache;
 use super::window::{Part, Window};
 use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::seldom::{Nothing, Seldom};
@@ -48,7 +48,7 @@ pub(super) struct Feed {
     pub(super) hastened: Position,
     /// The cached part of the queue that the shard leader has pushed, or `None` if the queue is
     /// read directly from the local shard state.
-    pub(super) mirror: Option<Mirror>,
+    pub(super) mirror: Option<QueueCache>,
 }
 
 impl Feed {
@@ -61,7 +61,7 @@ impl Feed {
 
     /// Like `new`, but for a queue that the shard leader pushes to this gateway.
     pub(super) fn mirrored(parts: Parts, shard: ShardId, base: Position, sent: Position) -> Self {
-        Feed { mirror: Some(Mirror::new(base, sent)), ..Feed::new(parts, shard, base, sent) }
+        Feed { mirror: Some(QueueCache::new(base, sent)), ..Feed::new(parts, shard, base, sent) }
     }
 }
 
@@ -120,7 +120,7 @@ impl Feeds {
     }
 
     /// Records that a feed from `shard` is expected. Returns false if it was already expected.
-    pub(super) fn await_one(&mut self, shard: ShardId) -> bool {
+    pub(super) fn expect_feed(&mut self, shard: ShardId) -> bool {
         let new = !self.awaits(shard);
         if new {
             self.0.awaited.push(shard);

@@ -1,20 +1,20 @@
 //! The gateway: all client connections of a node and their shared state.
 
 use super::conn::{Conn, ConnState};
-use super::counters::{Reporting, Tally};
+use super::counters::{ConnCounters, Reporting};
 use super::feed::Parts;
 use super::hub::{Hub, Route};
 use super::intent::Intent;
 use super::link::Link;
 use super::outbox::Outbox;
-use super::pauses::Pauses;
+use super::pause_reasons::Pauses;
 use super::shared::Shared;
 use super::successors::Successors;
 use crate::auth::ClientIds;
 use crate::base::boxed_map::BoxedMap;
-use crate::base::by_name::ByName;
 use crate::base::ids::{ConnId, Incarnation};
 use crate::base::limits::Limits;
+use crate::base::name_index::NameIndex;
 use crate::base::rng::Rng;
 use crate::base::seldom::Seldom;
 use crate::base::shared_map::SharedMap;
@@ -34,7 +34,7 @@ pub(super) const PROGRESS_DELAY: Duration = Duration::from_millis(100);
 
 /// The number of connections accepted beyond `connections_max`, so that they can be refused with a
 /// CONNACK.
-const UNANSWERED_MAX: usize = 64;
+const EXCESS_CONNECTIONS_MAX: usize = 64;
 
 /// All client connections of a node and their shared state.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub struct Gateway {
     /// The most recent attaching connection for each client identifier and user.
     pub(super) attaching: BTreeMap<(ByteString, Owner), ConnId>,
     /// Open connections by client identifier.
-    pub(super) clients: ByName,
+    pub(super) clients: NameIndex,
     /// The number of entries in `clients` that are peer nodes.
     pub(super) nodes: usize,
     pub(super) hub: Hub,
@@ -84,7 +84,7 @@ impl Gateway {
             conns: BoxedMap::new(),
             attached: SharedMap::new(),
             attaching: BTreeMap::new(),
-            clients: ByName::default(),
+            clients: NameIndex::default(),
             nodes: 0,
             hub: Hub::new(),
             routes: Vec::new(),
@@ -126,7 +126,7 @@ impl Gateway {
 
     /// Registers a connection that the driver has accepted.
     pub fn open(&mut self, id: ConnId, peer: String) {
-        let full = self.conns.len() >= self.limits.connections_max as usize + UNANSWERED_MAX;
+        let full = self.conns.len() >= self.limits.connections_max as usize + EXCESS_CONNECTIONS_MAX;
         if full {
             self.event(Event::LimitReached { limit: "connections_max", client_id: None });
         }
@@ -152,7 +152,7 @@ impl Gateway {
             pauses: Pauses::default(),
             packet_bytes_max: u32::MAX,
             ready: false,
-            tally: Tally { since: self.shared.now, ..Tally::default() },
+            tally: ConnCounters { since: self.shared.now, ..ConnCounters::default() },
         };
         let replaced = self.conns.insert(id, conn);
         assert!(replaced.is_none(), "connection {id} was opened twice");
@@ -187,14 +187,14 @@ impl Gateway {
     /// Closes a connection: sends DISCONNECT with the reason (MQTT 5.0 only), asks the driver to
     /// close the socket, and proposes the detach.
     pub(super) fn close(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
-        self.close_saying(id, reason, why, why);
+        self.close_with_client_reason(id, reason, why, why);
     }
 
     /// Like [`Gateway::close`], but the client receives `told` as the reason while `why` is logged.
-    pub(super) fn close_saying(&mut self, id: ConnId, reason: ReasonCode, told: &str, why: &str) {
-        self.tell_why_it_ends(id, reason, why);
+    pub(super) fn close_with_client_reason(&mut self, id: ConnId, reason: ReasonCode, told: &str, why: &str) {
+        self.log_close_reason(id, reason, why);
         self.send_disconnect(id, reason, told);
-        self.hand_out(id);
+        self.flush_outbox(id);
         self.forget(id, reason, why);
         self.shared.out.push(Output::CloseClient { conn: id });
     }
@@ -245,7 +245,7 @@ impl Gateway {
     ) {
         self.leave(id, &link);
         self.shared.intents.extend(link.take_progress());
-        let discard_will = discard_will || link.has_lost_its_will();
+        let discard_will = discard_will || link.is_will_unauthorized();
         let detach = Detach { session: link.session, expiry_s, discard_will, sent: link.sent(), grace_ms };
         self.shared.intents.push_back(Intent::Detach { receipt, detach });
     }
@@ -260,16 +260,16 @@ impl Gateway {
     }
 
     /// Indexes an open connection by its client identifier, replacing any earlier connection.
-    pub(super) fn note_name(&mut self, id: ConnId, client_id: &str) {
+    pub(super) fn index_client_id(&mut self, id: ConnId, client_id: &str) {
         if let Some(earlier) = self.conn_of(client_id) {
-            self.forget_name(earlier, client_id);
+            self.unindex_client_id(earlier, client_id);
         }
         if self.clients.insert(client_id, id.0) {
             self.nodes += usize::from(is_node(client_id));
         }
     }
 
-    fn forget_name(&mut self, id: ConnId, client_id: &str) {
+    fn unindex_client_id(&mut self, id: ConnId, client_id: &str) {
         if self.clients.remove(client_id, id.0) {
             self.nodes -= usize::from(is_node(client_id));
         }
@@ -283,7 +283,7 @@ impl Gateway {
         if self.attached.get(&link.session.incarnation) == Some(&id) {
             self.attached.remove(&link.session.incarnation);
         }
-        self.forget_name(id, &link.client_id);
+        self.unindex_client_id(id, &link.client_id);
         self.successors.note_changed(id);
     }
 
@@ -334,13 +334,13 @@ impl Gateway {
     pub fn drain(&mut self, out: &mut Vec<Output>) {
         let mut dirty = std::mem::take(&mut self.shared.dirty);
         for id in dirty.drain(..) {
-            self.hand_out(id);
+            self.flush_outbox(id);
         }
         self.shared.dirty = dirty;
         out.append(&mut self.shared.out);
     }
 
-    pub(super) fn hand_out(&mut self, id: ConnId) {
+    pub(super) fn flush_outbox(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         self.shared.counts_of(conn.is_node).packets_sent += conn.outbox.take_packets();
         for bytes in conn.outbox.take() {

@@ -1,12 +1,12 @@
 //! Validates and authenticates CONNECT, and proposes the attach to the session.
 
-use super::conn::Named;
+use super::conn::ClientIdentity;
 use super::conn::{Attaching, ConnState};
 use super::gateway::Gateway;
 use super::intent::Intent;
-use super::owned::attaching_key;
-use super::publishing::{TOPIC_LIMITS, judge_message};
+use super::publishing::{TOPIC_LIMITS, validate_message};
 use super::refusal::ConnRefusal;
+use super::session_owner::attaching_key;
 use crate::auth::{Credentials, Decision, Name, Permissions};
 use crate::base::ids::ConnId;
 use crate::base::text;
@@ -30,7 +30,7 @@ const MQTT_3_1: u8 = 3;
 const CLIENT_ID_CHARS_MAX_3_1: usize = 23;
 
 /// The length of a client identifier that the broker assigns.
-const MADE_UP_BYTES: usize = "q-0123456789abcdef".len();
+const ASSIGNED_CLIENT_ID_BYTES: usize = "q-0123456789abcdef".len();
 
 impl Gateway {
     /// Handles the first packet of a connection, which must be CONNECT. \[MQTT-3.1.0-1\]
@@ -58,12 +58,16 @@ impl Gateway {
         check_connect(&connect, dialect)?;
         match connect.properties.auth_method.clone() {
             Some(method) => self.begin_exchange(id, Box::new(connect), method),
-            None => self.ask_gatekeeper(id, Box::new(connect)),
+            None => self.request_authentication(id, Box::new(connect)),
         }
     }
 
     /// Asks the driver to authenticate the client and to look up its permissions.
-    pub(super) fn ask_gatekeeper(&mut self, id: ConnId, connect: Box<Connect>) -> Result<(), ConnRefusal> {
+    pub(super) fn request_authentication(
+        &mut self,
+        id: ConnId,
+        connect: Box<Connect>,
+    ) -> Result<(), ConnRefusal> {
         let client_id = match self.name_of(&connect)? {
             Name::Given(client_id) => client_id,
             Name::MadeUp(_) => ByteString::new(),
@@ -82,7 +86,7 @@ impl Gateway {
 
     /// Handles the driver's authentication result.
     pub fn authenticated(&mut self, id: ConnId, decision: Decision) {
-        let Some(decision) = self.wait_for_earlier(id, decision) else { return };
+        let Some(decision) = self.defer_behind_predecessor(id, decision) else { return };
         let Some(conn) = self.conns.get_mut(&id) else { return };
         if !matches!(conn.state, ConnState::Authenticating(_)) {
             return;
@@ -91,7 +95,7 @@ impl Gateway {
         else {
             return;
         };
-        let named = Named::by(&connect);
+        let named = ClientIdentity::by(&connect);
         let refusal = match decision {
             Decision::Allowed(permissions) => match self.propose_attach(id, connect, permissions) {
                 Ok(()) => return,
@@ -194,7 +198,7 @@ impl Gateway {
             Name::Given(client_id) => client_id.len(),
             Name::MadeUp(prefix) if prefix.is_empty() => 0,
             // The client must be able to reconnect with the assigned identifier.
-            Name::MadeUp(prefix) => prefix.len() + MADE_UP_BYTES,
+            Name::MadeUp(prefix) => prefix.len() + ASSIGNED_CLIENT_ID_BYTES,
         };
         if bytes > usize::from(self.limits.client_id_bytes_max) {
             return Err(ConnRefusal::limit("client_id_bytes_max", ReasonCode::ClientIdentifierNotValid));
@@ -213,13 +217,15 @@ impl Gateway {
         permissions: &Permissions,
     ) -> Result<Will, ConnRefusal> {
         let format = will.properties.payload_format;
-        judge_message(&self.limits, permissions, &will.topic, format, &will.payload).map_err(|reason| {
-            let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
-            ConnRefusal {
-                limit,
-                ..ConnRefusal::connect(reason, "its will is not a message that it may publish")
-            }
-        })?;
+        validate_message(&self.limits, permissions, &will.topic, format, &will.payload).map_err(
+            |reason| {
+                let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
+                ConnRefusal {
+                    limit,
+                    ..ConnRefusal::connect(reason, "its will is not a message that it may publish")
+                }
+            },
+        )?;
         let (delay_s, expiry_s) = (will.properties.delay_s.unwrap_or(0), will.properties.message_expiry_s);
         let mut properties = PublishProperties::from(will.properties);
         properties.message_expiry_s = None;

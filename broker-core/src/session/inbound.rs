@@ -2,14 +2,14 @@
 //! in [its own module](super::publishing).
 
 use super::client::Client;
+use super::client_errors::detect_other_protocol;
 use super::conn::ConnState;
 use super::gateway::Gateway;
-use super::held::End;
 use super::intent::Intent;
-use super::monitor::is_monitor;
+use super::pending_inbound::End;
 use super::publishing::TOPIC_LIMITS;
 use super::refusal::ConnRefusal;
-use super::trouble::other_protocol;
+use super::sys_mosquitto::is_monitor;
 use super::window::{PubRec, Window};
 use crate::base::ids::{ConnId, PacketId, Position};
 use crate::codec::packet::{Ack, Disconnect, Packet, QoS, Subscribe, Unsubscribe, Version};
@@ -41,13 +41,13 @@ impl Client<'_> {
     /// Handles complete packets that have arrived.
     fn take_packets(&mut self) -> Result<Taken, ConnRefusal> {
         loop {
-            if self.conn.is_to_prove() {
+            if self.conn.awaits_client_auth() {
                 return Ok(self.conn.framer.next_frame()?.map_or(Taken::All, Taken::Proof));
             }
             if !matches!(self.conn.state, ConnState::AwaitingConnect | ConnState::Open(_)) {
                 return Ok(Taken::All);
             }
-            if self.conn.is_ahead(self.shared.now) {
+            if self.conn.is_rate_limited(self.shared.now) {
                 return Ok(Taken::All);
             }
             let Some(frame) = self.conn.framer.next_frame()? else { return Ok(Taken::All) };
@@ -77,16 +77,16 @@ impl Client<'_> {
         match packet {
             Packet::Publish(publish) => self.on_publish(publish)?,
             Packet::PubAck(ack) => {
-                self.check_answer(ack.id, QoS::AtLeastOnce)?;
+                self.check_ack_qos(ack.id, QoS::AtLeastOnce)?;
                 self.on_puback(&ack);
             }
             Packet::PubRec(ack) => {
-                self.check_answer(ack.id, QoS::ExactlyOnce)?;
+                self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
                 self.on_pubrec(&ack)?;
             }
             Packet::PubRel(ack) => self.on_pubrel(ack.id),
             Packet::PubComp(ack) => {
-                self.check_answer(ack.id, QoS::ExactlyOnce)?;
+                self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
                 self.on_pubcomp(ack.id);
             }
             Packet::Subscribe(subscribe) => self.on_subscribe(subscribe)?,
@@ -105,7 +105,7 @@ impl Client<'_> {
     }
 
     /// Rejects an acknowledgement whose type does not match the QoS of its message. \[MQTT-4.3\]
-    fn check_answer(&mut self, id: PacketId, answered: QoS) -> Result<(), ConnRefusal> {
+    fn check_ack_qos(&mut self, id: PacketId, answered: QoS) -> Result<(), ConnRefusal> {
         let parts = self.shared.parts;
         let link = self.link();
         let window = match link.feeds.of_id(id) {
@@ -188,7 +188,7 @@ impl Client<'_> {
     fn on_subscribe(&mut self, subscribe: Subscribe) -> Result<(), ConnRefusal> {
         let mut filters = Vec::with_capacity(subscribe.filters.len());
         for asked in subscribe.filters {
-            let filter = self.judge_filter(&parse_filter(&asked.filter)?, &asked.filter);
+            let filter = self.validate_filter(&parse_filter(&asked.filter)?, &asked.filter);
             let mut options = asked.options;
             if self.conn.dialect.is_bridge && self.link().version == Version::V3 {
                 // With 5.0 a bridge can ask for this itself.
@@ -223,7 +223,11 @@ impl Client<'_> {
         link.rare.new_monitors.push(filter.clone());
     }
 
-    fn judge_filter(&mut self, filter: &TopicFilter, text: &ByteString) -> Result<TopicFilter, ReasonCode> {
+    fn validate_filter(
+        &mut self,
+        filter: &TopicFilter,
+        text: &ByteString,
+    ) -> Result<TopicFilter, ReasonCode> {
         // The limits include the share name, because it is stored too.
         if !self.limits.allow_topic(text) {
             self.limit_reached(TOPIC_LIMITS);
@@ -234,7 +238,7 @@ impl Client<'_> {
         // be lost to the group's other members.
         let may_be_wide = self.shared.wide_subscriptions && filter.share().is_none();
         if !may_be_wide && !self.link().permissions.allows_filter(filter) {
-            self.tell_denied(&format!("it may not subscribe to {:?}", &**text));
+            self.log_denied(&format!("it may not subscribe to {:?}", &**text));
             return Err(ReasonCode::NotAuthorized);
         }
         self.check_memory()?;
@@ -317,7 +321,7 @@ impl Gateway {
         conn.tally.bytes_received += bytes.len() as u64;
         if matches!(conn.state, ConnState::AwaitingConnect)
             && conn.framer.held_bytes() == 0
-            && let Some(why) = other_protocol(&bytes)
+            && let Some(why) = detect_other_protocol(&bytes)
         {
             self.refuse(id, ConnRefusal::violation(ReasonCode::ProtocolError, why));
             return;
@@ -337,7 +341,7 @@ impl Gateway {
             Ok(Taken::First(frame)) => self.on_connect(id, frame),
             Ok(Taken::Proof(frame)) => self.on_early_auth(id, frame),
             Ok(Taken::Disconnect(disconnect)) => {
-                self.end_in_turn(id, End::Said(Box::new(disconnect)));
+                self.close_after_pending(id, End::Said(Box::new(disconnect)));
                 Ok(())
             }
             Err(refusal) => Err(refusal),

@@ -1,12 +1,12 @@
 //! The state of one connected client.
 
+use super::cold_state::ColdState;
+pub use super::delivery_queues::Delivery;
+use super::delivery_queues::LocalQueue;
 use super::feed::{Feeds, Parts};
-use super::held::HeldPackets;
 use super::hub::Heard;
 use super::intent::Intent;
-use super::rare::Rare;
-pub use super::waiting::Delivery;
-use super::waiting::LocalQueue;
+use super::pending_inbound::HeldPackets;
 use super::window::Window;
 use crate::auth::{Action, Permissions};
 use crate::base::ids::{PacketId, Position};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// The maximum number of in-flight QoS 2 messages to an MQTT 3.1 or 3.1.1 client, which cannot
 /// announce a Receive Maximum. A mosquitto bridge accepts 20 (`max_inflight_messages`); it
 /// acknowledges further messages but drops them.
-const OPEN_EXACTLY_MAX_V3: u16 = 20;
+const INFLIGHT_QOS2_MAX_V3: u16 = 20;
 
 /// The limits negotiated with a client for outgoing traffic.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +76,7 @@ pub struct Link {
     pub(super) local_queue: Seldom<LocalQueue>,
     /// The total size of the messages queued at this connection, including buffered QoS 0 messages.
     pub(super) local_queue_bytes: u64,
-    pub(super) rare: Seldom<Rare>,
+    pub(super) rare: Seldom<ColdState>,
     /// Delivery cursors into shard queues. A clean session has them only for shared subscriptions.
     pub(super) feeds: Feeds,
 }
@@ -95,7 +95,7 @@ impl Link {
     }
 
     /// Whether the client has a will that it is no longer authorized to publish.
-    pub(super) fn has_lost_its_will(&self) -> bool {
+    pub(super) fn is_will_unauthorized(&self) -> bool {
         self.will.as_ref().is_some_and(|topic| !self.permissions.allows(Action::Publish, topic))
     }
 
@@ -108,14 +108,14 @@ impl Link {
     pub(super) fn quota(&self) -> u16 {
         let local = self.local.as_deref();
         let open_exactly = || local.map_or(0, Window::open_exactly) + self.feeds.open_exactly();
-        if self.version == Version::V3 && open_exactly() >= OPEN_EXACTLY_MAX_V3 {
+        if self.version == Version::V3 && open_exactly() >= INFLIGHT_QOS2_MAX_V3 {
             return 0;
         }
         self.limits.receive_max.saturating_sub(local.map_or(0, Window::open) + self.feeds.open())
     }
 
     /// Whether flow control allows sending the next message of a clean session's local queue.
-    pub(super) fn local_may_go(&self) -> bool {
+    pub(super) fn can_send_local(&self) -> bool {
         self.quota() > 0 && self.local.as_deref().is_none_or(Window::has_room)
     }
 

@@ -3,7 +3,7 @@
 use super::conn::Conn;
 use super::feed::Feed;
 use super::gateway::Gateway;
-pub use super::stretch::Pushed;
+pub use super::queue_slice::Pushed;
 use crate::base::ids::{ConnId, Position, ShardId};
 use crate::shard::{Attachment, ShardSet};
 
@@ -21,7 +21,7 @@ impl Gateway {
     /// already known or the session is not connected to this node.
     pub fn await_feed(&mut self, session: Attachment, shard: ShardId) -> bool {
         let Some(link) = self.link_of_session(session) else { return false };
-        link.feeds.get_mut(shard).is_none() && link.feeds.await_one(shard)
+        link.feeds.get_mut(shard).is_none() && link.feeds.expect_feed(shard)
     }
 
     /// Starts delivery from a session's queue at the position that the shard leader has reported.
@@ -85,7 +85,7 @@ impl Gateway {
     pub fn pump_mirrors(&mut self) {
         while let Some(id) = self.shared.ready.pop() {
             let Some(mut client) = self.client(id) else { continue };
-            client.pump_paced();
+            client.pump_qos0_backlog();
             client.pump_local();
             let shards = match client.conn.link_mut() {
                 Some(link) => link.feeds.iter().map(|feed| feed.shard).collect(),

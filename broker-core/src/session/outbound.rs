@@ -3,14 +3,14 @@
 use super::alias::Naming;
 use super::client::Client;
 use super::conn::{Conn, ConnState};
+use super::delivery_queues::Delivery;
 use super::feed::Feed;
 use super::gateway::Gateway;
 use super::hub::{Route, Way};
 use super::intent::Intent;
 use super::link::Link;
+use super::queue_slice::QueueSlice;
 use super::refusal::ConnRefusal;
-use super::stretch::Stretch;
-use super::waiting::Delivery;
 use crate::auth::Action;
 use crate::base::ids::{ConnId, Incarnation, PacketId, Position, ShardId};
 use crate::base::limits::Limits;
@@ -58,8 +58,8 @@ impl<'m> Live<'m> {
 
     /// Returns a queue entry for one subscriber, copying the message out of the read buffer if
     /// needed.
-    pub(super) fn delivery(&mut self, wish: Wish<'_>) -> Delivery {
-        let Wish { qos, retain, ids } = wish;
+    pub(super) fn delivery(&mut self, wish: DeliveryOptions<'_>) -> Delivery {
+        let DeliveryOptions { qos, retain, ids } = wish;
         Delivery { message: self.keep(), qos, retain, subscription_ids: ids.to_vec() }
     }
 }
@@ -70,7 +70,7 @@ struct Applied<'m> {
     held: &'m Participant,
 }
 
-impl Stretch for Applied<'_> {
+impl QueueSlice for Applied<'_> {
     fn pending(&self, position: Position) -> Option<Pending<'_>> {
         self.machine.pending(self.held, position)
     }
@@ -82,7 +82,7 @@ impl Stretch for Applied<'_> {
 
 /// The delivery options of one message for one subscriber.
 #[derive(Clone, Copy)]
-pub(super) struct Wish<'a> {
+pub(super) struct DeliveryOptions<'a> {
     /// The QoS to deliver with.
     pub(super) qos: QoS,
     /// The RETAIN flag to send.
@@ -113,12 +113,12 @@ impl Gateway {
         let mut live = if kept { Live::kept(message) } else { Live::passing(message) };
         for Route { conn, qos, retain, subscription_ids } in routes.drain(..) {
             let Some(mut client) = self.client(conn) else { continue };
-            let wish = Wish { qos, retain, ids: &subscription_ids };
+            let wish = DeliveryOptions { qos, retain, ids: &subscription_ids };
             // QoS 1 and 2 bypass the queue only after its contents, so holding them back would
             // reorder them.
             let may_be_early = way == Way::Passing && message.qos == QoS::AtMostOnce;
             if may_be_early && client.conn.link().is_some_and(|link| link.rare.behind.holds(shard)) {
-                client.hold_behind(shard, &mut live, wish);
+                client.buffer_behind_retained(shard, &mut live, wish);
             } else {
                 client.deliver(&mut live, wish);
             }
@@ -137,7 +137,8 @@ impl Gateway {
     ) {
         let Some(conn) = self.attached.get(&session) else { return };
         if let Some(mut client) = self.client(*conn) {
-            client.deliver(&mut Live::passing(message), Wish { qos: QoS::AtMostOnce, retain, ids });
+            client
+                .deliver(&mut Live::passing(message), DeliveryOptions { qos: QoS::AtMostOnce, retain, ids });
         }
     }
 
@@ -160,7 +161,7 @@ impl Gateway {
     pub fn pump(&mut self, machine: &Machine) {
         while let Some(id) = self.shared.ready.pop() {
             let Some(mut client) = self.client(id) else { continue };
-            client.pump_paced();
+            client.pump_qos0_backlog();
             client.pump_local();
             let has_feed = client.conn.link_mut().is_some_and(|link| !link.feeds.is_empty());
             let result = if has_feed { client.pump_machine(machine) } else { Ok(()) };
@@ -176,14 +177,14 @@ impl Gateway {
 impl Client<'_> {
     /// Sends a message to a clean session, or a QoS 0 message to any session. Queues the message if
     /// the in-flight window or the send buffer is full.
-    pub(super) fn deliver(&mut self, live: &mut Live<'_>, wish: Wish<'_>) {
+    pub(super) fn deliver(&mut self, live: &mut Live<'_>, wish: DeliveryOptions<'_>) {
         if wish.qos == QoS::AtMostOnce {
-            return self.deliver_once(live, wish);
+            return self.deliver_qos0(live, wish);
         }
         let ConnState::Open(link) = &self.conn.state else { return };
         let message = live.message;
         let waiting = self.conn.outbox.bytes();
-        if link.local_queue.0.is_empty() && link.local_may_go() && waiting <= self.outbox_room() {
+        if link.local_queue.0.is_empty() && link.can_send_local() && waiting <= self.outbox_high_watermark() {
             self.send_local(message, wish);
         } else if has_room(link, message, self.limits) {
             let link = self.link();
@@ -195,7 +196,7 @@ impl Client<'_> {
     }
 
     /// Buffers a QoS 0 message until the pending retained messages from `shard` have arrived.
-    fn hold_behind(&mut self, shard: ShardId, live: &mut Live<'_>, wish: Wish<'_>) {
+    fn buffer_behind_retained(&mut self, shard: ShardId, live: &mut Live<'_>, wish: DeliveryOptions<'_>) {
         let message = live.message;
         let limits = self.limits;
         let Some(link) = self.conn.link_mut() else { return };
@@ -210,20 +211,22 @@ impl Client<'_> {
     /// Sends from a clean session's local queue, as far as flow control allows.
     pub(super) fn pump_local(&mut self) {
         loop {
-            let room = self.conn.outbox.bytes() <= self.outbox_room();
-            let Some(link) = self.conn.link_mut().filter(|link| room && link.local_may_go()) else { return };
+            let room = self.conn.outbox.bytes() <= self.outbox_high_watermark();
+            let Some(link) = self.conn.link_mut().filter(|link| room && link.can_send_local()) else {
+                return;
+            };
             if link.local_queue.0.is_empty() {
                 return;
             }
             let Some(delivery) = link.local_queue.0.pop_front() else { return };
             let Delivery { message, qos, retain, subscription_ids } = delivery;
             link.local_queue_bytes -= message.size();
-            self.send_local(&message, Wish { qos, retain, ids: &subscription_ids });
+            self.send_local(&message, DeliveryOptions { qos, retain, ids: &subscription_ids });
         }
     }
 
     /// Sends a QoS 1 or 2 message to a clean session. The in-flight window must have a free slot.
-    fn send_local(&mut self, message: &Message, wish: Wish<'_>) {
+    fn send_local(&mut self, message: &Message, wish: DeliveryOptions<'_>) {
         let parts = self.shared.parts;
         let packet = self.link().local(parts).next_id();
         match self.write(message, wish, Some(packet), false) {
@@ -244,10 +247,10 @@ impl Client<'_> {
     }
 
     /// Sends from the session's queue in `shard`, as far as flow control allows.
-    pub(super) fn pump_feed(&mut self, shard: ShardId, queue: &impl Stretch) -> Result<(), ConnRefusal> {
+    pub(super) fn pump_feed(&mut self, shard: ShardId, queue: &impl QueueSlice) -> Result<(), ConnRefusal> {
         loop {
             let waiting = self.conn.outbox.bytes();
-            let room = waiting <= self.outbox_room();
+            let room = waiting <= self.outbox_high_watermark();
             let link = self.link();
             let quota = link.quota();
             let Some(feed) = link.feeds.get_mut(shard) else { return Ok(()) };
@@ -273,7 +276,11 @@ impl Client<'_> {
                 }
                 Pending::Message { queued, message, maybe_sent } => {
                     let packet = feed.window.next_id();
-                    let wish = Wish { qos: queued.qos, retain: queued.retain, ids: &queued.subscription_ids };
+                    let wish = DeliveryOptions {
+                        qos: queued.qos,
+                        retain: queued.retain,
+                        ids: &queued.subscription_ids,
+                    };
                     if let Err(reason) = self.write(message, wish, Some(packet), maybe_sent) {
                         self.record_drop(message, reason);
                         let first = Step::of_unsendable(queued, reason, maybe_sent);
@@ -292,7 +299,7 @@ impl Client<'_> {
     /// messages would otherwise count as sent, and be redelivered out of order.
     ///
     /// `first` is the step to record for the message at `position`. The others were never sent.
-    fn drop_from(&mut self, shard: ShardId, position: Position, first: Step, queue: &impl Stretch) {
+    fn drop_from(&mut self, shard: ShardId, position: Position, first: Step, queue: &impl QueueSlice) {
         let (mut next, mut dropped) = (position.next(), vec![(position, first)]);
         while let Some(Pending::Message { queued, message, maybe_sent: false }) = queue.pending(next)
             && let Err(reason) = self.admit(message, false)
@@ -329,7 +336,7 @@ impl Client<'_> {
         if is_near_end && held.queue.tail() > feed.window.next() {
             // Allow one urgent write at a time. Later progress goes into the next write.
             if committed >= feed.hastened {
-                self.hasten_progress(shard);
+                self.propose_urgent_progress(shard);
             }
         } else if fills_up {
             self.propose_progress();
@@ -338,7 +345,7 @@ impl Client<'_> {
 
     /// Requests an immediate write of the delivery progress, including progress already proposed as
     /// non-urgent.
-    fn hasten_progress(&mut self, shard: ShardId) {
+    fn propose_urgent_progress(&mut self, shard: ShardId) {
         let receipt = Some(Receipt::new(self.id, Owed::Span(shard)));
         let link = self.link();
         let session = link.session;
@@ -349,7 +356,7 @@ impl Client<'_> {
     }
 
     /// Returns the outbox size in bytes above which QoS 1 and 2 messages stay queued.
-    pub(super) fn outbox_room(&self) -> usize {
+    pub(super) fn outbox_high_watermark(&self) -> usize {
         self.limits.outbox_bytes_max as usize / 2
     }
 
@@ -380,7 +387,7 @@ impl Client<'_> {
     pub(super) fn write(
         &mut self,
         message: &Message,
-        wish: Wish<'_>,
+        wish: DeliveryOptions<'_>,
         id: Option<PacketId>,
         maybe_sent: bool,
     ) -> Result<(), DropReason> {
@@ -455,7 +462,7 @@ pub(super) fn has_room(link: &Link, message: &Message, limits: &Limits) -> bool 
 
 fn head<'a>(
     message: &'a Message,
-    wish: Wish<'a>,
+    wish: DeliveryOptions<'a>,
     id: Option<PacketId>,
     dup: bool,
     wall: WallTime,

@@ -3,7 +3,7 @@
 use super::client::Client;
 use super::intent::Intent;
 use super::refusal::ConnRefusal;
-use super::report::is_reserved;
+use super::sys_report::is_reserved;
 use crate::auth::{Action, Permissions};
 use crate::base::ids::PacketId;
 use crate::base::limits::Limits;
@@ -21,7 +21,7 @@ use std::rc::Rc;
 pub(super) const TOPIC_LIMITS: &str = "topic_levels_max or topic_bytes_max";
 
 /// Checks the topic limits, payload format and authorization of a publish or a will.
-pub(super) fn judge_message(
+pub(super) fn validate_message(
     limits: &Limits,
     permissions: &Permissions,
     topic: &TopicName,
@@ -70,7 +70,7 @@ impl Client<'_> {
             link.unanswered += 1;
         }
         let format = publish.properties.payload_format;
-        if let Err(reason) = judge_message(limits, &link.permissions, &topic, format, &publish.payload) {
+        if let Err(reason) = validate_message(limits, &link.permissions, &topic, format, &publish.payload) {
             return self.refuse_publish(&publish, &topic, reason);
         }
         if lacks_memory {
@@ -149,7 +149,7 @@ impl Client<'_> {
             self.answer_refused(packet, publish.qos, reason);
         }
         if reason == ReasonCode::NotAuthorized {
-            self.tell_denied(&format!("it may not publish to {:?}", topic.as_str()));
+            self.log_denied(&format!("it may not publish to {:?}", topic.as_str()));
             let (topic, payload) = (topic.text().clone(), publish.payload.clone());
             self.event(Event::Dropped { client_id: None, topic, payload, reason: DropReason::NotAuthorized });
         }

@@ -20,7 +20,7 @@ impl ConnRefusal {
     }
 
     /// CONNECT is refused for a reason that the client must not learn.
-    pub(super) fn kept_secret(reason: ReasonCode, why: String) -> Self {
+    pub(super) fn with_private_reason(reason: ReasonCode, why: String) -> Self {
         ConnRefusal { reason, why, limit: None, secret: true }
     }
 

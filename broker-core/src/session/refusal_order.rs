@@ -15,9 +15,9 @@
 
 use super::conn::Conn;
 use super::gateway::Gateway;
-use super::held::End;
 use super::intent::Intent;
 use super::link::Link;
+use super::pending_inbound::End;
 use super::unconfirmed_refusals::Blocks;
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
@@ -40,7 +40,7 @@ impl Gateway {
             return true;
         }
         link.rare.refusals.is_closing = true;
-        self.end_in_turn(conn, End::Resend);
+        self.close_after_pending(conn, End::Resend);
         false
     }
 
@@ -50,7 +50,7 @@ impl Gateway {
     pub(crate) fn close_after_answers(&mut self, conn: ConnId, reason: ReasonCode, why: &'static str) {
         let Some(link) = self.open_link_mut(conn) else { return self.refuse_to_serve(conn, reason, why) };
         link.rare.refusals.is_closing = true;
-        self.end_in_turn(conn, End::Refuse(reason, why));
+        self.close_after_pending(conn, End::Refuse(reason, why));
     }
 
     /// Looks for confirmations in an intent that is about to be routed. Returns false if the intent

@@ -4,8 +4,8 @@
 use super::counters::Counts;
 use super::feed::Parts;
 use super::intent::Intent;
-use super::sample::Sample;
-use super::traced::Trace;
+use super::latency_sampler::Sample;
+use super::trace_buffer::Trace;
 use crate::auth::AuthRequest;
 use crate::base::ids::ConnId;
 use crate::base::time::{Instant, WallTime};

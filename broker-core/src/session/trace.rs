@@ -2,9 +2,9 @@
 
 use super::client::Client;
 use super::gateway::Gateway;
-use super::outbound::Wish;
+use super::outbound::DeliveryOptions;
 use super::shared::Shared;
-use super::traced::Trace;
+use super::trace_buffer::Trace;
 use crate::base::ids::PacketId;
 use crate::codec::packet::{Packet, QoS};
 use crate::message::Message;
@@ -62,7 +62,7 @@ impl Client<'_> {
     }
 
     /// Traces a PUBLISH sent to the client.
-    pub(super) fn trace_sent(&mut self, message: &Message, wish: Wish<'_>, id: Option<PacketId>) {
+    pub(super) fn trace_sent(&mut self, message: &Message, wish: DeliveryOptions<'_>, id: Option<PacketId>) {
         self.trace_message(Direction::Out, message, wish.qos, wish.retain, id);
     }
 

@@ -1,7 +1,7 @@
 //! Read-only views of the gateway's clients and counters, for monitoring.
 
 use super::conn::Conn;
-use super::counters::Tally;
+use super::counters::ConnCounters;
 use super::gateway::Gateway;
 use super::link::Link;
 use crate::base::ids::NodeId;
@@ -88,7 +88,7 @@ impl Gateway {
     }
 
     fn client_view(&self, conn: &Conn, link: &Link) -> ClientView {
-        let Tally { since, messages_received, messages_sent, bytes_received, bytes_sent } = conn.tally;
+        let ConnCounters { since, messages_received, messages_sent, bytes_received, bytes_sent } = conn.tally;
         ClientView {
             client: link.client_id.clone(),
             user: match &*link.user {

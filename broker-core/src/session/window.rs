@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn qos_2_is_released_only_when_its_receipt_is_on_disk() {
+    fn pubrel_is_sent_only_after_pubrec_is_durable() {
         let mut window = Window::new(Part::of(1, 2), Position(5), Position(5));
         let id = window.send_publish(QoS::ExactlyOnce);
         assert_eq!(window.on_puback(id), None, "PUBACK does not answer QoS 2");
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn an_early_answer_to_an_earlier_connection_waits_for_the_resend() {
+    fn pubrec_for_an_earlier_connection_waits_for_the_resend() {
         let mut window = Window::new(Part::of(1, 2), Position(3), Position(5));
         let id = |position| Part::of(1, 2).id(Position(position));
         assert_eq!(window.on_pubrec(id(4)), PubRec::Repeated);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_that_is_owed_from_before_counts_until_it_is_complete() {
+    fn resumed_pubrel_stays_in_flight_until_pubcomp() {
         let mut window = Window::new(Part::of(0, 2), Position(7), Position(8));
         let id = window.send_release();
         assert_eq!((window.open(), window.on_pubrec(id)), (1, PubRec::Repeated));

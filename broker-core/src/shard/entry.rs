@@ -1,12 +1,12 @@
 //! The entries of a shard's log.
 
 pub use super::attachment::Attachment;
-use super::moved::Moved;
+use super::migration::Moved;
 use super::owner::{Claim, Owner};
 use super::peer::PeerOp;
 use super::queue::Queued;
 use super::read_rules::ReadRules;
-use super::stream::{GatewayId, Passage, Stamp};
+use super::request_id::{GatewayId, Passage, Stamp};
 use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::level::Level;
 use crate::base::limits::Limits;

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_stay_when_what_was_confirmed_goes() {
+    fn sequence_numbers_are_stable_across_confirmation() {
         let (mut outboxes, to) = (Outboxes::default(), ShardId(3));
         for session in 11..14 {
             outboxes.push(to, retire(session));

@@ -58,7 +58,7 @@ mod tests {
     use super::{Claim, Owner};
 
     #[test]
-    fn a_session_is_its_user_s_and_anonymous_is_a_user_too() {
+    fn claim_covers_own_sessions_and_optionally_anonymous_ones() {
         let user = |name: &'static str| Owner::User(name.into());
         let claim = |user: Owner, takes_anonymous| Claim { user, takes_anonymous };
         assert!(claim(user("a"), false).covers(&user("a")));
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_cannot_pass_for_a_line_of_the_log() {
+    fn user_name_is_escaped_in_logs() {
         assert_eq!(Owner::User("a\n\"b".into()).to_string(), "user \"a\\n\\\"b\"");
     }
 }

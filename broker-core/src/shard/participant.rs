@@ -3,8 +3,8 @@
 
 use super::entry::Attachment;
 use super::queue::Queue;
+use super::request_id::GatewayId;
 use super::session::Subscription;
-use super::stream::GatewayId;
 use crate::base::ids::{Epoch, PacketId, Position};
 use crate::topic::TopicFilter;
 use bytestring::ByteString;

@@ -2,7 +2,7 @@
 
 use super::attachment::Attachment;
 use super::read_rules::ReadRules;
-use super::stream::GatewayId;
+use super::request_id::GatewayId;
 use super::subscription::Subscription;
 use crate::base::ids::{Incarnation, Position};
 use crate::base::level::Level;

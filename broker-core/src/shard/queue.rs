@@ -96,7 +96,7 @@ impl Queue {
     }
 
     /// The fields that follow the slots in a snapshot.
-    pub(super) fn behind_slots(&self) -> impl Serialize + use<> {
+    pub(super) fn after_slots(&self) -> impl Serialize + use<> {
         (self.sent, self.waiting, self.bytes)
     }
 
@@ -108,7 +108,7 @@ impl Queue {
 
     /// Whether slots that start at `position` would be contiguous with this queue. An empty queue
     /// is first advanced to `position`.
-    pub(super) fn goes_on_at(&mut self, position: Position) -> bool {
+    pub(super) fn try_continue_at(&mut self, position: Position) -> bool {
         if self.slots.is_empty() && self.base < position {
             self.base = position;
         }
@@ -116,7 +116,7 @@ impl Queue {
     }
 
     /// Adds a slot that no longer needs its message.
-    pub(super) fn push_bare(&mut self, is_received: bool) {
+    pub(super) fn push_without_message(&mut self, is_received: bool) {
         if is_received {
             self.slots.push_back(Slot::Received);
         } else if self.slots.is_empty() {
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_base_moves_over_what_is_done_and_waits_for_what_is_owed() {
+    fn base_advances_past_done_slots_and_stops_at_pending_pubrel() {
         let mut queue = Queue::default();
         for offset in 0..3 {
             queue.push(queued(offset), 10);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_that_comes_twice_changes_nothing() {
+    fn duplicate_progress_is_idempotent() {
         let mut queue = Queue::default();
         queue.push(queued(7), 10);
         assert!(queue.finish(Position(0), false, |_| 10).is_some());

@@ -3,8 +3,8 @@
 use super::attachment::Attachment;
 use super::entry::Will;
 use super::peer::PeerOp;
+use super::request_id::GatewayId;
 use super::shard_set::ShardSet;
-use super::stream::GatewayId;
 pub use super::subscription::Subscription;
 use crate::base::ids::{Epoch, Incarnation};
 use crate::base::seldom::Seldom;

@@ -2,21 +2,21 @@
 //! (<https://postcard.jamesmunns.com/wire-format>).
 //!
 //! At feature level 1, a snapshot contains only [`OwnedState`]. At higher levels, [`Added`]
-//! follows. Both are written by [`FrozenMachine`](super::frozen::FrozenMachine).
+//! follows. Both are written by [`FrozenMachine`](super::snapshot_encoder::FrozenMachine).
 
-use super::authors::Authors;
 use super::by_session::BySession;
+use super::deduplication::Streams;
 use super::entry::QueueLimits;
-use super::groups::Groups;
 use super::hub::HubQueue;
-use super::log::MessageLog;
+use super::message_store::MessageLog;
 use super::outbox::Outboxes;
 use super::owner::Owner;
 use super::participant::Participant;
+use super::publisher_fencing::Authors;
 use super::read_rules::ReadRules;
+use super::request_id::{GatewayId, Passage};
 use super::session::SessionRecord;
-use super::stream::{GatewayId, Passage};
-use super::streams::Streams;
+use super::shared_groups::Groups;
 use crate::base::format::{self, Versions};
 use crate::base::ids::{Incarnation, Offset, Position, ShardId};
 use crate::base::level::Level;
@@ -151,7 +151,7 @@ pub(super) fn decode(chunks: &[Bytes]) -> Result<(OwnedState, Added), SnapshotEr
 /// version.
 pub(super) fn check(program: Level, chunks: &[Bytes]) -> Result<(), SnapshotError> {
     match chunks.iter().flatten().next() {
-        Some(&version) if VERSIONS.are_read_by(program, version) => Ok(()),
+        Some(&version) if VERSIONS.is_readable_by(program, version) => Ok(()),
         Some(&version) => Err(SnapshotError::Version(version)),
         None => Err(SnapshotError::Malformed),
     }

@@ -1,4 +1,4 @@
-use super::moved::Moved;
+use super::migration::Moved;
 use super::peer::PeerOp;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
@@ -10,7 +10,7 @@ use super::{
 use crate::auth::{Action, Permissions, Rule};
 use crate::base::format::{
     self,
-    tests::{hold, hold_part},
+    tests::{check_golden_nested, hold},
 };
 use crate::base::ids::{Epoch, Incarnation, NodeId, Offset, PacketId, Position};
 use crate::base::level::Level;
@@ -90,7 +90,7 @@ fn adopt(moved: Moved) -> Op {
 }
 
 #[test]
-fn a_queue_that_moves_goes_on_where_it_was() {
+fn migrated_queue_keeps_its_positions() {
     let mut machine = Machine::sole();
     let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let next = |base: u64, sent: u64| Moved { base: Position(base), sent: Position(sent), ..moved() };
@@ -111,12 +111,12 @@ fn a_queue_that_moves_goes_on_where_it_was() {
 }
 
 #[test]
-fn what_entries_and_answers_hold_keeps_its_form() {
-    hold_part::<ReasonCode>("ReasonCode", &[]);
-    hold_part::<QoS>("QoS", &[]);
-    hold_part::<RetainHandling>("RetainHandling", &[]);
-    hold_part::<PayloadFormat>("PayloadFormat", &[]);
-    hold_part::<Message>("Message", &[]);
+fn op_and_verdict_encodings_are_stable() {
+    check_golden_nested::<ReasonCode>("ReasonCode", &[]);
+    check_golden_nested::<QoS>("QoS", &[]);
+    check_golden_nested::<RetainHandling>("RetainHandling", &[]);
+    check_golden_nested::<PayloadFormat>("PayloadFormat", &[]);
+    check_golden_nested::<Message>("Message", &[]);
     let session = Attachment { incarnation: Incarnation(300), epoch: Epoch(2) };
     let clock = ClockOffset::between(WallTime::from_millis(100), WallTime::from_millis(1_000));
     let new = [
@@ -130,14 +130,14 @@ fn what_entries_and_answers_hold_keeps_its_form() {
         ("SetReadRules", Op::SetReadRules { session, rules: read_rules(), is_joining: true }),
         ("Declined", Op::Progress { session, steps: vec![(Position(7), Step::Declined)] }),
     ];
-    hold_part("Op", &new);
-    hold_part(
+    check_golden_nested("Op", &new);
+    check_golden_nested(
         "PeerOp",
         &[("ReadRules", PeerOp::ReadRules { incarnation: session.incarnation, rules: read_rules() })],
     );
-    hold_part("Verdict", &[("NotOwner", Verdict::NotOwner { owner: Owner::Anonymous })]);
-    hold_part::<Slot>("Slot", &[]);
-    hold_part::<Answered>("Answered", &[]);
+    check_golden_nested("Verdict", &[("NotOwner", Verdict::NotOwner { owner: Owner::Anonymous })]);
+    check_golden_nested::<Slot>("Slot", &[]);
+    check_golden_nested::<Answered>("Answered", &[]);
 }
 
 /// A restored state machine, together with the decoded contents of its snapshot.
@@ -150,7 +150,7 @@ impl fmt::Debug for SnapshotState {
 }
 
 #[test]
-fn a_machine_of_any_level_is_read_and_written_as_it_was() {
+fn snapshot_round_trips_at_every_feature_level() {
     let read = |chunks: &[bytes::Bytes]| {
         let (state, added) = snapshot::decode(chunks).ok()?;
         let machine = Machine::restore(chunks, Placement::new(state.shards)).ok()?;
@@ -184,7 +184,7 @@ fn a_machine_of_any_level_is_read_and_written_as_it_was() {
 }
 
 #[test]
-fn a_session_is_kept_from_other_users_and_free_when_it_ends() {
+fn session_rejects_other_users() {
     let mut machine = Machine::sole();
     let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let Verdict::Attached { session, present: false, .. } = ask(attach_as("alice")) else {
@@ -201,7 +201,7 @@ fn a_session_is_kept_from_other_users_and_free_when_it_ends() {
 }
 
 #[test]
-fn a_session_that_belongs_to_nobody_is_the_first_user_s_who_resumes_it() {
+fn unowned_session_goes_to_first_user_to_resume_it() {
     let mut machine = Machine::sole();
     let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let Op::AttachAs { attach, .. } = attach_as("alice") else { unreachable!("it is one") };
@@ -211,7 +211,7 @@ fn a_session_that_belongs_to_nobody_is_the_first_user_s_who_resumes_it() {
 }
 
 #[test]
-fn who_is_connected_when_sessions_come_to_belong_to_users_keeps_the_own_one() {
+fn connected_user_keeps_session_when_ownership_is_introduced() {
     let mut machine = Machine::sole();
     let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let Op::AttachAs { attach, .. } = attach_as("alice") else { unreachable!("it is one") };

@@ -2,8 +2,8 @@
 
 use super::entry::Attachment;
 use super::owner::Owner;
+use super::request_id::GatewayId;
 use super::shard_set::ShardSet;
-use super::stream::GatewayId;
 use crate::base::ids::{Incarnation, Position, ShardId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::QoS;

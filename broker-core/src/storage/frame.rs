@@ -84,7 +84,7 @@ pub(super) fn scan(bytes: &Bytes, start: usize, salt: u32, first: Lsn, stop: Opt
 
 /// The result of searching for intact frame headers after an invalid frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Beyond {
+pub(super) struct TailScan {
     /// The highest durable LSN stated by any intact header.
     pub(super) durable: Lsn,
     /// The end offset of the last frame with an intact header.
@@ -93,8 +93,8 @@ pub(super) struct Beyond {
 
 /// Searches for intact frame headers at and after offset `from`, where record `next` was expected
 /// but the frame is invalid.
-pub(super) fn beyond(bytes: &[u8], from: usize, salt: u32, next: Lsn) -> Beyond {
-    let mut found = Beyond { durable: Lsn(0), end: from };
+pub(super) fn beyond(bytes: &[u8], from: usize, salt: u32, next: Lsn) -> TailScan {
+    let mut found = TailScan { durable: Lsn(0), end: from };
     // The segment's size bounds the LSNs that can follow `from`. Checking the LSN first avoids
     // almost all checksum computations.
     let highest = next.0.saturating_add((bytes.len() / HEADER_BYTES) as u64);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_back_up_to_the_first_that_is_none() {
+    fn scan_returns_records_up_to_first_invalid_frame() {
         let scan = read(&frames());
         let bodies: Vec<&[u8]> = scan.records.iter().map(|(_, record)| &record.body[..]).collect();
         assert_eq!(bodies, [&b"one"[..], b"", b"three and more"]);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_of_another_salt_or_place_in_the_log_are_none() {
+    fn scan_rejects_frames_with_wrong_salt_or_lsn() {
         let bytes = Bytes::from(frames());
         assert_eq!(scan(&bytes, 0, SALT + 1, Lsn(1), None).next, Lsn(1));
         assert_eq!(scan(&bytes, 0, SALT, Lsn(2), None).next, Lsn(2));
@@ -219,19 +219,19 @@ mod tests {
     }
 
     #[test]
-    fn what_a_frame_behind_a_bad_one_states_is_heard() {
+    fn durable_lsn_is_found_after_corrupt_frame() {
         let mut bytes = frames();
         bytes[3] ^= 1;
-        assert_eq!(beyond(&bytes, 0, SALT, Lsn(1)), Beyond { durable: Lsn(3), end: 120 });
+        assert_eq!(beyond(&bytes, 0, SALT, Lsn(1)), TailScan { durable: Lsn(3), end: 120 });
         bytes[32 + 24 + 40] ^= 1;
-        assert_eq!(beyond(&bytes, 0, SALT, Lsn(1)), Beyond { durable: Lsn(1), end: 96 });
+        assert_eq!(beyond(&bytes, 0, SALT, Lsn(1)), TailScan { durable: Lsn(1), end: 96 });
         bytes[32 + 24 + 30] ^= 1;
         assert_eq!(beyond(&bytes, 0, SALT, Lsn(1)).durable, Lsn(1), "even if its body is torn");
-        assert_eq!(beyond(&bytes, 0, SALT + 1, Lsn(1)), Beyond { durable: Lsn(0), end: 0 });
+        assert_eq!(beyond(&bytes, 0, SALT + 1, Lsn(1)), TailScan { durable: Lsn(0), end: 0 });
     }
 
     #[test]
-    fn the_bytes_of_format_1_are_these() {
+    fn format_1_encoding_is_stable() {
         let mut bytes = Vec::new();
         put_record(&mut bytes, SALT, Lsn(0x0102), Lsn(0x0100), b"body");
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

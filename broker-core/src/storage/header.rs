@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_comes_back_as_written() {
+    fn header_round_trips() {
         assert_eq!(Header::decode(Kind::Segment, NODE, "f", &header().encode()), Ok(header()));
     }
 
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_bit_flip_is_detected() {
         for bit in 0..HEADER_BYTES * 8 {
             let mut bytes = header().encode();
             bytes[bit / 8] ^= 1 << (bit % 8);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_and_another_node_are_told_from_damage() {
+    fn newer_format_and_other_node_are_distinguished_from_corruption() {
         let mut bytes = header().encode();
         bytes[8] = 2;
         bytes[12..16].fill(0);

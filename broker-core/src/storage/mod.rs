@@ -11,6 +11,7 @@
 //! The on-disk format is specified in `docs/wal-format.md`.
 
 mod backlog;
+mod capacity;
 pub mod conformance;
 mod data;
 pub mod disk;
@@ -19,15 +20,14 @@ mod estimate;
 mod frame;
 mod header;
 mod recovery;
-mod room;
 mod segment;
 mod snapshot;
 mod space;
 mod wal;
 
 pub use backlog::Backlog;
+pub use capacity::Room;
 pub use data::{DataId, Record, Recovered, RecoveryReport, Snapshot, TornTail, UnreadableSnapshot};
 pub use error::WalError;
-pub use room::Room;
 pub use snapshot::SnapshotJob;
 pub use wal::{Found, Wal, WalOptions};

@@ -25,7 +25,7 @@ use bytes::Bytes;
 
 /// The validated contents of a data directory.
 #[derive(Debug)]
-pub(super) struct Survey {
+pub(super) struct RecoveryScan {
     /// The data ID shared by the directory's files.
     pub(super) data: DataId,
     /// All segments, in order; at least one.
@@ -95,7 +95,7 @@ impl Files {
 }
 
 /// Reads and validates the data directory of `node`, which must not be new.
-pub(super) fn survey<D: Disk>(disk: &mut D, node: NodeId, files: Files) -> Result<Survey, WalError> {
+pub(super) fn survey<D: Disk>(disk: &mut D, node: NodeId, files: Files) -> Result<RecoveryScan, WalError> {
     let mut owner = DataOwner { node, data: None };
     let segments = read_headers(disk, &mut owner, &files.segments)?;
     let (base, unreadable) = read_snapshot(disk, &mut owner, &files.snapshots)?;
@@ -133,7 +133,7 @@ pub(super) fn survey<D: Disk>(disk: &mut D, node: NodeId, files: Files) -> Resul
     let log_bytes = records.iter().map(|record| frame::frame_bytes(record.body.len()) as u64).sum();
     let recovered = Recovered { snapshot: base, records };
     let data = owner.data.expect("the headers were read");
-    Ok(Survey { data, segments, kept, files, recovered, log_bytes, last, proven, tail, report })
+    Ok(RecoveryScan { data, segments, kept, files, recovered, log_bytes, last, proven, tail, report })
 }
 
 impl Tail {

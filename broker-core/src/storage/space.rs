@@ -20,7 +20,7 @@ use std::collections::VecDeque;
 /// Maximum number of spares kept by recycling. Further old segments are deleted.
 const SPARES_MAX: usize = 2;
 /// The ratio of the configured segment length to the minimum segment length.
-const SHORTER_MAX: u64 = 8;
+const SEGMENT_SHRINK_FACTOR_MAX: u64 = 8;
 /// The snapshot size estimate is accurate to the segment length divided by this number.
 const SAMPLES_PER_SEGMENT: u64 = 64;
 
@@ -210,7 +210,7 @@ impl Space {
     }
 
     /// Whether a write to an existing file failed because the disk is full.
-    pub(super) fn takes_nothing(&self) -> bool {
+    pub(super) fn is_write_refused(&self) -> bool {
         self.obstacle.as_ref().is_some_and(|refused| refused.call == "write_at")
     }
 
@@ -222,7 +222,7 @@ impl Space {
 
     /// The minimum length of a newly created segment.
     pub(super) fn shortest(&self) -> u64 {
-        (self.segment_bytes / SHORTER_MAX).next_multiple_of(SECTOR)
+        (self.segment_bytes / SEGMENT_SHRINK_FACTOR_MAX).next_multiple_of(SECTOR)
     }
 
     /// Creates a file for a full-size segment or, if space is low, for a shorter one of at least

@@ -5,18 +5,18 @@ mod opening;
 
 pub use opening::Found;
 
+use super::capacity::Room;
 use super::data::{DataId, Record, Recovered, RecoveryReport, Snapshot};
 use super::disk::{Disk, DiskError};
 use super::error::WalError;
 use super::frame::{self, ATTEST_BYTES};
-use super::room::Room;
 use super::segment::DATA_START;
 use super::snapshot::{self, SnapshotJob};
 use super::space::Space;
 use crate::base::ids::{Lsn, NodeId};
 
 /// Maximum capacity that the frame buffer keeps between appends.
-const FRAMES_BYTES_KEPT: usize = 1 << 20;
+const FRAME_BUFFER_BYTES_MAX: usize = 1 << 20;
 
 /// Size of the test write that checks whether a full disk accepts writes again.
 const PROBE_BYTES: usize = 64 << 10;
@@ -123,7 +123,7 @@ impl<D: Disk> Wal<D> {
 
     /// The remaining capacity of the log.
     pub fn room(&self) -> Room {
-        self.space.room(if self.space.takes_nothing() { 0 } else { self.rest() as u64 })
+        self.space.room(if self.space.is_write_refused() { 0 } else { self.rest() as u64 })
     }
 
     /// Refreshes the disk's free space, which other programs also affect. [`Wal::room`] uses the
@@ -203,7 +203,7 @@ impl<D: Disk> Wal<D> {
         );
         self.snapshot_job += 1;
         self.guard_snapshot(|wal| {
-            wal.make_room_for_snapshot(snapshot.upto, snapshot::file_bytes(&snapshot))?;
+            wal.free_space_for_snapshot(snapshot.upto, snapshot::file_bytes(&snapshot))?;
             SnapshotJob::begin(&mut wal.disk, wal.space.identity, snapshot, wal.snapshot_job)
         })
     }
@@ -221,7 +221,7 @@ impl<D: Disk> Wal<D> {
         self.guard_snapshot(|wal| {
             let written = job.step(&mut wal.disk)?;
             if written {
-                wal.keep_snapshot(job)?;
+                wal.finalize_snapshot(job)?;
             } else {
                 wal.space.temporary_bytes = job.bytes();
                 wal.look();
@@ -346,7 +346,7 @@ impl<D: Disk> Wal<D> {
     /// Whether the disk accepts writes to the active segment. Even a write to a preallocated file
     /// can fail for lack of space, on file systems that use copy-on-write or do not store zeros.
     fn is_writable(&mut self) -> Result<bool, DiskError> {
-        if !self.space.takes_nothing() {
+        if !self.space.is_write_refused() {
             return Ok(true);
         }
         let zeros = vec![0; self.rest().min(PROBE_BYTES)];
@@ -365,7 +365,7 @@ impl<D: Disk> Wal<D> {
             self.end += self.frames.len();
             self.frames.clear();
             // Shrink the buffer, so that one huge record does not pin its memory forever.
-            self.frames.shrink_to(FRAMES_BYTES_KEPT);
+            self.frames.shrink_to(FRAME_BUFFER_BYTES_MAX);
         }
         Ok(())
     }
@@ -382,12 +382,12 @@ impl<D: Disk> Wal<D> {
         self.sync_frames()?;
         // Skip the attestation if it does not fit. The existence of the next segment will prove
         // durability.
-        if self.attested < self.durable && self.rest() >= ATTEST_BYTES && !self.space.takes_nothing() {
+        if self.attested < self.durable && self.rest() >= ATTEST_BYTES && !self.space.is_write_refused() {
             let salt = self.space.active().salt;
             frame::put_attest(&mut self.frames, salt, self.durable);
             let mut last = self.last;
             self.write_records(&mut last)?;
-            if !self.space.takes_nothing() {
+            if !self.space.is_write_refused() {
                 self.disk.sync(&self.space.active().name)?;
                 self.attested = self.durable;
             }

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_match_as_the_norm_says() {
+    fn filters_match_per_specification() {
         let cases = [
             ("a/b", "a/b", true),
             ("a/b", "a/b/c", false),

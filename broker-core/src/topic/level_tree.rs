@@ -8,19 +8,19 @@ use std::collections::BTreeMap;
 
 /// The index of a node in its tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct TreePlace(u32);
+pub(super) struct NodeIndex(u32);
 
 /// The root node, whose children are the first topic levels.
-pub(super) const ROOT: TreePlace = TreePlace(0);
+pub(super) const ROOT: NodeIndex = NodeIndex(0);
 
 /// A node of the trie, representing one topic level.
 #[derive(Clone, Debug)]
 pub(super) struct TreeNode<T> {
     /// The child nodes by level name. Names are copied, because a slice would keep the whole packet
     /// in memory.
-    pub(super) children: BTreeMap<Box<str>, TreePlace>,
+    pub(super) children: BTreeMap<Box<str>, NodeIndex>,
     /// The parent node. The root is its own parent.
-    pub(super) parent: TreePlace,
+    pub(super) parent: NodeIndex,
     /// The value stored for the path that ends at this node.
     pub(super) content: T,
 }
@@ -29,7 +29,7 @@ pub(super) struct TreeNode<T> {
 #[derive(Clone, Debug)]
 pub(super) struct LevelTree<T> {
     nodes: Vec<TreeNode<T>>,
-    free: Vec<TreePlace>,
+    free: Vec<NodeIndex>,
 }
 
 impl<T: Default> LevelTree<T> {
@@ -40,17 +40,17 @@ impl<T: Default> LevelTree<T> {
     }
 
     /// The node at index `id`.
-    pub(super) fn node(&self, id: TreePlace) -> &TreeNode<T> {
+    pub(super) fn node(&self, id: NodeIndex) -> &TreeNode<T> {
         &self.nodes[id.0 as usize]
     }
 
     /// A mutable reference to the value of the node at index `id`.
-    pub(super) fn content_mut(&mut self, id: TreePlace) -> &mut T {
+    pub(super) fn content_mut(&mut self, id: NodeIndex) -> &mut T {
         &mut self.nodes[id.0 as usize].content
     }
 
     /// The node at the end of `path`.
-    pub(super) fn find<'p>(&self, path: impl Iterator<Item = &'p str>) -> Option<TreePlace> {
+    pub(super) fn find<'p>(&self, path: impl Iterator<Item = &'p str>) -> Option<NodeIndex> {
         let mut at = ROOT;
         for level in path {
             at = *self.node(at).children.get(level)?;
@@ -59,7 +59,7 @@ impl<T: Default> LevelTree<T> {
     }
 
     /// The node at the end of `path`, creating any missing nodes.
-    pub(super) fn make<'p>(&mut self, path: impl Iterator<Item = &'p str>) -> TreePlace {
+    pub(super) fn make<'p>(&mut self, path: impl Iterator<Item = &'p str>) -> NodeIndex {
         let mut at = ROOT;
         for level in path {
             at = match self.node(at).children.get(level) {
@@ -74,7 +74,7 @@ impl<T: Default> LevelTree<T> {
     /// satisfies `is_empty`. `names` are the levels of the path to `at`, in reverse order.
     pub(super) fn prune<'p>(
         &mut self,
-        mut at: TreePlace,
+        mut at: NodeIndex,
         names: impl Iterator<Item = &'p str>,
         is_empty: impl Fn(&T) -> bool,
     ) {
@@ -90,10 +90,10 @@ impl<T: Default> LevelTree<T> {
             self.free.push(at);
             at = parent;
         }
-        self.give_back_if_empty();
+        self.shrink_if_empty();
     }
 
-    fn add_child(&mut self, parent: TreePlace, level: &str) -> TreePlace {
+    fn add_child(&mut self, parent: NodeIndex, level: &str) -> NodeIndex {
         let node = TreeNode { children: BTreeMap::new(), parent, content: T::default() };
         let id = match self.free.pop() {
             Some(id) => {
@@ -102,7 +102,7 @@ impl<T: Default> LevelTree<T> {
             }
             None => {
                 self.nodes.push(node);
-                TreePlace(u32::try_from(self.nodes.len() - 1).expect("2^32 nodes do not fit in memory"))
+                NodeIndex(u32::try_from(self.nodes.len() - 1).expect("2^32 nodes do not fit in memory"))
             }
         };
         self.nodes[parent.0 as usize].children.insert(level.into(), id);
@@ -110,7 +110,7 @@ impl<T: Default> LevelTree<T> {
     }
 
     /// Releases the node vector's capacity if only the root is left.
-    fn give_back_if_empty(&mut self) {
+    fn shrink_if_empty(&mut self) {
         if self.nodes[0].children.is_empty() {
             self.nodes.truncate(1);
             self.nodes.shrink_to_fit();
@@ -124,7 +124,7 @@ mod tests {
     use super::LevelTree;
 
     #[test]
-    fn a_path_that_ends_takes_only_its_own_nodes_with_it() {
+    fn prune_removes_only_unused_nodes() {
         let mut tree = LevelTree::<u8>::new();
         let short = tree.make(["a", "b"].into_iter());
         *tree.content_mut(short) = 1;

@@ -3,7 +3,7 @@
 
 #![expect(deprecated, reason = "it is deprecated itself")]
 
-use super::level_tree::{LevelTree, ROOT, TreeNode, TreePlace};
+use super::level_tree::{LevelTree, NodeIndex, ROOT, TreeNode};
 use super::{TopicFilter, TopicName};
 use std::collections::btree_map;
 
@@ -106,12 +106,12 @@ impl Search<'_> {
 
 /// The children of one node that are still to be visited.
 enum LevelBranches<'s> {
-    One(Option<TreePlace>),
-    All(btree_map::Iter<'s, Box<str>, TreePlace>),
+    One(Option<NodeIndex>),
+    All(btree_map::Iter<'s, Box<str>, NodeIndex>),
 }
 
 impl LevelBranches<'_> {
-    fn next(&mut self, dollar: bool) -> Option<TreePlace> {
+    fn next(&mut self, dollar: bool) -> Option<NodeIndex> {
         match self {
             LevelBranches::One(child) => child.take(),
             LevelBranches::All(children) => {

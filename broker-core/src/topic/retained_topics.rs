@@ -40,9 +40,9 @@ impl<V> RetainedTopics<V> {
         let mut topics = self.topics.iter_from(|topic| by_levels(topic.0.as_str(), &from));
         while let Some((ByLevels(topic), value)) = topics.next() {
             match wanted.judge(topic.as_str()) {
-                Judged::Match => visit(topic, value),
-                Judged::None => return,
-                Judged::GoOnAt(beginning, rest) => {
+                SearchStep::Match => visit(topic, value),
+                SearchStep::None => return,
+                SearchStep::GoOnAt(beginning, rest) => {
                     from.clear();
                     from.extend([beginning, rest]);
                     self.topics.seek(&mut topics, |topic| by_levels(topic.0.as_str(), &from));
@@ -125,7 +125,7 @@ struct Search<'f> {
 }
 
 /// The result of testing one topic during a search.
-enum Judged<'s> {
+enum SearchStep<'s> {
     /// The topic matches.
     Match,
     /// Neither this topic nor any later one matches, so the search ends.
@@ -137,7 +137,7 @@ enum Judged<'s> {
 
 /// Appended to a topic, this gives a key just past all its descendants, because `/` sorts first and
 /// topics cannot contain U+0000.
-const BEHIND_ALL_BELOW: &str = "\u{1}";
+const AFTER_DESCENDANTS: &str = "\u{1}";
 
 impl Search<'_> {
     /// A lower bound on the matching topics: the filter's levels before the first wildcard.
@@ -145,17 +145,17 @@ impl Search<'_> {
         self.levels.iter().take_while(|level| **level != "+").copied().collect::<Vec<_>>().join("/")
     }
 
-    fn judge<'s>(&'s self, topic: &'s str) -> Judged<'s> {
+    fn judge<'s>(&'s self, topic: &'s str) -> SearchStep<'s> {
         // `at` is the start of the next level. `other` is the end of the last level matched by `+`.
         let (mut at, mut other) = (0, None);
         // A wildcard in the first level does not match `$...`. [MQTT-4.7.2-1]
         if topic.starts_with('$') && self.levels.first().is_none_or(|first| *first == "+") {
-            return Judged::GoOnAt(&topic[..end_of_level(topic, 0)], BEHIND_ALL_BELOW);
+            return SearchStep::GoOnAt(&topic[..end_of_level(topic, 0)], AFTER_DESCENDANTS);
         }
         for wanted in &self.levels {
             if at > topic.len() {
                 // The topic has too few levels. Its descendants may match, and they sort next.
-                return Judged::GoOnAt(topic, "/");
+                return SearchStep::GoOnAt(topic, "/");
             }
             let end = end_of_level(topic, at);
             if *wanted == "+" {
@@ -163,25 +163,25 @@ impl Search<'_> {
             } else {
                 match topic[at..end].cmp(wanted) {
                     Ordering::Equal => {}
-                    Ordering::Less => return Judged::GoOnAt(&topic[..at], wanted),
-                    Ordering::Greater => return Judged::behind(topic, other),
+                    Ordering::Less => return SearchStep::GoOnAt(&topic[..at], wanted),
+                    Ordering::Greater => return SearchStep::behind(topic, other),
                 }
             }
             at = end + 1;
         }
         if at > topic.len() || self.below {
-            Judged::Match
+            SearchStep::Match
         } else {
             // The topic has too many levels, as do all other descendants of the matched prefix.
-            Judged::GoOnAt(&topic[..at - 1], BEHIND_ALL_BELOW)
+            SearchStep::GoOnAt(&topic[..at - 1], AFTER_DESCENDANTS)
         }
     }
 }
 
-impl<'s> Judged<'s> {
+impl<'s> SearchStep<'s> {
     /// Skips all descendants of the prefix `topic[..end]`. Ends the search if `end` is `None`.
     fn behind(topic: &'s str, end: Option<usize>) -> Self {
-        end.map_or(Judged::None, |end| Judged::GoOnAt(&topic[..end], BEHIND_ALL_BELOW))
+        end.map_or(SearchStep::None, |end| SearchStep::GoOnAt(&topic[..end], AFTER_DESCENDANTS))
     }
 }
 

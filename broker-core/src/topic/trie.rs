@@ -6,7 +6,7 @@
 //! colliding filters, and a keyed hash needs a seed. The gain is negligible next to a system call
 //! of 65 microseconds. Matching does not allocate.
 
-use super::level_tree::{LevelTree, ROOT, TreePlace};
+use super::level_tree::{LevelTree, NodeIndex, ROOT};
 use super::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
 use std::mem;
@@ -193,7 +193,7 @@ impl<K, V> Default for Ending<K, V> {
 struct Walk<'t, K, V> {
     tree: &'t LevelTree<Ending<K, V>>,
     topic: &'t TopicName,
-    at: TreePlace,
+    at: NodeIndex,
     /// The offset of the next level in the topic; one past the topic's length if there is none.
     /// Backtracking rescans the topic for the previous level, so no stack of offsets is needed.
     next: usize,

@@ -32,7 +32,7 @@ mod tests {
     use super::{Duration, LATENCY_BOUNDS_US, Latency};
 
     #[test]
-    fn a_bound_belongs_to_the_class_below_it() {
+    fn bucket_bounds_are_inclusive() {
         let mut latency = Latency::default();
         for us in [0, 100, 101, 10_000_000, 10_000_001] {
             latency.add(Duration::from_micros(us));

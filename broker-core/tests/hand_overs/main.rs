@@ -21,19 +21,19 @@ fn elected(seed: u64) -> Nodes {
     let mut nodes = Nodes::new(3, 100 * seed);
     nodes.pass(Duration::from_secs(3));
     assert_eq!(nodes.leaders().len(), usize::from(SHARDS) + 1, "every group has a leader");
-    assert!(nodes.asked_since(Instant::ZERO).is_empty(), "nobody has led for long enough");
+    assert!(nodes.transfers_since(Instant::ZERO).is_empty(), "nobody has led for long enough");
     nodes
 }
 
 #[test]
-fn every_group_comes_to_be_led_by_who_should_and_stays_there() {
+fn leadership_converges_on_preferred_leaders() {
     let mut moved = 0;
     for seed in 0..SEEDS {
         let mut nodes = elected(seed);
         let elected_at: BTreeMap<_, _> = nodes.said.iter().map(|said| (said.shard, said.at)).collect();
         nodes.pass(STEADY + Duration::from_secs(3));
         assert_eq!(nodes.leaders(), nodes.preferred(), "seed {seed}");
-        let asked = nodes.asked_since(Instant::ZERO);
+        let asked = nodes.transfers_since(Instant::ZERO);
         for said in &asked {
             assert!(said.at >= elected_at[&said.shard] + STEADY, "{said:?} is too early");
             let others = asked.iter().filter(|other| other.node == said.node && other.at == said.at);
@@ -48,7 +48,7 @@ fn every_group_comes_to_be_led_by_who_should_and_stays_there() {
 }
 
 #[test]
-fn a_link_counts_from_its_beginning() {
+fn reconnect_restarts_stability_period() {
     let mut nodes = elected(1);
     nodes.pass(Duration::from_secs(8));
     let all = [1, 2, 3].map(NodeId);
@@ -59,18 +59,18 @@ fn a_link_counts_from_its_beginning() {
     let linked_at = nodes.now;
     nodes.pass(STEADY + Duration::from_secs(3));
     assert_eq!(nodes.leaders(), nodes.preferred());
-    assert!(nodes.asked_since(Instant::ZERO).iter().all(|said| said.at >= linked_at + STEADY));
+    assert!(nodes.transfers_since(Instant::ZERO).iter().all(|said| said.at >= linked_at + STEADY));
 }
 
 #[test]
-fn who_was_asked_in_vain_is_asked_again_after_as_long() {
+fn declined_transfer_is_retried_after_stability_period() {
     let mut nodes = elected(2);
-    let (shard, leader, to) = misled(&nodes);
+    let (shard, leader, to) = shard_with_non_preferred_leader(&nodes);
     // A node that is shutting down declines leadership transfers.
     nodes.input(to, Input::Shutdown);
     nodes.settle();
     nodes.pass(STEADY + Duration::from_secs(25));
-    let asked = nodes.asked_since(Instant::ZERO).into_iter();
+    let asked = nodes.transfers_since(Instant::ZERO).into_iter();
     let asked = asked.filter(|said| (said.node, said.shard, said.asks) == (leader, shard, Some(to)));
     let asked: Vec<Instant> = asked.map(|said| said.at).collect();
     assert!(asked.len() >= 2, "it is asked again: {asked:?}");
@@ -79,7 +79,7 @@ fn who_was_asked_in_vain_is_asked_again_after_as_long() {
 }
 
 #[test]
-fn who_sends_on_and_on_while_nothing_is_committed_is_not_read_from() {
+fn uncommitted_publishes_pause_reading() {
     let mut nodes = elected(3);
     nodes.connect(NodeId(1));
     for _ in 1..4_096 {
@@ -107,24 +107,24 @@ fn heartbeats_are_answered_with_the_next_frame_and_keep_their_leaders() {
 
 /// Finds a shard that is not led by its preferred leader. Returns the shard, its leader and its
 /// preferred leader.
-fn misled(nodes: &Nodes) -> (ShardId, NodeId, NodeId) {
+fn shard_with_non_preferred_leader(nodes: &Nodes) -> (ShardId, NodeId, NodeId) {
     let (leaders, preferred) = (nodes.leaders(), nodes.preferred());
     let shards = (0..SHARDS).map(ShardId).map(|shard| (shard, leaders[&shard], preferred[&shard]));
     shards.into_iter().find(|(_, leader, to)| leader != to).expect("one is led by another")
 }
 
 #[test]
-fn what_is_asked_during_a_hand_over_that_comes_to_nothing_is_done_right_after_it() {
+fn request_during_failed_transfer_completes_afterwards() {
     let connected = || {
         let mut nodes = elected(5);
-        let (shard, leader, to) = misled(&nodes);
+        let (shard, leader, to) = shard_with_non_preferred_leader(&nodes);
         let gateway = NodeId(6 - leader.0 - to.0);
         nodes.connect(gateway);
         (nodes, shard, leader, to, gateway)
     };
     let (mut nodes, shard, ..) = connected();
     nodes.pass(STEADY + Duration::from_secs(3));
-    let asked = nodes.asked_since(Instant::ZERO);
+    let asked = nodes.transfers_since(Instant::ZERO);
     let asked = asked.iter().find(|said| said.shard == shard).expect("it is handed over");
     // Repeat the run, but drop the leader's frames to the transfer target.
     let (mut nodes, shard, leader, to, gateway) = connected();
@@ -133,7 +133,7 @@ fn what_is_asked_during_a_hand_over_that_comes_to_nothing_is_done_right_after_it
     nodes.deaf.insert((leader, to));
     nodes.pass(TICK);
     // Another node may hand over another shard at the same time.
-    assert!(nodes.asked_since(asked.at).contains(asked));
+    assert!(nodes.transfers_since(asked.at).contains(asked));
     nodes.publish(gateway, shard);
     nodes.settle();
     nodes.pass(Duration::from_millis(800));
@@ -144,7 +144,7 @@ fn what_is_asked_during_a_hand_over_that_comes_to_nothing_is_done_right_after_it
 }
 
 #[test]
-fn who_stops_is_not_missed() {
+fn graceful_shutdown_causes_no_election() {
     for seed in 0..SEEDS {
         let mut nodes = elected(seed);
         let stops = nodes.leaders().into_values().next().expect("somebody leads");
@@ -158,7 +158,7 @@ fn who_stops_is_not_missed() {
             // responds.
             nodes.pass(Duration::from_millis(300));
         }
-        assert!(nodes.may_stop(stops.0), "seed {seed}: {:?}", nodes.asked_since(now));
+        assert!(nodes.may_stop(stops.0), "seed {seed}: {:?}", nodes.transfers_since(now));
         let after = nodes.leaders();
         assert!(after.values().all(|leader| *leader != stops), "seed {seed}");
         assert!(led.iter().all(|(shard, leader)| *leader == stops || after[shard] == *leader));
@@ -170,7 +170,7 @@ fn who_stops_is_not_missed() {
 }
 
 #[test]
-fn who_stops_last_or_together_with_all_others_does_not_wait() {
+fn shutdown_does_not_wait_without_transfer_target() {
     let mut nodes = elected(3);
     for node in [1, 2, 3].map(NodeId) {
         nodes.input(node, Input::Shutdown);
@@ -187,7 +187,7 @@ fn who_stops_last_or_together_with_all_others_does_not_wait() {
 }
 
 #[test]
-fn who_stops_does_not_wait_for_ever() {
+fn transfer_at_shutdown_times_out() {
     let mut nodes = elected(4);
     let stops = nodes.leaders().into_values().next().expect("somebody leads");
     for other in [1, 2, 3].map(NodeId).into_iter().filter(|other| *other != stops) {

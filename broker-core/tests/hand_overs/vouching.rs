@@ -10,7 +10,7 @@ const PASSED: u8 = 0x23;
 const NOT_VOUCHED: u8 = 0x29;
 
 #[test]
-fn who_hears_a_message_answers_only_for_the_leader_that_it_follows() {
+fn subscriber_gateway_acknowledges_only_for_current_leader() {
     let mut nodes = elected(1);
     let shard = ShardId(0);
     let leader = nodes.leaders()[&shard];
@@ -23,7 +23,7 @@ fn who_hears_a_message_answers_only_for_the_leader_that_it_follows() {
 }
 
 #[test]
-fn who_cannot_reach_the_publisher_leaves_the_answer_to_the_leader() {
+fn leader_acknowledges_if_publisher_node_is_unreachable() {
     let mut nodes = elected(1);
     let shard = ShardId(0);
     let leader = nodes.leaders()[&shard];
@@ -36,7 +36,7 @@ fn who_cannot_reach_the_publisher_leaves_the_answer_to_the_leader() {
 }
 
 #[test]
-fn the_node_of_a_publisher_believes_only_the_leader_that_it_follows() {
+fn publisher_gateway_accepts_only_current_leaders_term() {
     let is_believed = |term: &u8| {
         let (mut nodes, shard) = (elected(1), ShardId(0));
         let leader = nodes.leaders()[&shard];

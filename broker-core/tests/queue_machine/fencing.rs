@@ -9,7 +9,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 
 #[test]
-fn an_older_copy_of_a_retained_message_does_not_come_after_what_replaced_it() {
+fn stale_retained_publish_is_fenced() {
     let (mut machine, old, new) = (topic_shard(), gateway(1, 1, 0), gateway(2, 1, 0));
     // The request through the old gateway is still in flight while the client retransmits the
     // message and then publishes a newer one.
@@ -21,7 +21,7 @@ fn an_older_copy_of_a_retained_message_does_not_come_after_what_replaced_it() {
 }
 
 #[test]
-fn a_publish_that_comes_after_its_session_ended_brings_nothing_back() {
+fn publish_after_session_end_is_fenced() {
     let (mut machine, late) = (topic_shard(), gateway(1, 1, 0));
     tell(&mut machine, PeerOp::Retire { incarnation: session(1).incarnation });
     assert_eq!(ask(&mut machine, late, publish(1, Some(7), "late")), Verdict::Fenced);
@@ -30,7 +30,7 @@ fn a_publish_that_comes_after_its_session_ended_brings_nothing_back() {
 }
 
 #[test]
-fn a_newer_gateway_of_a_node_ends_the_older_ones_but_does_not_unbind_what_it_does_not_know() {
+fn newer_gateway_fences_older_ones_but_keeps_remote_bindings() {
     let mut machine = topic_shard();
     let filter = TopicFilter::parse(&ByteString::from("t")).expect("valid");
     let hear = Op::Hear { filter, retained: false, tag: 1 };
@@ -53,7 +53,7 @@ fn a_newer_gateway_of_a_node_ends_the_older_ones_but_does_not_unbind_what_it_doe
 }
 
 #[test]
-fn nobody_asks_for_what_is_not_his() {
+fn operations_from_wrong_producer_kind_are_rejected() {
     let mut machine = topic_shard();
     let (a_gateway, a_shard) = (Producer::Gateway(gateway(1, 1, 0)), Producer::Shard(ShardId(0)));
     let foreign = [

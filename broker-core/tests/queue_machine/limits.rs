@@ -17,7 +17,7 @@ use bytestring::ByteString;
 use std::rc::Rc;
 
 #[test]
-fn a_session_publishes_to_shards_that_there_are() {
+fn touching_nonexistent_shard_is_fenced() {
     let (mut machine, gateway) = (Machine::new(ShardId(0), Placement::new(4)), gateway(1, 1, 0));
     let Verdict::Attached { session, .. } = ask(&mut machine, gateway, attach(OldConnection::Unknown)) else {
         panic!("it attaches")
@@ -27,7 +27,7 @@ fn a_session_publishes_to_shards_that_there_are() {
 }
 
 #[test]
-fn a_machine_tells_whom_and_how_much_it_holds() {
+fn shard_reports_sessions_and_counts() {
     let (mut machine, gateway) = (Machine::new(ShardId(0), Placement::new(1)), gateway(1, 1, 0));
     assert_eq!((machine.counts(), machine.last_attachment("a")), ((0, 0), None));
     let Verdict::Attached { session, .. } = ask(&mut machine, gateway, attach(OldConnection::Unknown)) else {
@@ -39,7 +39,7 @@ fn a_machine_tells_whom_and_how_much_it_holds() {
 }
 
 #[test]
-fn the_limits_of_who_leads_are_those_that_hold() {
+fn current_leaders_limits_apply() {
     let (mut machine, gateway) = (topic_shard(), gateway(1, 1, 0));
     assert_eq!(ask(&mut machine, gateway, publish(1, None, "one")), Verdict::Accepted { matched: false });
     let limits = Limits { retained_messages_max: 0, ..Limits::default() };
@@ -48,7 +48,7 @@ fn the_limits_of_who_leads_are_those_that_hold() {
 }
 
 #[test]
-fn a_message_leaves_a_trace_if_it_is_kept_for_somebody() {
+fn shard_wants_topic_only_if_message_would_be_queued() {
     let topic = TopicName::parse(ByteString::from("t")).expect("valid");
     let wants = |filter: &str, qos| {
         let (mut machine, gateway) = (Machine::new(ShardId(0), Placement::new(1)), gateway(1, 1, 0));
@@ -65,7 +65,7 @@ fn a_message_leaves_a_trace_if_it_is_kept_for_somebody() {
 
 /// Asserts that publishes grow a queue only within its limits. `backlog` returns the queue's
 /// message count and bytes.
-fn has_limits(machine: &mut Machine, backlog: impl Fn(&Machine) -> (u64, u64)) {
+fn assert_queue_limits(machine: &mut Machine, backlog: impl Fn(&Machine) -> (u64, u64)) {
     let gateway = gateway(1, 1, 0);
     let mut backlog_after = |limits: Limits| {
         apply(machine, None, Op::Lead(QueueLimits::from(&limits)));
@@ -84,12 +84,12 @@ fn has_limits(machine: &mut Machine, backlog: impl Fn(&Machine) -> (u64, u64)) {
 }
 
 #[test]
-fn a_gateway_is_kept_as_much_as_a_session() {
+fn gateway_queue_has_same_limits_as_session_queue() {
     let (mut machine, gateway) = (topic_shard(), gateway(1, 1, 0));
     let filter = TopicFilter::parse(&ByteString::from("t")).expect("valid");
     ask(&mut machine, gateway, Op::Hear { filter: filter.clone(), retained: false, tag: 1 });
     let backlog = |machine: &Machine| machine.hub(gateway).expect("it hears something").backlog();
-    has_limits(&mut machine, backlog);
+    assert_queue_limits(&mut machine, backlog);
     let before = backlog(&machine);
     let Op::Publish(mut live) = publish(1, None, "x") else { unreachable!("it is one") };
     live.message = Rc::new(Message { qos: QoS::AtMostOnce, ..(*live.message).clone() });
@@ -104,7 +104,7 @@ fn a_gateway_is_kept_as_much_as_a_session() {
     let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
     let filters = vec![(filter, options)];
     ask(&mut machine, gateway, Op::Subscribe { session, subscription_id: None, filters });
-    has_limits(&mut machine, |machine| {
+    assert_queue_limits(&mut machine, |machine| {
         let held = machine.participant(session.incarnation).expect("it is subscribed");
         let (messages, bytes) = held.queue.backlog();
         (messages.into(), bytes)
@@ -112,7 +112,7 @@ fn a_gateway_is_kept_as_much_as_a_session() {
 }
 
 #[test]
-fn a_shard_is_told_what_a_connection_sent_if_it_is_known_of_this_one() {
+fn unbind_carries_sent_position_only_for_current_epoch() {
     for (epochs_ago, told) in [(0, Sent::Below(Position(5))), (1, Sent::Unknown)] {
         let (mut machine, gateway) = (Machine::new(ShardId(0), Placement::new(4)), gateway(1, 1, 0));
         let attached = |verdict| match verdict {
@@ -132,7 +132,7 @@ fn a_shard_is_told_what_a_connection_sent_if_it_is_known_of_this_one() {
 }
 
 #[test]
-fn a_client_is_back_when_its_death_is_known() {
+fn attach_response_waits_for_will_publication() {
     let placement = Placement::new(4);
     let (mut machine, gateway) = (Machine::new(ShardId(0), placement), gateway(1, 1, 0));
     let Op::Publish(publish) = publish(1, None, "gone") else { unreachable!("it is one") };
@@ -150,7 +150,7 @@ fn a_client_is_back_when_its_death_is_known() {
 }
 
 #[test]
-fn a_connection_that_another_one_took_the_place_of_is_unbound_once() {
+fn superseded_connection_is_unbound_once() {
     let mut machine = topic_shard();
     let (old, new) = (gateway(1, 1, 0), gateway(2, 1, 0));
     let mut unbound = |epoch, gateway| {
@@ -166,7 +166,7 @@ fn a_connection_that_another_one_took_the_place_of_is_unbound_once() {
 }
 
 #[test]
-fn what_is_retained_has_limits_and_what_it_replaces_makes_room() {
+fn retained_limits_account_for_replaced_messages() {
     let gateway = gateway(1, 1, 0);
     let Op::Publish(one) = publish(1, None, "payload") else { unreachable!("it is one") };
     let size = one.message.size();
@@ -205,7 +205,7 @@ fn what_is_retained_has_limits_and_what_it_replaces_makes_room() {
 }
 
 #[test]
-fn a_snapshot_is_restored_where_there_are_as_many_shards() {
+fn snapshot_restore_requires_same_shard_count() {
     let snapshot = |shard| Machine::new(ShardId(shard), Placement::new(4)).snapshot();
     assert!(Machine::restore(&snapshot(3), Placement::new(4)).is_ok());
     let expected = SnapshotError::Shards { held: 4, expected: 8 };

@@ -296,7 +296,7 @@ fn message(
 }
 
 /// Round-trips an entry through its WAL encoding.
-fn through_the_log(group: &mut LocalGroup<()>, entry: &Entry) -> Entry {
+fn wal_round_trip(group: &mut LocalGroup<()>, entry: &Entry) -> Entry {
     group.propose(entry.clone(), (), true);
     let write = group.take_write(Instant::ZERO).expect("a record");
     let read = decode(&write.records[0]).expect("what was written can be read");
@@ -330,7 +330,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_snapshot_at_any_entry_changes_nothing_and_every_part_agrees((acts, snapshot_at) in run()) {
+    fn snapshot_at_any_entry_preserves_behavior_and_invariants((acts, snapshot_at) in run()) {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
         let (mut live, mut entries) = (Machine::sole(), Vec::new());
         let mut restored: Option<Machine> = None;
@@ -340,7 +340,7 @@ proptest! {
         for (at, (act, pause_ms, stale)) in std::iter::once(&first).chain(&acts).enumerate() {
             wall = wall + Duration::from_millis(*pause_ms);
             let Some(op) = op(&live, act, *stale) else { continue };
-            let entry = through_the_log(&mut group, &Entry { at: wall, stamp: None, op });
+            let entry = wal_round_trip(&mut group, &Entry { at: wall, stamp: None, op });
             let quiet = live.next_due().is_none_or(|due| due > wall);
             let before = tails(&live);
             let wanted = match &entry.op {

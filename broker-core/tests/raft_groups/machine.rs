@@ -31,13 +31,13 @@ impl Machine {
 /// Checks Raft's safety properties against everything that the replicas of all groups have
 /// reported.
 #[derive(Debug, Default)]
-pub(crate) struct Agreement {
+pub(crate) struct SafetyChecker {
     entries: BTreeMap<(ShardId, Index), (Term, u64)>,
     acknowledged: BTreeSet<(ShardId, u64)>,
     leaders: BTreeMap<(ShardId, Term), u32>,
 }
 
-impl Agreement {
+impl SafetyChecker {
     /// Records an applied entry, and checks that all replicas apply the same entry at this index.
     pub(crate) fn on_applied(&mut self, group: ShardId, index: Index, term: Term, command: u64) {
         let agreed = *self.entries.entry((group, index)).or_insert((term, command));

@@ -29,7 +29,7 @@ fn replicas_agree_and_lose_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn replicas_move_although_nobody_stays_who_could_lead() {
+fn replicas_move_even_if_no_remaining_voter_can_lead() {
     for replicas in [1, 2] {
         let runs = (0..60).map(|seed| World::new(seed, 4, Some(replicas)).run(FAULTS_MS));
         let moves: usize = runs.map(|run| run.moves).sum();

@@ -1,6 +1,6 @@
 //! A simulated node: its Raft groups, their WAL, and a disk that loses unsynced writes in a crash.
 
-use crate::machine::{Agreement, Machine};
+use crate::machine::{Machine, SafetyChecker};
 use broker_core::cluster::Assignment;
 use broker_core::face::{GroupLimits, Record, Recovered, Snapshot};
 use broker_core::ids::{Index, NodeId, ShardId, WriteId};
@@ -82,7 +82,7 @@ impl Node {
     }
 
     /// Starts the node and recovers its state from disk.
-    pub(crate) fn start(&mut self, agreement: &mut Agreement, now: Instant) -> Turn {
+    pub(crate) fn start(&mut self, agreement: &mut SafetyChecker, now: Instant) -> Turn {
         let Opened { mut log, replicas, .. } =
             NodeLog::open(&self.disk, now).expect("what was written can be read");
         log.begin_life();
@@ -118,7 +118,7 @@ impl Node {
     }
 
     /// Completes the oldest disk operation.
-    pub(crate) fn synced(&mut self, agreement: &mut Agreement, now: Instant) -> Turn {
+    pub(crate) fn synced(&mut self, agreement: &mut SafetyChecker, now: Instant) -> Turn {
         match self.jobs.pop_front().expect("the disk has something to do") {
             DiskJob::Write { id, records } => {
                 self.disk.records.extend(records);
@@ -137,7 +137,7 @@ impl Node {
         self.end_turn(agreement, now)
     }
 
-    pub(crate) fn tick(&mut self, agreement: &mut Agreement, now: Instant) -> Turn {
+    pub(crate) fn tick(&mut self, agreement: &mut SafetyChecker, now: Instant) -> Turn {
         let mut settled = Vec::new();
         for (shard, group) in self.process.iter_mut().flat_map(|process| &mut process.groups) {
             group.tick();
@@ -189,7 +189,7 @@ impl Node {
         from: NodeId,
         shard: ShardId,
         frame: &[u8],
-        agreement: &mut Agreement,
+        agreement: &mut SafetyChecker,
         now: Instant,
     ) -> Turn {
         let group = self.process.as_mut().and_then(|process| process.groups.get_mut(&shard));
@@ -210,7 +210,7 @@ impl Node {
         &mut self,
         shard: ShardId,
         command: u64,
-        agreement: &mut Agreement,
+        agreement: &mut SafetyChecker,
         now: Instant,
     ) -> Turn {
         if let Some(process) = &mut self.process {
@@ -227,7 +227,7 @@ impl Node {
         &mut self,
         shard: ShardId,
         to: NodeId,
-        agreement: &mut Agreement,
+        agreement: &mut SafetyChecker,
         now: Instant,
     ) -> Turn {
         if let Some(process) = &mut self.process {
@@ -253,7 +253,7 @@ impl Node {
 
     /// Ends an event-loop turn like the production router: advances every group, applies committed
     /// entries, and submits new WAL records to the disk.
-    pub(crate) fn end_turn(&mut self, agreement: &mut Agreement, now: Instant) -> Turn {
+    pub(crate) fn end_turn(&mut self, agreement: &mut SafetyChecker, now: Instant) -> Turn {
         let mut turn = Turn::default();
         let Some(process) = &mut self.process else { return turn };
         for (shard, group) in &mut process.groups {

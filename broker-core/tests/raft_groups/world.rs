@@ -1,6 +1,6 @@
 //! A small discrete-event simulator with nodes, lossy links, disks and crashes.
 
-use crate::machine::Agreement;
+use crate::machine::SafetyChecker;
 use crate::node::{Node, Turn};
 use broker_core::cluster::Assignment;
 use broker_core::ids::{NodeId, ShardId};
@@ -14,7 +14,7 @@ const TICK_MS: u64 = 100;
 
 /// The fault configuration of one run, derived from its seed.
 #[derive(Clone, Copy, Debug)]
-struct Weather {
+struct FaultConfig {
     /// Frames lost per thousand.
     lost: u64,
     /// Maximum frame delay, in milliseconds.
@@ -62,7 +62,7 @@ pub(crate) struct Summary {
 
 pub(crate) struct World {
     rng: Rng,
-    weather: Weather,
+    weather: FaultConfig,
     nodes: Vec<Node>,
     /// The replica assignment of each group.
     assignments: BTreeMap<ShardId, Assignment>,
@@ -70,7 +70,7 @@ pub(crate) struct World {
     /// Each node's boot epoch. It is incremented on a crash, so that stale sync completions are
     /// ignored.
     lives: Vec<u32>,
-    agreement: Agreement,
+    agreement: SafetyChecker,
     now: Instant,
     events: BTreeMap<(Instant, u64), Event>,
     next_event: u64,
@@ -89,7 +89,7 @@ impl World {
         let root = Rng::from_seed(seed);
         let mut rng = root.fork("weather");
         let often = |rng: &mut Rng, most: u64| if rng.chance(1, 2) { rng.below(most + 1) } else { 0 };
-        let weather = Weather {
+        let weather = FaultConfig {
             lost: often(&mut rng, 250),
             delay_ms_max: rng.between(2, 120),
             sync_ms_max: rng.between(1, 40),
@@ -115,7 +115,7 @@ impl World {
             assignments: assignments.clone(),
             moves: 0,
             lives: vec![0; members.len()],
-            agreement: Agreement::default(),
+            agreement: SafetyChecker::default(),
             now: Instant::ZERO,
             events: BTreeMap::new(),
             next_event: 0,
@@ -352,7 +352,7 @@ impl World {
     }
 
     /// Runs one event-loop turn of a node, and schedules the resulting frames and disk operations.
-    fn turn(&mut self, node: usize, act: impl FnOnce(&mut Node, &mut Agreement) -> Turn) {
+    fn turn(&mut self, node: usize, act: impl FnOnce(&mut Node, &mut SafetyChecker) -> Turn) {
         let turn = act(&mut self.nodes[node], &mut self.agreement);
         self.sync(node, turn.disk_jobs);
         self.note_settled(turn.settled);

@@ -124,7 +124,7 @@ fn a_founder_that_starts_late_joins_the_cluster() {
 }
 
 #[test]
-fn a_cluster_of_older_programs_gets_an_identity_when_it_is_upgraded() {
+fn upgraded_cluster_gets_an_identity() {
     let upgraded = |seed| {
         let mut nodes = Nodes::stopped(3, seed);
         [ONE, TWO, THREE].into_iter().for_each(|node| nodes.start_as(Level::OWNED_SESSIONS, node).unwrap());

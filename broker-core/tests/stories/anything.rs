@@ -142,7 +142,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_well_formed_traffic_ends_the_node_or_contradicts_its_state(
+    fn well_formed_traffic_never_panics_or_breaks_invariants(
         acts in proptest::collection::vec(act(), 1..60)
     ) {
         let limits = Limits {

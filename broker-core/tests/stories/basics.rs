@@ -139,7 +139,7 @@ fn retained_messages_survive_and_are_replaced_and_deleted() {
 }
 
 #[test]
-fn a_will_is_retained_if_there_is_room_and_delivered_in_any_case() {
+fn will_is_delivered_even_if_retained_store_is_full() {
     for retained_messages_max in [0, 1] {
         let mut bench = Bench::with_limits(Limits { retained_messages_max, ..Limits::default() });
         bench.connect("sub", clean("s"));
@@ -157,7 +157,7 @@ fn a_will_is_retained_if_there_is_room_and_delivered_in_any_case() {
 }
 
 #[test]
-fn of_overlapping_subscriptions_one_that_keeps_the_retain_flag_is_enough() {
+fn any_overlapping_retain_as_published_keeps_retain_flag() {
     for keeps in ["r/#", "r/1", "r/2"] {
         let mut bench = Bench::new();
         bench.connect("sub", durable("s", 60));

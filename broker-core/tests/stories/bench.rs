@@ -220,7 +220,7 @@ impl Bench {
     }
 
     /// Advances time before waking the node, as if its process or host had been suspended.
-    pub(crate) fn stand_still(&mut self, duration: Duration) {
+    pub(crate) fn suspend(&mut self, duration: Duration) {
         let _ = writeln!(self.timeline, "--- stands still for {} ms", duration.as_millis());
         self.now = self.now + duration;
         self.input(Input::Wake);
@@ -271,7 +271,7 @@ impl Bench {
     }
 
     /// Unblocks the client sockets, so that they accept all buffered and future output.
-    pub(crate) fn take_bytes(&mut self) {
+    pub(crate) fn unblock_sockets(&mut self) {
         self.takes_bytes = true;
         for (conn, bytes) in std::mem::take(&mut self.waiting) {
             self.input(Input::ClientSent { conn, bytes });

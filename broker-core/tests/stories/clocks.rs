@@ -10,7 +10,7 @@ const MONTH_S: i64 = 30 * 86_400;
 
 /// Reconnects with a session expiry of `expires` seconds, and returns whether the session was
 /// present.
-fn is_there(bench: &mut Bench, expires: u32) -> bool {
+fn session_is_present(bench: &mut Bench, expires: u32) -> bool {
     bench.timeline();
     bench.connect("again", durable("s", expires));
     let found = bench.timeline().contains("present=true");
@@ -19,26 +19,26 @@ fn is_there(bench: &mut Bench, expires: u32) -> bool {
 }
 
 #[test]
-fn a_session_lasts_as_long_as_it_was_to_however_the_clock_is_set() {
+fn session_expiry_ignores_clock_steps() {
     for steps in [&[MONTH_S][..], &[-MONTH_S], &[MONTH_S, -5, 7, -MONTH_S]] {
         let mut bench = Bench::new();
         bench.set_clock(2 * MONTH_S);
         bench.power_loss(Duration::ZERO);
-        assert!(!is_there(&mut bench, 60));
+        assert!(!session_is_present(&mut bench, 60));
         for by_s in steps {
             bench.set_clock(*by_s);
             bench.pass(Duration::from_secs(5));
         }
         bench.power_loss(Duration::from_secs(30));
-        assert!(is_there(&mut bench, 60), "{steps:?}");
+        assert!(session_is_present(&mut bench, 60), "{steps:?}");
         bench.pass(Duration::from_secs(5));
         bench.power_loss(Duration::from_secs(70));
-        assert!(!is_there(&mut bench, 60), "{steps:?}");
+        assert!(!session_is_present(&mut bench, 60), "{steps:?}");
     }
 }
 
 #[test]
-fn a_snapshot_knows_how_the_clock_was_set() {
+fn snapshot_preserves_clock_offset() {
     let mut bench = Bench::new();
     bench.connect("s", durable("s", 60));
     bench.send("s", subscribe("t", QOS1));
@@ -48,31 +48,31 @@ fn a_snapshot_knows_how_the_clock_was_set() {
         bench.send("s", publish("t", "more than the log may have without a snapshot", QOS1, id));
     }
     bench.power_loss(Duration::from_secs(2));
-    assert!(is_there(&mut bench, 60));
+    assert!(session_is_present(&mut bench, 60));
 }
 
 #[test]
-fn no_time_has_passed_while_the_clock_went_back() {
+fn downtime_counts_as_zero_if_clock_went_backwards() {
     let mut bench = Bench::new();
-    assert!(!is_there(&mut bench, 60));
+    assert!(!session_is_present(&mut bench, 60));
     // Simulate a host without a clock battery: after the power loss its clock is in the past, and
     // is corrected later.
     bench.set_clock(-200);
     bench.power_loss(Duration::from_secs(100));
-    assert!(is_there(&mut bench, 60));
+    assert!(session_is_present(&mut bench, 60));
     bench.set_clock(200);
     bench.pass(Duration::from_secs(5));
     bench.power_loss(Duration::from_secs(30));
-    assert!(is_there(&mut bench, 60));
+    assert!(session_is_present(&mut bench, 60));
 }
 
 #[test]
-fn what_a_node_did_not_hear_while_it_stood_still_is_nobodys_silence() {
+fn suspension_does_not_count_towards_client_timeouts() {
     let mut bench = Bench::with_limits(Limits { connect_timeout_ms: 5_000, ..Limits::default() });
     bench.connect("c", Connect { keep_alive_s: 10, ..clean("c") });
     bench.open("slow", clean("slow").version);
     bench.pass(Duration::from_secs(3));
-    bench.stand_still(Duration::from_secs(3_600));
+    bench.suspend(Duration::from_secs(3_600));
     assert!(bench.is_open("c") && bench.is_open("slow"));
     // The node's timer fires every four seconds, so that much of the suspension is
     // indistinguishable from idle time and counts towards the timeouts.

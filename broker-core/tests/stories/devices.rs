@@ -32,7 +32,7 @@ fn connect(name: &str, level: u8, client_id: &str) -> Bytes {
 }
 
 #[test]
-fn a_device_that_says_all_in_one_go_and_hangs_up_is_heard() {
+fn pipelined_publishes_before_close_are_delivered() {
     for is_durable in [false, true] {
         let mut bench = Bench::new();
         bench.connect("listener", clean("listener"));
@@ -128,7 +128,7 @@ fn packets_of_one_connection_take_effect_in_their_order() {
 }
 
 #[test]
-fn a_queue_in_the_manner_of_old_brokers_is_shared() {
+fn legacy_queue_prefix_is_a_shared_subscription() {
     let mut bench = Bench::new();
     for name in ["one", "two"] {
         bench.connect(name, clean(name));
@@ -144,7 +144,7 @@ fn a_queue_in_the_manner_of_old_brokers_is_shared() {
 }
 
 #[test]
-fn what_no_client_may_say_ends_its_connection() {
+fn protocol_violation_closes_connection() {
     let mut bench = Bench::new();
     for filter in ["a#", "a+/b", "", "$share/g"] {
         bench.connect("client", clean("client"));
@@ -165,7 +165,7 @@ fn what_no_client_may_say_ends_its_connection() {
 }
 
 #[test]
-fn a_reader_that_reads_gets_all_of_qos_0_and_one_that_does_not_is_given_up() {
+fn qos_0_is_dropped_only_for_stalled_subscriber() {
     let limits = Limits { outbox_bytes_max: 4_000, ..Limits::default() };
     let mut bench = Bench::with_limits(limits);
     bench.tells_events = true;
@@ -175,14 +175,14 @@ fn a_reader_that_reads_gets_all_of_qos_0_and_one_that_does_not_is_given_up() {
     let burst: Vec<Packet> = (0..40).map(|_| publish("picture", PICTURE, QOS0, 0)).collect();
     bench.takes_bytes = false;
     bench.send_all("writer", &burst);
-    bench.take_bytes();
+    bench.unblock_sockets();
     assert_eq!(seen(&bench.timeline(), "reader < PUBLISH picture=", ""), 40);
 
     bench.takes_bytes = false;
     bench.send_all("writer", &burst);
     bench.pass(Duration::from_secs(11));
     bench.send("writer", publish("picture", "one more", QOS0, 0));
-    bench.take_bytes();
+    bench.unblock_sockets();
     let timeline = bench.timeline();
     let (came, dropped) =
         (seen(&timeline, "reader < PUBLISH", ""), seen(&timeline, "! picture=", "SlowConsumer"));
@@ -199,7 +199,7 @@ const PICTURE: &str = const {
 };
 
 #[test]
-fn a_bridge_is_sent_no_more_of_qos_2_than_it_takes() {
+fn qos_2_window_is_capped_for_v3_bridges() {
     for (version, at_once) in [(Version::V3, 20), (Version::V5, 30)] {
         let mut bench = Bench::new();
         bench.connect("bridge", Connect { version, ..clean("bridge") });

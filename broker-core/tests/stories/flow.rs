@@ -92,7 +92,7 @@ fn a_pubrec_for_the_earlier_connection_does_not_make_the_resend_a_new_message() 
 }
 
 #[test]
-fn what_expired_in_the_queue_is_dropped_on_disk_before_anything_behind_it_is_sent() {
+fn expiry_is_durable_before_later_messages_are_sent() {
     let mut bench = Bench::with_limits(Limits { inflight_max: 1, ..Limits::default() });
     bench.connect("sub", durable("s", 600));
     bench.send("sub", subscribe("t", QOS1));

@@ -20,7 +20,7 @@ fn a_huge_connect_is_refused_by_its_header() {
 
 /// CVE-2018-12543: a topic that starts with `$` but is not under `$SYS` crashed the broker.
 #[test]
-fn a_topic_that_begins_with_a_dollar_is_one_like_others() {
+fn dollar_topic_outside_sys_is_ordinary() {
     let mut bench = Bench::new();
     bench.connect("it", clean("it"));
     bench.send("it", subscribe("$x/#", QOS1));
@@ -63,7 +63,7 @@ fn a_will_with_a_property_of_connect_is_refused() {
 
 /// CVE-2023-28366: each retransmission of a QoS 2 message without PUBREL was stored again.
 #[test]
-fn a_qos_2_message_that_is_repeated_is_kept_once() {
+fn retransmitted_qos_2_message_is_stored_once() {
     let mut bench = Bench::new();
     bench.connect("away", durable("away", 600));
     bench.send("away", subscribe("t", QOS2));

@@ -46,7 +46,7 @@ fn catch_up(messages: u32, inflight_max: u16, durability: Durability) -> (u32, u
 }
 
 #[test]
-fn a_client_that_comes_back_waits_for_its_own_progress_no_longer_than_the_disk_takes() {
+fn backlog_drains_without_waiting_for_lazy_writes() {
     assert_eq!(catch_up(5_000, 256, Durability::Async), (5_000, 0));
     let (received, syncs) = catch_up(5_000, 256, Durability::Sync);
     assert_eq!(received, 5_000);
@@ -57,7 +57,7 @@ fn a_client_that_comes_back_waits_for_its_own_progress_no_longer_than_the_disk_t
 }
 
 #[test]
-fn progress_that_nobody_waits_for_is_not_urgent() {
+fn progress_write_is_lazy_when_queue_is_drained() {
     let mut bench = Bench::new();
     bench.connect("sub", durable("s", 600));
     bench.send("sub", subscribe("t", QOS1));
@@ -72,7 +72,7 @@ fn progress_that_nobody_waits_for_is_not_urgent() {
 }
 
 #[test]
-fn an_acknowledgement_does_not_wait_for_what_was_written_lazily_before_it() {
+fn puback_does_not_wait_for_earlier_lazy_write() {
     let mut bench = Bench::new();
     bench.connect("sub", durable("s", 600));
     bench.send("sub", subscribe("t", QOS1));

@@ -107,7 +107,7 @@ fn who_is_far_ahead_of_the_disk_is_not_read_from_and_not_taken_for_silent() {
 }
 
 #[test]
-fn releases_without_end_stop_the_reading_too() {
+fn pubrel_flood_pauses_reading() {
     let mut bench = Bench::new();
     bench.connect("pub", durable("p", u32::MAX));
     bench.disk_is_fast = false;
@@ -177,7 +177,7 @@ fn what_the_broker_gives_up_when_memory_runs_short_and_in_which_order() {
 }
 
 #[test]
-fn the_client_for_which_most_waits_is_closed_when_memory_is_full() {
+fn client_with_largest_backlog_is_closed_when_memory_is_full() {
     let mut bench = Bench::new();
     bench.takes_bytes = false;
     for name in ["slow", "idle"] {
@@ -194,7 +194,7 @@ fn the_client_for_which_most_waits_is_closed_when_memory_is_full() {
 }
 
 #[test]
-fn a_client_that_is_ahead_of_its_rates_and_hangs_up_is_heard_out() {
+fn rate_limited_packets_are_processed_after_close() {
     let mut bench = Bench::new();
     bench.limit_rates(Rates { publishes_per_s: 2, bytes_per_s: 0 });
     bench.connect("sub", clean("s"));

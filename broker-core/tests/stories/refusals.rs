@@ -97,7 +97,7 @@ fn a_client_identifier_of_another_user_is_refused_as_the_version_can() {
 }
 
 #[test]
-fn a_user_who_is_proved_takes_the_place_of_the_one_that_connect_names() {
+fn certificate_user_overrides_connect_user_name() {
     let mut bench = Bench::new();
     bench.bind_client_ids(ClientIds::Prefixed(vec!["%u:".to_owned()]));
     for (name, client_id, user) in

@@ -49,13 +49,13 @@ impl Scene {
     }
 
     /// Connects the client under test with the restricted permissions.
-    fn come_without(&mut self) {
+    fn connect_restricted(&mut self) {
         self.bench.permissions = self.rights.clone();
         self.connect_it(None);
     }
 
     /// Restricts the permissions while the client under test is connected.
-    fn take_the_right(&mut self) {
+    fn revoke_permission(&mut self) {
         self.bench.permissions = self.rights.clone();
         self.bench.review(&[]);
     }
@@ -82,24 +82,24 @@ type Way = (&'static str, fn(&mut Scene));
 /// Ways in which an unauthorized client could try to publish to `secret/1`.
 const TO_PUBLISH: [Way; 9] = [
     ("PUBLISH, QoS 0", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.bench.send("it", publish("secret/1", "x", QOS0, 0));
     }),
     ("PUBLISH, QoS 1", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.bench.send("it", publish("secret/1", "x", QOS1, 1));
     }),
     ("PUBLISH, QoS 2", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.bench.send("it", publish("secret/1", "x", QOS2, 1));
         scene.bench.send("it", Packet::PubRel(ack(1)));
     }),
     ("PUBLISH with RETAIN", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.bench.send("it", retain("secret/1", "x", QOS1, 1));
     }),
     ("PUBLISH by a topic alias", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         if scene.kind.version == Version::V5 {
             scene.bench.send("it", aliased("secret/1", 1));
             scene.bench.send("it", aliased("", 2));
@@ -107,7 +107,7 @@ const TO_PUBLISH: [Way; 9] = [
     }),
     ("PUBLISH after the right was taken", |scene| {
         scene.connect_it(None);
-        scene.take_the_right();
+        scene.revoke_permission();
         scene.bench.send("it", publish("secret/1", "x", QOS1, 1));
     }),
     ("a will", |scene| {
@@ -117,7 +117,7 @@ const TO_PUBLISH: [Way; 9] = [
     }),
     ("a will after the right was taken", |scene| {
         scene.connect_it(Some(will()));
-        scene.take_the_right();
+        scene.revoke_permission();
         scene.bench.lose("it");
     }),
     ("a will that a second connection sets off", |scene| {
@@ -130,34 +130,34 @@ const TO_PUBLISH: [Way; 9] = [
 /// Ways in which an unauthorized client could try to receive `secret/1`.
 const TO_RECEIVE: [Way; 10] = [
     ("SUBSCRIBE to the topic", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.listen("secret/1");
         scene.bench.send("other", publish("secret/1", "x", QOS2, 1));
     }),
     ("a wildcard within the rule", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.listen("secret/+");
         scene.bench.send("other", publish("secret/1", "x", QOS1, 1));
     }),
     ("a wildcard wider than the rule", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.listen("#");
         scene.bench.send("other", publish("secret/1", "x", QOS0, 0));
         scene.bench.send("other", publish("secret/1", "x", QOS2, 2));
     }),
     ("a wildcard that crosses the rule", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.listen("+/1");
         scene.bench.send("other", publish("secret/1", "x", QOS1, 1));
     }),
     ("a shared subscription", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.listen("$share/g/secret/1");
         scene.bench.send("other", publish("secret/1", "x", QOS1, 1));
     }),
     ("a retained message", |scene| {
         scene.bench.send("other", retain("secret/1", "x", QOS1, 1));
-        scene.come_without();
+        scene.connect_restricted();
         scene.listen("#");
     }),
     ("a message queued while it was away", |scene| {
@@ -165,18 +165,18 @@ const TO_RECEIVE: [Way; 10] = [
         scene.listen("#");
         scene.bench.lose("it");
         scene.bench.send("other", publish("secret/1", "x", QOS1, 1));
-        scene.come_without();
+        scene.connect_restricted();
         scene.bench.pass(Duration::from_millis(200));
     }),
     ("a message after the right was taken", |scene| {
         scene.connect_it(None);
         scene.listen("secret/1");
-        scene.take_the_right();
+        scene.revoke_permission();
         scene.bench.send("other", publish("secret/1", "x", QOS0, 0));
         scene.bench.send("other", publish("secret/1", "x", QOS2, 2));
     }),
     ("the will of another client", |scene| {
-        scene.come_without();
+        scene.connect_restricted();
         scene.listen("#");
         scene.bench.permissions = Arc::new(Permissions::all());
         scene.bench.connect("dying", Connect { will: Some(will()), ..clean("dying") });
@@ -185,7 +185,7 @@ const TO_RECEIVE: [Way; 10] = [
     ("a retained message that SUBSCRIBE asks for again", |scene| {
         scene.connect_it(None);
         scene.listen("#");
-        scene.take_the_right();
+        scene.revoke_permission();
         scene.bench.send("other", retain("secret/1", "x", QOS1, 1));
         scene.listen("#");
     }),

@@ -113,7 +113,7 @@ fn disconnect_may_shorten_a_session_and_may_not_give_one() {
 }
 
 #[test]
-fn disconnect_may_ask_for_more_than_is_granted_if_connect_did() {
+fn disconnect_expiry_above_limit_is_capped() {
     for (max_s, lasts_s) in [(0, 0), (10, 10)] {
         let mut bench = Bench::with_limits(Limits { session_expiry_max_s: max_s, ..Limits::default() });
         bench.tells_events = true;
@@ -255,7 +255,7 @@ fn no_two_lives_of_a_node_assign_the_same_client_identifier() {
 }
 
 #[test]
-fn a_goodbye_that_waits_for_its_turn_takes_the_will_back_when_its_client_returns() {
+fn queued_disconnect_discards_will_on_reconnect() {
     for returns_clean in [false, true] {
         let mut bench = Bench::new();
         bench.connect("watcher", clean("w"));

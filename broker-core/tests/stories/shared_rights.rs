@@ -58,7 +58,7 @@ fn set_rights_of_guest(bench: &mut Bench, permissions: Arc<Permissions>) {
     use broker_core::face::Broker;
     let guest = bench.node.connected().into_iter().find(|client| client.client_id == "guest");
     bench.node.set_permissions(guest.expect("it is connected").conn, Some(permissions));
-    bench.stand_still(Duration::ZERO);
+    bench.suspend(Duration::ZERO);
 }
 
 #[test]

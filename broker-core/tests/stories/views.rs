@@ -51,7 +51,7 @@ fn a_node_shows_numbers_latencies_and_its_shard() {
 }
 
 #[test]
-fn what_needs_attention_is_seen_without_counting_everything() {
+fn alert_view_skips_expensive_counts() {
     let bench = lab();
     let view = bench.node.view().expect("a node shows something");
     let concerns = view.concerns();
@@ -62,7 +62,7 @@ fn what_needs_attention_is_seen_without_counting_everything() {
 }
 
 #[test]
-fn a_message_that_waited_for_its_subscriber_was_not_slow() {
+fn delivery_latency_excludes_offline_and_retained_messages() {
     let mut bench = Bench::new();
     let delivered = |bench: &Bench| {
         let view = bench.node.view().expect("a node shows something").node();
@@ -102,7 +102,7 @@ fn clients_sessions_and_topics_are_found() {
 }
 
 #[test]
-fn only_what_is_wanted_is_traced() {
+fn only_selected_packets_are_traced() {
     let mut bench = lab();
     let filter = TopicFilter::parse(&"lab/+".into()).expect("valid");
     bench.node.trace(vec![TraceOf::Topic(filter)]);

@@ -29,7 +29,7 @@ pub(crate) const SHARDS: u16 = 8;
 
 /// A leadership event reported by a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct LeadershipEvent {
     pub(crate) at: Instant,
     pub(crate) node: NodeId,
     pub(crate) shard: ShardId,
@@ -54,7 +54,7 @@ pub(crate) struct Nodes {
     frames: VecDeque<(NodeId, NodeId, Bytes)>,
     /// Links that drop all frames, as (sender, receiver) pairs.
     pub(crate) deaf: BTreeSet<(NodeId, NodeId)>,
-    pub(crate) said: Vec<Said>,
+    pub(crate) said: Vec<LeadershipEvent>,
     /// The number of PUBACKs that the client received.
     pub(crate) acknowledged: usize,
     /// Whether the node has paused reading from the client.
@@ -146,10 +146,10 @@ impl Nodes {
                     }
                     Output::SendPeer { peer, frame } => self.frames.push_back((to, peer, frame)),
                     Output::Event(Event::Leading { shard, .. }) => {
-                        self.said.push(Said { at: now, node: to, shard, asks: None });
+                        self.said.push(LeadershipEvent { at: now, node: to, shard, asks: None });
                     }
                     Output::Event(Event::HandingOver { shard, to: asked }) => {
-                        self.said.push(Said { at: now, node: to, shard, asks: Some(asked) });
+                        self.said.push(LeadershipEvent { at: now, node: to, shard, asks: Some(asked) });
                     }
                     Output::Event(event) => self.events.push((to, event)),
                     Output::Authenticate { conn, .. } => {
@@ -259,7 +259,7 @@ impl Nodes {
     }
 
     /// The leadership transfers requested since `from`.
-    pub(crate) fn asked_since(&self, from: Instant) -> Vec<Said> {
+    pub(crate) fn transfers_since(&self, from: Instant) -> Vec<LeadershipEvent> {
         self.said.iter().copied().filter(|said| said.asks.is_some() && said.at >= from).collect()
     }
 

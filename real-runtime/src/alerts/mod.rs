@@ -7,10 +7,10 @@
 //! Each node evaluates the rules independently. A condition that all members observe, such as a
 //! node being down, is reported by the reachable node with the lowest ID.
 
-mod ledger;
 mod rules;
+mod tracker;
 mod watch;
 mod webhook;
 
-pub(crate) use ledger::{Ledger, Notice};
+pub(crate) use tracker::{AlertTracker, Notice};
 pub(crate) use watch::watch;

@@ -1,7 +1,7 @@
 //! The alert rules: derives the current alert conditions from a node's state.
 
 use crate::config::AlertOptions;
-use crate::monitoring::machine::Machine;
+use crate::monitoring::host_stats::Machine;
 use broker_core::ids::NodeId;
 use broker_core::message::node_of;
 use broker_core::time::Duration;
@@ -26,7 +26,7 @@ pub(super) struct Condition {
 
 /// The input of the alert rules.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct RuleInput {
     pub(super) health: Health,
     /// Messages dropped at full queues in the last minute.
     pub(super) queue_drops: u64,
@@ -40,15 +40,15 @@ pub(super) struct Facts {
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long an outage must last before its alert fires. A normal restart is shorter.
-const OUTAGE: Duration = Duration::from_secs(10);
+const OUTAGE_ALERT_DELAY: Duration = Duration::from_secs(10);
 /// How long replica lag must last before its alert fires, so that message bursts are ignored.
-const LASTING: Duration = Duration::from_secs(30);
+const LAG_ALERT_DELAY: Duration = Duration::from_secs(30);
 /// Maximum number of characters of a client identifier that an alert shows.
 const CLIENT_CHARACTERS_MAX: usize = 64;
 
 /// Evaluates all rules on node `own`, and returns the conditions that hold for it or for other
 /// nodes.
-pub(super) fn judge(own: NodeId, facts: &Facts, options: &AlertOptions) -> Vec<Condition> {
+pub(super) fn judge(own: NodeId, facts: &RuleInput, options: &AlertOptions) -> Vec<Condition> {
     let mut wrong = Vec::new();
     let here = || format!("node {own}");
     let mut add = |alert, about: String, text: String, patience, is_shared| {
@@ -64,10 +64,10 @@ pub(super) fn judge(own: NodeId, facts: &Facts, options: &AlertOptions) -> Vec<C
     if health.is_member() {
         for node in health.unreachable().filter(|node| !broken.contains(node) && !broken.contains(&own)) {
             let text = format!("node {node} cannot be reached; see to its machine and its network");
-            add("node_down", format!("node {node}"), text, OUTAGE, true);
+            add("node_down", format!("node {node}"), text, OUTAGE_ALERT_DELAY, true);
         }
         if let Some(text) = leaderless_groups(health) {
-            add("no_quorum", String::new(), text, OUTAGE, true);
+            add("no_quorum", String::new(), text, OUTAGE_ALERT_DELAY, true);
         }
     }
     if facts.queue_drops > 0 {
@@ -96,7 +96,7 @@ pub(super) fn judge(own: NodeId, facts: &Facts, options: &AlertOptions) -> Vec<C
         behind.into_iter().filter(|(_, most)| *most > u64::from(options.replica_behind_max))
     {
         let text = format!("node {node} is {entries} entries behind; its disk or its network is too slow");
-        add("replica_behind", format!("node {node}"), text, LASTING, false);
+        add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, false);
     }
     if let Some(queue) = held().filter_map(|held| held.fullest.as_ref()).max_by_key(|queue| queue.percent)
         && queue.percent > options.queue_percent_max
@@ -182,7 +182,7 @@ fn quoted(client: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{AlertOptions, DAY, Duration, Facts, Health, Machine, NodeId, NodeView, judge, quoted};
+    use super::{AlertOptions, DAY, Duration, Health, Machine, NodeId, NodeView, RuleInput, judge, quoted};
     use broker_core::ids::ShardId;
     use broker_core::view::{FullestQueue, ShardHeld, ShardView};
     use serde_json::{Value, json};
@@ -197,12 +197,12 @@ mod tests {
         serde_json::from_value(health).expect("a health")
     }
 
-    fn alerts(facts: &Facts) -> Vec<&'static str> {
+    fn alerts(facts: &RuleInput) -> Vec<&'static str> {
         judge(NodeId(1), facts, &AlertOptions::default()).iter().map(|condition| condition.alert).collect()
     }
 
     #[test]
-    fn each_rule_finds_what_it_is_for_and_nothing_else() {
+    fn each_condition_triggers_only_its_own_alert() {
         let shard = |leader: Option<u32>, held| ShardView {
             shard: ShardId(0),
             leader: leader.map(NodeId),
@@ -210,7 +210,7 @@ mod tests {
             held,
         };
         let with = |shard| NodeView { shards: vec![shard], ..NodeView::default() };
-        let well = || Facts {
+        let well = || RuleInput {
             health: health(&json!({})),
             view: with(shard(
                 Some(1),
@@ -219,13 +219,13 @@ mod tests {
             machine: Machine { disk_free_bytes: Some(10), disk_total_bytes: Some(100), ..Machine::default() },
             certificate: Some(DAY * 14),
             failed_logins: 30,
-            ..Facts::default()
+            ..RuleInput::default()
         };
         assert_eq!(alerts(&well()), [""; 0]);
         let behind = ShardHeld { behind: [(NodeId(2), Some(10_001))].into(), ..ShardHeld::default() };
         let full = FullestQueue { client: "a".into(), percent: 81 };
         let full = ShardHeld { fullest: Some(full), ..ShardHeld::default() };
-        let observing = |changes: Value| Facts { health: health(&changes), ..well() };
+        let observing = |changes: Value| RuleInput { health: health(&changes), ..well() };
         let cases = [
             ("node_down", observing(json!({ "reachable": [1] }))),
             ("no_quorum", observing(json!({ "groups": [{ "group": 0, "state": "no_quorum" }] }))),
@@ -233,15 +233,18 @@ mod tests {
             ("no_quorum", observing(json!({ "groups": [{ "group": u16::MAX, "state": "no_quorum" }] }))),
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 2 }] }))),
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 1 }] }))),
-            ("messages_dropped", Facts { queue_drops: 1, ..well() }),
-            ("replica_behind", Facts { view: with(shard(Some(1), Some(behind))), ..well() }),
-            ("queue_nearly_full", Facts { view: with(shard(Some(1), Some(full))), ..well() }),
+            ("messages_dropped", RuleInput { queue_drops: 1, ..well() }),
+            ("replica_behind", RuleInput { view: with(shard(Some(1), Some(behind))), ..well() }),
+            ("queue_nearly_full", RuleInput { view: with(shard(Some(1), Some(full))), ..well() }),
             (
                 "disk_nearly_full",
-                Facts { machine: Machine { disk_free_bytes: Some(9), ..well().machine }, ..well() },
+                RuleInput { machine: Machine { disk_free_bytes: Some(9), ..well().machine }, ..well() },
             ),
-            ("certificate_expires", Facts { certificate: Some(DAY * 14 - Duration::from_secs(1)), ..well() }),
-            ("failed_logins", Facts { failed_logins: 31, ..well() }),
+            (
+                "certificate_expires",
+                RuleInput { certificate: Some(DAY * 14 - Duration::from_secs(1)), ..well() },
+            ),
+            ("failed_logins", RuleInput { failed_logins: 31, ..well() }),
         ];
         for (alert, facts) in cases {
             assert_eq!(alerts(&facts), [alert]);
@@ -256,12 +259,12 @@ mod tests {
         let held = Some(ShardHeld { behind, ..ShardHeld::default() });
         let shard = ShardView { shard: ShardId(0), leader: Some(NodeId(1)), term: 1, held };
         let view = NodeView { shards: vec![shard], ..NodeView::default() };
-        let wrong = judge(NodeId(1), &Facts { view, ..Facts::default() }, &AlertOptions::default());
+        let wrong = judge(NodeId(1), &RuleInput { view, ..RuleInput::default() }, &AlertOptions::default());
         assert_eq!(wrong.iter().map(|one| &*one.about).collect::<Vec<_>>(), ["node 2", "node 3"]);
     }
 
     #[test]
-    fn a_client_cannot_say_anything_in_an_alert() {
+    fn client_ids_are_escaped_and_truncated_in_alerts() {
         assert_eq!(quoted("pump-1.a_b 00:1f"), "\"pump-1.a_b 00:1f\"");
         assert_eq!(quoted("<!all>"), "\"\\u{3c}\\u{21}all\\u{3e}\"");
         assert_eq!(quoted(&"é".repeat(65)), format!("\"{}\"...", "é".repeat(64)));

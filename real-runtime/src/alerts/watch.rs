@@ -1,12 +1,12 @@
 //! Evaluates the alert rules periodically and sends the notifications.
 
 use super::Notice;
-use super::ledger::State;
-use super::rules::{Facts, judge};
+use super::rules::{RuleInput, judge};
+use super::tracker::State;
 use super::webhook::Webhook;
 use crate::clock;
 use crate::config::Config;
-use crate::monitoring::machine::Machine;
+use crate::monitoring::host_stats::Machine;
 use crate::net::Stream;
 use crate::node::SharedNode;
 use crate::tls::Keys;
@@ -45,7 +45,7 @@ pub(crate) fn watch<S: Stream>(
             let now = node.now();
             let codes = [ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized];
             let refused = codes.iter().filter_map(|code| view.counters.refused.get(&code.code()));
-            let facts = Facts {
+            let facts = RuleInput {
                 queue_drops: drops.in_last_minute(health.queue_drops.count, now),
                 machine: Machine::disk_of(&data),
                 certificate: keys.time_left(),

@@ -80,7 +80,7 @@ async fn packet(stream: &mut impl Stream) -> (u8, Vec<u8>) {
 }
 
 #[test]
-fn a_node_answers_and_says_farewell() {
+fn node_accepts_connect_and_sends_disconnect_on_shutdown() {
     run(async {
         let listener = TokioNet.bind("127.0.0.1:0".parse().expect("an address")).await.expect("a port");
         let address = listener.local_addr().expect("bound");

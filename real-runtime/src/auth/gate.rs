@@ -1,7 +1,7 @@
 //! Implementations of the core's `Gatekeeper`, which authenticate a client's credentials and
 //! determine its permissions.
 
-use super::remembered::Remembered;
+use super::password_cache::PasswordCache;
 use super::{Exchange, Passwords};
 use crate::config::{AclRule, permissions};
 use broker_core::auth::{Credentials, Decision, Gatekeeper, Permissions};
@@ -21,7 +21,7 @@ pub struct PasswordGate {
     acl: Arc<[AclRule]>,
     passwords: Arc<Passwords>,
     /// Cache of successful checks against `passwords`.
-    remembered: Arc<Remembered>,
+    remembered: Arc<PasswordCache>,
     anonymous_too: bool,
 }
 
@@ -67,13 +67,13 @@ impl PasswordGate {
     /// Creates a gatekeeper that authorizes clients with `acl`. If `anonymous_too` is set, it also
     /// accepts clients without a user name.
     pub fn new(acl: Arc<[AclRule]>, passwords: Arc<Passwords>, anonymous_too: bool) -> Self {
-        PasswordGate { acl, passwords, remembered: Arc::new(Remembered::new()), anonymous_too }
+        PasswordGate { acl, passwords, remembered: Arc::new(PasswordCache::new()), anonymous_too }
     }
 
     /// Replaces the passwords and clears the cache. Checks in progress finish with the old
     /// passwords.
     pub fn replace(&mut self, passwords: Arc<Passwords>) {
-        (self.passwords, self.remembered) = (passwords, Arc::new(Remembered::new()));
+        (self.passwords, self.remembered) = (passwords, Arc::new(PasswordCache::new()));
     }
 
     /// Starts a SCRAM-SHA-256 exchange from the client's first message. Returns the exchange and
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_gate_lets_in_who_knows_the_password() {
+    fn password_gate_accepts_only_the_correct_password() {
         let passwords = one_user();
         let mut gate = PasswordGate::new(Arc::from([]), passwords.clone(), false);
         let decide =
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_password_is_answered_at_once_until_the_file_is_read_anew() {
+    fn verified_password_is_cached_until_reload() {
         let passwords = one_user();
         let mut gate = PasswordGate::new(Arc::from([]), passwords.clone(), false);
         let (right, wrong) =
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_nobody_checked_gives_no_permissions() {
+    fn unauthenticated_user_name_grants_no_permissions() {
         let text = "[[acl]]\nuser = \"alice\"\naccess = \"allow\"\naction = \"all\"\nfilter = \"#\"\n";
         let config: crate::config::Config = toml::from_str(text).expect("a rule");
         let acl: Arc<[AclRule]> = Arc::from(config.acl);

@@ -75,7 +75,7 @@ impl StoredHash {
     /// Whether `password` matches this hash.
     pub(super) fn is_of(&self, password: &[u8]) -> bool {
         match self {
-            StoredHash::Argon2(hash) => argon2_is_of(hash, password).unwrap_or(false),
+            StoredHash::Argon2(hash) => verify_argon2(hash, password).unwrap_or(false),
             StoredHash::Sha512 { salt, hash } => {
                 let computed = Sha512::new().chain_update(password).chain_update(salt).finalize();
                 computed.as_slice().ct_eq(hash).into()
@@ -99,7 +99,7 @@ thread_local! {
 
 /// Whether `password` matches `hash`. `None` if the hash is incomplete or its parameters are
 /// invalid or cannot be satisfied.
-fn argon2_is_of(hash: &PasswordHash, password: &[u8]) -> Option<bool> {
+fn verify_argon2(hash: &PasswordHash, password: &[u8]) -> Option<bool> {
     let (salt, expected) = (hash.salt.as_ref()?, hash.hash.as_ref()?.as_bytes());
     let version = Version::try_from(hash.version?).ok()?;
     let params = Params::try_from(hash).ok()?;
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_hash_is_refused_with_the_reason() {
+    fn invalid_hash_is_rejected_with_the_reason() {
         let refusal = |text: &str| StoredHash::parse(text).err().unwrap_or_else(|| panic!("{text}"));
         assert!(refusal("secret").contains("is no password hash"));
         assert!(refusal("$6$PdCs$LtoW").contains("not as long"));

@@ -2,8 +2,8 @@
 
 mod gate;
 mod hashes;
+mod password_cache;
 mod passwords;
-mod remembered;
 mod scram;
 
 pub(crate) use gate::decision;

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_rfc_7677_comes_out() {
+    fn matches_the_rfc_7677_test_vector() {
         let (exchange, answer) =
             Exchange::begin(FIRST, OWN_NONCE, b"", |_| Some(verifier())).expect("a message");
         let server_first =
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_can_be_written_and_read() {
+    fn verifier_round_trips() {
         let (kept, new) = (verifier(), Verifier::new(b"pencil").expect("random numbers"));
         assert_eq!(Verifier::parse(&kept.to_string()), Some(kept.clone()));
         assert!(new != kept && new.is_of(b"pencil") && !new.is_of(b"pen"));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_user_is_told_as_much_as_a_known_one() {
+    fn unknown_user_gets_a_stable_fake_salt() {
         let begin = |secret: &[u8]| Exchange::begin(FIRST, OWN_NONCE, secret, |_| None).expect("a message");
         let (exchange, answer) = begin(b"secret");
         assert_eq!(answer, begin(b"secret").1, "the same salt each time");
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn other_messages_are_refused() {
+    fn malformed_or_unsupported_messages_are_rejected() {
         let refused = |message: &[u8]| Exchange::begin(message, OWN_NONCE, b"", |_| None).is_err();
         for message in ["", "n,,", "n,,n=u", "p=tls-unique,,n=u,r=x", "n,a=admin,n=u,r=x", "n,,m=ext,n=u,r=x"]
         {

@@ -1,9 +1,9 @@
 //! Measures the cost per message of a three-node cluster in each architecture. Publishers connect
 //! to one node and subscribers to another.
 
+use crate::brokers::{Running, cluster_table, free_addresses, new_folder};
 use crate::load::{Load, Shape, Workload};
 use crate::report::{row, spread};
-use crate::subject::{Running, cluster_table, free_addresses, new_folder};
 use crate::{Options, failed, probe};
 use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
@@ -65,10 +65,10 @@ async fn measure(nodes: &[Running], workload: Workload, deliveries: u64) -> Resu
     let (first, last) = (nodes[0].door(), nodes[nodes.len() - 1].door());
     let cpu = || nodes.iter().map(|node| probe::cpu(node.process())).sum::<Result<Duration, Failure>>();
     let failed = |error| failed("have it serve", error);
-    drop(until_let_in(first).await.map_err(failed)?);
-    drop(until_let_in(last).await.map_err(failed)?);
+    drop(connect_when_ready(first).await.map_err(failed)?);
+    drop(connect_when_ready(last).await.map_err(failed)?);
     let load = Load::prepare(first, last, workload).await.map_err(failed)?;
-    until_heard(first, last).await.map_err(failed)?;
+    wait_for_propagation(first, last).await.map_err(failed)?;
     let before = cpu()?;
     let delivered = load.run(deliveries).await.map_err(failed)?;
     let used = cpu()?.saturating_sub(before);
@@ -80,7 +80,7 @@ async fn measure(nodes: &[Running], workload: Workload, deliveries: u64) -> Resu
 }
 
 /// Connects a client, retrying until the node accepts it.
-pub(crate) async fn until_let_in(door: &Door) -> io::Result<BenchClient> {
+pub(crate) async fn connect_when_ready(door: &Door) -> io::Result<BenchClient> {
     let attempts = async {
         loop {
             match BenchClient::connect(door, "ready".to_owned(), true).await {
@@ -94,7 +94,7 @@ pub(crate) async fn until_let_in(door: &Door) -> io::Result<BenchClient> {
 
 /// Waits until a message published at `first` reaches a new subscriber at `last`. By then, the
 /// earlier subscriptions have propagated too.
-pub(crate) async fn until_heard(first: &Door, last: &Door) -> io::Result<()> {
+pub(crate) async fn wait_for_propagation(first: &Door, last: &Door) -> io::Result<()> {
     let mut subscriber = BenchClient::connect(last, "hears".to_owned(), true).await?;
     subscriber.subscribe("ready", QoS::AtMostOnce).await?;
     let mut publisher = BenchClient::connect(first, "says".to_owned(), true).await?;
@@ -126,7 +126,7 @@ pub(crate) fn start(name: &'static str, architecture: ArchitectureOption) -> Res
         };
         nodes.push(Running::node(name, *address, &options, new_folder()?)?);
     }
-    nodes.iter_mut().try_for_each(Running::until_it_listens)?;
+    nodes.iter_mut().try_for_each(Running::wait_until_listening)?;
     Ok(nodes)
 }
 

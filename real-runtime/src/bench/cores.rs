@@ -5,8 +5,8 @@
 //! call. The broker still writes each message separately, because each publisher has only one
 //! message in flight.
 
+use crate::brokers::{Running, free_addresses, new_folder};
 use crate::report::{row, spread};
-use crate::subject::{Running, free_addresses, new_folder};
 use crate::{Options, failed, probe};
 use broker_core::codec::packet::{Connect, Publish, Subscribe, SubscribeFilter};
 use broker_core::codec::{Packet, Version, encode};
@@ -65,13 +65,13 @@ pub(crate) fn run(options: &Options) -> Result<String, Failure> {
 fn start(io_threads: u8) -> Result<Running, Failure> {
     let options = format!("net.io_threads_max = {io_threads}");
     let mut node = Running::node("quorate", free_addresses(1)?[0], &options, new_folder()?)?;
-    node.until_it_listens()?;
+    node.wait_until_listening()?;
     Ok(node)
 }
 
 /// Runs one round. Returns one value per column of [`TITLES`].
 fn measure(node: &Running) -> Result<[f64; 4], Failure> {
-    let topics = (0..PUBLISHERS).map(|number| Audience::connect(node.door().address(), number));
+    let topics = (0..PUBLISHERS).map(|number| TopicClients::connect(node.door().address(), number));
     let mut topics = topics.collect::<io::Result<Vec<_>>>().map_err(|error| failed("connect", error))?;
     deliver(&mut topics, WARM_UP)?;
     let own = std::process::id();
@@ -84,7 +84,7 @@ fn measure(node: &Running) -> Result<[f64; 4], Failure> {
 }
 
 /// Runs all publishers for `time`. Returns the number of deliveries.
-fn deliver(topics: &mut [Audience], time: Duration) -> Result<usize, Failure> {
+fn deliver(topics: &mut [TopicClients], time: Duration) -> Result<usize, Failure> {
     let end = Instant::now() + time;
     let delivered: io::Result<usize> = thread::scope(|scope| {
         let threads: Vec<_> =
@@ -95,13 +95,13 @@ fn deliver(topics: &mut [Audience], time: Duration) -> Result<usize, Failure> {
 }
 
 /// A publisher and its subscribers.
-struct Audience {
+struct TopicClients {
     topic: String,
     publisher: TcpStream,
     subscribers: Vec<TcpStream>,
 }
 
-impl Audience {
+impl TopicClients {
     fn connect(address: SocketAddr, number: usize) -> io::Result<Self> {
         let topic = format!("cores/{number}");
         let filters = vec![SubscribeFilter { filter: topic.as_str().into(), options: Default::default() }];
@@ -114,7 +114,7 @@ impl Audience {
             expect(&socket, SUBACK).map(|()| socket)
         };
         let subscribers = (0..SUBSCRIBERS).map(subscriber).collect::<io::Result<_>>()?;
-        Ok(Audience { topic, publisher: connect(address, format!("publisher-{number}"))?, subscribers })
+        Ok(TopicClients { topic, publisher: connect(address, format!("publisher-{number}"))?, subscribers })
     }
 
     /// Publishes messages one at a time until `end`. After each message, waits for the first

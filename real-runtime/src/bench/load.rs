@@ -100,7 +100,7 @@ impl Workload {
         if self.shape == Shape::OneByOne { 1 } else { OUTSTANDING_MAX * self.subscribers() }
     }
 
-    fn deliveries_a_message(self) -> u64 {
+    fn deliveries_per_message(self) -> u64 {
         if self.shape == Shape::FanOut { self.subscribers() } else { 1 }
     }
 }
@@ -175,9 +175,9 @@ impl Load {
     /// the actual number of deliveries.
     pub(crate) async fn run(self, deliveries: u64) -> io::Result<u64> {
         let workload = self.workload;
-        let messages = deliveries / workload.deliveries_a_message() / workload.publishers();
+        let messages = deliveries / workload.deliveries_per_message() / workload.publishers();
         let messages = messages.div_ceil(workload.batch()) * workload.batch();
-        let expected = messages * workload.publishers() * workload.deliveries_a_message();
+        let expected = messages * workload.publishers() * workload.deliveries_per_message();
         let count = Rc::new(Count::default());
         let listening: Vec<JoinHandle<io::Result<()>>> = self
             .subscribers
@@ -235,7 +235,7 @@ async fn publish(
     count: Rc<Count>,
 ) -> io::Result<BenchClient> {
     let topic = ByteString::from(format!("bench/{index}"));
-    let deliveries = workload.batch() * workload.deliveries_a_message();
+    let deliveries = workload.batch() * workload.deliveries_per_message();
     let outstanding_max = workload.outstanding_max();
     let mut unacknowledged = 0;
     let mut packets = Vec::new();

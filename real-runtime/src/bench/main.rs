@@ -6,15 +6,15 @@
 //! equally.
 
 mod architectures;
+mod brokers;
 mod cores;
-mod held;
+mod large_state;
 mod load;
 mod members;
 mod misuse;
 mod probe;
 mod report;
 mod rounds;
-mod subject;
 
 use clap::{Arg, ArgAction, Command, value_parser};
 use real_runtime::failure::Failure;
@@ -77,7 +77,7 @@ fn measure(options: &Options) -> Result<String, Failure> {
     if options.misuse {
         misuse::run(options, &runtime)
     } else if !options.held.is_empty() {
-        held::run(options, &runtime)
+        large_state::run(options, &runtime)
     } else if options.cores {
         cores::run(options)
     } else if options.members {

@@ -1,10 +1,10 @@
 //! Measures the memory and disk usage of cluster members under transient traffic: many publishers,
 //! one subscriber with a clean session, and no retained messages or persistent sessions.
 
-use crate::architectures::{start, until_heard, until_let_in};
+use crate::architectures::{connect_when_ready, start, wait_for_propagation};
+use crate::brokers::Running;
 use crate::load::{Load, Shape, Workload};
 use crate::report::row;
-use crate::subject::Running;
 use crate::{Options, failed, probe};
 use broker_core::codec::QoS;
 use real_runtime::config::ArchitectureOption;
@@ -63,10 +63,10 @@ pub(crate) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
 /// the peak disk usage of any data directory, in bytes.
 async fn load(nodes: &[Running], deliveries: u64) -> io::Result<(u64, u64)> {
     let (first, last) = (nodes[0].door(), nodes[nodes.len() - 1].door());
-    drop(until_let_in(first).await?);
-    drop(until_let_in(last).await?);
+    drop(connect_when_ready(first).await?);
+    drop(connect_when_ready(last).await?);
     let load = Load::prepare(first, last, WORKLOAD).await?;
-    until_heard(first, last).await?;
+    wait_for_propagation(first, last).await?;
     let most = Rc::new(Cell::new(0));
     let folders = nodes.iter().map(|node| node.folder().join("data")).collect();
     let watching = tokio::task::spawn_local(watch(folders, most.clone()));

@@ -3,7 +3,7 @@
 
 mod clients;
 
-use crate::subject::{Running, free_addresses, new_folder, quorate};
+use crate::brokers::{Running, free_addresses, new_folder, quorate};
 use crate::{Options, failed, probe};
 use broker_core::codec::packet::{Ack, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode};
@@ -142,7 +142,7 @@ impl Target {
              [tls]\nlisten = [\"{tls}\"]\ncertificate = \"{path}/certs/broker.crt\"\nkey = \"{path}/certs/broker.key\"\n"
         );
         let mut broker = Running::node("quorate", plain, &options, folder)?;
-        broker.until_it_listens()?;
+        broker.wait_until_listening()?;
         Ok(Target { broker, tls })
     }
 }

@@ -1,8 +1,8 @@
 //! Runs every broker with every workload, in turn, for several rounds.
 
+use crate::brokers::Subject;
 use crate::load::{Load, Shape, Workload};
 use crate::probe::{self, Trace};
-use crate::subject::Subject;
 use crate::{Options, failed};
 use real_runtime::failure::Failure;
 use real_runtime::measure::{BenchClient, Door};

@@ -3,7 +3,7 @@
 use super::flag;
 use crate::address::Address;
 use crate::failure::Failure;
-use crate::measure::{self, Login, Named, Order, Plan, Speed, Wishes, Workload};
+use crate::measure::{self, LoadOptions, Login, Named, Order, Plan, Speed, Workload};
 use crate::text_file;
 use crate::tls::trust;
 use broker_core::auth::Password;
@@ -138,7 +138,7 @@ fn order(options: &ArgMatches, password: Option<OsString>) -> Result<Order, Fail
         Some("1") => QoS::AtLeastOnce,
         _ => QoS::ExactlyOnce,
     };
-    let wishes = Wishes {
+    let wishes = LoadOptions {
         publishers: number("publishers"),
         subscribers: number("subscribers"),
         qos,
@@ -152,7 +152,7 @@ fn order(options: &ArgMatches, password: Option<OsString>) -> Result<Order, Fail
     let plans: Result<Vec<Plan>, String> = wanted.map(|workload| Plan::new(workload, &wishes)).collect();
     let tls = match options.get_one::<PathBuf>("cafile") {
         Some(path) => Some(trust::only(path)),
-        None => options.get_flag("tls").then(trust::like_this_machine),
+        None => options.get_flag("tls").then(trust::with_system_roots),
     };
     Ok(Order {
         brokers: brokers(options)?,
@@ -169,13 +169,13 @@ fn order(options: &ArgMatches, password: Option<OsString>) -> Result<Order, Fail
 fn login(options: &ArgMatches, password: Option<OsString>) -> Result<Login, Failure> {
     let user = options.get_one::<String>("user").map(|user| ByteString::from(user.as_str()));
     let password = match options.get_one::<PathBuf>("password-file") {
-        Some(path) => Some(password_in(path)?),
+        Some(path) => Some(read_password(path)?),
         None => password.filter(|_| user.is_some()).map(|text| Password::new(text.into_encoded_bytes())),
     };
     Ok(Login { user, password, keep_alive_s: KEEP_ALIVE_S })
 }
 
-fn password_in(path: &Path) -> Result<Password, Failure> {
+fn read_password(path: &Path) -> Result<Password, Failure> {
     let text = text_file::read(path, PASSWORD_BYTES_MAX).map_err(|error| {
         Failure::usage(format!(
             "cannot read the password in {}: {error}; give a file whose first line is the password",
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_arguments_are_rejected() {
         for wrong in [
             "",
             "here",

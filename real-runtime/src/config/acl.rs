@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn without_rules_everything_is_allowed_and_with_rules_only_what_they_say() {
+    fn empty_acl_allows_all_and_other_acls_deny_by_default() {
         let all = permissions(&[], "c1", None).expect("no rule, no name");
         assert!(all.allows(Action::Publish, &topic("a")));
         let one = [rule(None, AclAccess::Allow, AclAction::Publish, "a")];
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_about_a_client_decides() {
+    fn first_matching_rule_wins() {
         let acl = [
             rule(Some("alice"), AclAccess::Deny, AclAction::All, "secret/#"),
             rule(Some("a*"), AclAccess::Allow, AclAction::All, "#"),
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_put_into_filters_unless_they_would_widen_them() {
+    fn names_are_substituted_unless_they_would_widen_the_filter() {
         let acl = [rule(None, AclAccess::Allow, AclAction::All, "dev/%c/of/%u/#")];
         let mine = permissions(&acl, "c1", Some("bob")).expect("plain names");
         assert!(mine.allows(Action::Publish, &topic("dev/c1/of/bob/t")));

@@ -60,7 +60,7 @@ mod tests {
     use super::ArchitectureOption;
 
     #[test]
-    fn names_are_those_of_the_configuration() {
+    fn names_match_the_serialized_values() {
         for (name, architecture) in ArchitectureOption::ALL {
             assert_eq!(toml::Value::try_from(architecture), Ok(toml::Value::from(name)));
             assert_eq!(architecture.name(), name);

@@ -4,8 +4,8 @@ use super::Config;
 use super::alerts;
 use super::bounds::{complaint, within};
 use super::cluster;
-use super::doors;
 use super::file::Complaint;
+use super::listen_conflicts;
 use super::monitoring;
 use super::tls;
 use super::websocket;
@@ -14,12 +14,12 @@ use broker_core::session::feed::INFLIGHT_MOST;
 
 /// Lower bound of `limits.packet_bytes_max`. It easily fits a CONNECT with the longest client
 /// identifier that every broker must accept. \[MQTT-3.1.3-5\]
-const PACKET_BYTES_LEAST: u64 = 128;
-const SEGMENT_BYTES_LEAST: u64 = 64 << 10;
-const SEGMENT_BYTES_MOST: u64 = 4 << 30;
+const PACKET_BYTES_MIN: u64 = 128;
+const SEGMENT_BYTES_MIN: u64 = 64 << 10;
+const SEGMENT_BYTES_MAX: u64 = 4 << 30;
 /// Upper bound of `auth.checks_at_once_max`. Each concurrent password check needs 19 MiB and a
 /// thread.
-const CHECKS_AT_ONCE_MOST: u64 = 1_024;
+const CONCURRENT_CHECKS_MAX: u64 = 1_024;
 
 /// Validates all sections and returns the first error.
 pub(super) fn check(config: &Config) -> Result<(), Complaint> {
@@ -28,7 +28,7 @@ pub(super) fn check(config: &Config) -> Result<(), Complaint> {
     websocket::check(config)?;
     monitoring::check(config)?;
     alerts::check(config)?;
-    doors::check(config)?;
+    listen_conflicts::check(config)?;
     check_client_ids(config)?;
     check_limits(config)?;
     cluster::check(config)?;
@@ -130,7 +130,7 @@ fn check_limits(config: &Config) -> Result<(), Complaint> {
         within(key, value, 1..=u64::MAX)?;
     }
     let packet_bytes = u64::from(limits.packet_bytes_max);
-    within("limits.packet_bytes_max", packet_bytes, PACKET_BYTES_LEAST..=u64::from(PACKET_BYTES_MAX))?;
+    within("limits.packet_bytes_max", packet_bytes, PACKET_BYTES_MIN..=u64::from(PACKET_BYTES_MAX))?;
     within("limits.inflight_max", u64::from(limits.inflight_max), 1..=u64::from(INFLIGHT_MOST))?;
     // MQTT 3.1.1 lets every client choose an identifier of 23 bytes. [MQTT-3.1.3-5]
     within("limits.client_id_bytes_max", u64::from(limits.client_id_bytes_max), 23..=u64::from(u16::MAX))?;
@@ -142,8 +142,8 @@ fn check_limits(config: &Config) -> Result<(), Complaint> {
         packet_bytes..=u64::from(u32::MAX),
     )?;
     within("limits.queue_bytes_max", limits.queue_bytes_max, packet_bytes..=u64::MAX)?;
-    within("auth.checks_at_once_max", u64::from(auth.checks_at_once_max), 1..=CHECKS_AT_ONCE_MOST)?;
-    within("storage.segment_bytes", storage.segment_bytes, SEGMENT_BYTES_LEAST..=SEGMENT_BYTES_MOST)
+    within("auth.checks_at_once_max", u64::from(auth.checks_at_once_max), 1..=CONCURRENT_CHECKS_MAX)?;
+    within("storage.segment_bytes", storage.segment_bytes, SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn identifiers_are_bound_to_names_that_are_checked() {
+    fn client_id_options_require_authenticated_user_names() {
         let refusal = |text: &str| {
             let config: Config = toml::from_str(text).expect("well-formed");
             check(&config).err().map(|complaint| (complaint.key, complaint.sentence))
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_outside_the_bounds_is_refused_by_name_and_never_replaced_by_another() {
+    fn out_of_range_value_is_rejected_by_name_and_never_clamped() {
         let packet = u64::from(Config::default().limits.packet_bytes_max);
         // Each key with its minimum and maximum. `None` if only the type bounds the value.
         let bounds = [
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_bounds_takes_nothing_and_everything() {
+    fn unbounded_options_accept_zero_and_their_maximum() {
         let free = [
             ("limits.retained_messages_max", u64::from(u32::MAX)),
             ("limits.retained_bytes_max", i64::MAX as u64),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_is_none_is_refused_with_the_rule_it_breaks() {
+    fn invalid_acl_filter_is_rejected_with_its_rule_number() {
         let text = "[[acl]]\naccess = \"allow\"\naction = \"all\"\nfilter = \"a/#/b\"\n";
         let config: Config = toml::from_str(text).expect("well-formed");
         let failure = check(&config).expect_err("'#' in the middle");

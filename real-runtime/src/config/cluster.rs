@@ -7,7 +7,7 @@ use super::DurabilityOption;
 use super::bounds::{complaint, within};
 use super::during_partition::for_all_or_each;
 use super::file::Complaint;
-use super::names::MemberNames;
+use super::host_names::MemberNames;
 use crate::address::Address;
 use crate::failure::Failure;
 use crate::peers::Secret;
@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Minimum number of replicas needed to tolerate the crash of one member.
-const MEMBERS_TO_SURVIVE: usize = 3;
+const FAULT_TOLERANT_REPLICAS_MIN: usize = 3;
 
 /// The `[cluster]` section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,10 +190,10 @@ impl ClusterOptions {
         // The configuration of a joining node does not give the size of the cluster.
         let members = if self.joins { usize::MAX } else { self.members.len() };
         let replicas = members.min(usize::from(self.replicas));
-        (replicas < MEMBERS_TO_SURVIVE).then(|| {
+        (replicas < FAULT_TOLERANT_REPLICAS_MIN).then(|| {
             format!(
-                "fewer than {MEMBERS_TO_SURVIVE} replicas of each message ({replicas}): the cluster serves only while all of them are up; \
-                 {MEMBERS_TO_SURVIVE} members and `cluster.replicas = {MEMBERS_TO_SURVIVE}` go on when one crashes"
+                "fewer than {FAULT_TOLERANT_REPLICAS_MIN} replicas of each message ({replicas}): the cluster serves only while all of them are up; \
+                 {FAULT_TOLERANT_REPLICAS_MIN} members and `cluster.replicas = {FAULT_TOLERANT_REPLICAS_MIN}` go on when one crashes"
             )
         })
     }

@@ -71,7 +71,7 @@ mod tests {
     use super::Discovery;
 
     #[test]
-    fn ways_are_read_and_shown_as_they_were_written() {
+    fn discovery_values_round_trip() {
         for text in ["", "mdns", "dns:quorate.lab:7001", "dns:[::1]:7001"] {
             assert_eq!(text.parse::<Discovery>().expect(text).to_string(), text);
         }

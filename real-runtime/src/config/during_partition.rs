@@ -48,19 +48,19 @@ mod tests {
     }
 
     #[test]
-    fn one_word_counts_for_everything() {
+    fn string_applies_to_all_request_types() {
         assert_eq!(read("\"refuse\""), Ok(WhileApart::all(Service::Refuse)));
         assert_eq!(read("\"serve\""), Ok(WhileApart::default()));
     }
 
     #[test]
-    fn each_can_be_chosen_by_itself() {
+    fn table_sets_request_types_individually() {
         let expected = WhileApart { publish: Service::Refuse, ..WhileApart::default() };
         assert_eq!(read("{ publish = \"refuse\", subscribe = \"serve\" }"), Ok(expected));
     }
 
     #[test]
-    fn what_is_neither_is_refused_with_what_there_is() {
+    fn invalid_value_is_rejected_with_the_valid_choices() {
         for (value, hint) in [
             ("\"stop\"", "expected `serve` or `refuse`"),
             ("true", "\"serve\", \"refuse\", or a table"),

@@ -1,7 +1,7 @@
 //! Reads the configuration file. Every error names the file, the line, the key and the remedy.
 
-use super::names::{Names, Wrong};
-use super::own_number::OwnNumber;
+use super::host_names::{Names, Wrong};
+use super::hostname_node_id::HostnameNodeId;
 use super::{Config, options, paths};
 use crate::failure::Failure;
 use crate::text_file;
@@ -73,7 +73,7 @@ impl Source {
         self.refuse_unknown(table.get_ref())?;
         let wrong = |Wrong { key, at, why }| self.wrong_value(at, Some(key), &why);
         let mut with_numbers = table.clone();
-        let own_number = OwnNumber::take(with_numbers.get_mut()).map_err(wrong)?;
+        let own_number = HostnameNodeId::take(with_numbers.get_mut()).map_err(wrong)?;
         let names = Names::take(with_numbers.get_mut()).map_err(wrong)?;
         let mut config = Config::deserialize(toml::Deserializer::from(with_numbers))
             .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_complaint_points_at_the_line_that_sets_the_key() {
+    fn validation_error_points_at_the_line_that_sets_the_key() {
         let source = source("data = \"x\"\n[limits]\n# more\nreceive_max = 0\n");
         let complaint = |key: &str| Complaint { key: key.to_owned(), sentence: "no".to_owned() };
         assert_eq!(source.failure(&complaint("limits.receive_max")).to_string(), "q.toml:4: no");

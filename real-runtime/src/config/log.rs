@@ -158,7 +158,7 @@ mod tests {
     use super::{LevelFilter, LogLevel};
 
     #[test]
-    fn a_level_is_for_all_or_for_an_area() {
+    fn parses_default_and_per_area_levels() {
         let read = |text: &str| text.parse::<LogLevel>();
         assert_eq!(read("warn"), Ok(LogLevel::Warn));
         let peers = read("info,peers=debug").expect("a level");

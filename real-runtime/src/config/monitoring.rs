@@ -62,7 +62,7 @@ mod tests {
     use super::super::Config;
 
     #[test]
-    fn others_see_nothing_without_a_token() {
+    fn non_loopback_address_requires_a_token() {
         let refusal = |text: &str| {
             let config: Config = toml::from_str(text).expect("well-formed");
             config.check().err().map(|complaint| complaint.sentence)

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn without_files_to_read_only_what_exists_leads_away_from_the_working_directory() {
+    fn without_input_files_the_working_directory_is_the_default() {
         for (text, files, expected) in [
             ("", &[][..], "cwd"),
             ("", &["etc/quorate-data/wal-1"], "etc"),

@@ -87,7 +87,7 @@ mod tests {
     use super::Network;
 
     #[test]
-    fn a_network_has_the_addresses_that_begin_like_it() {
+    fn network_contains_addresses_with_its_prefix() {
         for (network, address, expected) in [
             ("10.0.0.0/8", "10.255.0.1", true),
             ("10.0.0.0/8", "11.0.0.1", false),
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_refused() {
+    fn invalid_networks_are_rejected() {
         for text in ["", "10.0.0.0/33", "10.0.0.0/", "10.0.0/8", "lab", "::/129", "10.0.0.0/-1"] {
             assert!(text.parse::<Network>().is_err(), "{text}");
         }

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn encryption_alone_lets_nobody_in_from_elsewhere() {
+    fn tls_without_authentication_is_loopback_only() {
         let open = format!("{TLS}listen = [\"0.0.0.0:8883\"]\n");
         assert_eq!(refusal(TLS), None);
         let sentence = refusal(&open).expect("everybody could connect");
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_address_it_is_for_members_only() {
+    fn empty_listen_is_valid_only_for_peer_tls() {
         assert!(refusal(&format!("{TLS}listen = []\n")).is_some());
         let cluster = "[cluster]\nname = \"lab\"\nnode = 1\nlisten = \"127.0.0.1:7001\"\nca = \"a\"\n\
              members = [{ node = 1, address = \"127.0.0.1:7001\" }]\n";

@@ -1,6 +1,6 @@
 //! Finds the monitoring addresses of `quorate dev`, for commands that are given no address.
 
-use super::layout::{DASHBOARD_PORTS_ABOVE, written};
+use super::layout::{DASHBOARD_PORT_OFFSET, written};
 use crate::address::Address;
 use crate::cli::DevArgs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,7 +13,7 @@ pub(crate) fn dashboards(args: &DevArgs) -> Vec<SocketAddr> {
     let listed = configs.filter_map(|config| config.monitoring).flat_map(|monitoring| monitoring.listen);
     let listed = listed.filter(Address::is_loopback).filter_map(|address| address.number());
     let by_port =
-        (0..args.nodes).map(|place| (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORTS_ABOVE + place).into());
+        (0..args.nodes).map(|place| (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORT_OFFSET + place).into());
     listed.chain(by_port).collect()
 }
 

@@ -11,7 +11,7 @@
 //! The nodes of the first start are the cluster's founders. If a later start requests more nodes,
 //! the additional nodes join the existing cluster.
 
-use super::leftover;
+use super::previous_run;
 use crate::cli::DevArgs;
 use crate::config::{ArchitectureOption, Config, Source};
 use crate::failure::Failure;
@@ -29,9 +29,9 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 /// The offset from a node's MQTT port to its peer port.
-const MEMBER_PORTS_ABOVE: u16 = 100;
+const PEER_PORT_OFFSET: u16 = 100;
 /// The offset from a node's MQTT port to its dashboard port.
-pub(super) const DASHBOARD_PORTS_ABOVE: u16 = 200;
+pub(super) const DASHBOARD_PORT_OFFSET: u16 = 200;
 /// How long a node may take to disconnect its clients at shutdown, in milliseconds.
 const SHUTDOWN_TIMEOUT_MS: i64 = 3_000;
 /// Maximum number of client connections per node. It fits within the default limit on open files,
@@ -87,7 +87,7 @@ pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, 
     let is_new = !folder.try_exists().map_err(cannot)?;
     let held = if is_new { None } else { Some(lock()?) };
     let found = nodes_in(&folder).map_err(cannot)?;
-    leftover::await_end(found.iter().map(|number| data_of(&folder, *number)), LEFTOVER_TIMEOUT)?;
+    previous_run::wait_for_exit(found.iter().map(|number| data_of(&folder, *number)), LEFTOVER_TIMEOUT)?;
     let count = u16::try_from(found.len()).unwrap_or(u16::MAX);
     if count > args.nodes || found != (1..=count).collect() {
         return Err(Failure::run(format!(
@@ -165,7 +165,7 @@ fn check_joined<'a>(
         if known == members_address(args, *number) {
             return Ok(());
         }
-        let port = known.port().saturating_sub(MEMBER_PORTS_ABOVE + *number - 1);
+        let port = known.port().saturating_sub(PEER_PORT_OFFSET + *number - 1);
         Err(Failure::run(format!(
             "node {number} has joined the cluster at {known}, and the others know it there; give --port {port}, or another folder with \
              --data"
@@ -178,12 +178,12 @@ fn clients_address(args: &DevArgs, number: u16) -> SocketAddr {
 }
 
 fn members_address(args: &DevArgs, number: u16) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, args.port + MEMBER_PORTS_ABOVE + number - 1).into()
+    (Ipv4Addr::LOCALHOST, args.port + PEER_PORT_OFFSET + number - 1).into()
 }
 
 /// The dashboard address of a node, or `None` if the port is taken. The dashboard is optional.
 fn dashboard_address(args: &DevArgs, number: u16) -> Option<SocketAddr> {
-    let address = (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORTS_ABOVE + number - 1).into();
+    let address = (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORT_OFFSET + number - 1).into();
     TcpListener::bind(address).is_ok().then_some(address)
 }
 
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_in_which_another_one_runs_is_refused_with_its_process() {
+    fn locked_directory_is_refused_with_owner_pid() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let args = args(folder.path(), 3);
         let running = prepare(&args).expect("free ports");
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn fewer_nodes_than_there_are_are_refused() {
+    fn shrinking_the_cluster_is_refused() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         prepare(&args(folder.path(), 3)).expect("free ports");
         let refused = prepare(&args(folder.path(), 2)).expect_err("it is of three").to_string();
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn more_nodes_than_there_were_join_those_and_stay_where_they_joined() {
+    fn added_nodes_join_and_must_keep_their_ports() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let args = args(folder.path(), 2);
         prepare(&args).expect("free ports");
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_in_use_is_told_before_anything_is_written() {
+    fn port_conflict_is_reported_before_anything_is_written() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let port = taken.local_addr().expect("bound").port();

@@ -4,7 +4,7 @@
 mod dashboards;
 mod join;
 mod layout;
-mod leftover;
+mod previous_run;
 mod supervise;
 
 use crate::cli::DevArgs;

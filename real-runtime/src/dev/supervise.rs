@@ -192,7 +192,7 @@ impl Supervisor {
     fn stop(&mut self, failure: Option<Failure>) {
         for supervised in &mut self.nodes {
             match &supervised.state {
-                ChildState::Running(child) => warn_unless_done(child.terminate()),
+                ChildState::Running(child) => warn_if_signal_failed(child.terminate()),
                 ChildState::Waiting(_) => supervised.state = ChildState::Gone,
                 ChildState::Gone => {}
             }
@@ -202,7 +202,7 @@ impl Supervisor {
     }
 
     /// Kills the remaining nodes when the shutdown timeout expires or a second signal arrives.
-    fn hurry(&mut self, context: &mut Context<'_>) {
+    fn kill_if_overdue(&mut self, context: &mut Context<'_>) {
         let signal = self.signals.poll_next(context).is_ready();
         let Some(stopping) = self.stopping.as_mut().filter(|stopping| !stopping.killed) else { return };
         if !signal && stopping.time_is_up.as_mut().poll(context).is_pending() {
@@ -216,7 +216,7 @@ impl Supervisor {
                     "node {} did not stop in time and is killed",
                     supervised.node.number
                 );
-                warn_unless_done(child.kill());
+                warn_if_signal_failed(child.kill());
             }
         }
     }
@@ -252,7 +252,7 @@ impl Future for Supervisor {
             }
             return Poll::Pending;
         }
-        supervisor.hurry(context);
+        supervisor.kill_if_overdue(context);
         match (supervisor.is_over(), &mut supervisor.stopping) {
             (true, Some(stopping)) => Poll::Ready(stopping.failure.take().map_or(Ok(()), Err)),
             _ => Poll::Pending,
@@ -262,7 +262,7 @@ impl Future for Supervisor {
 
 /// Warns if signalling a node failed. The node still exits after this process does, because it sees
 /// EOF on stdin.
-fn warn_unless_done(result: io::Result<()>) {
+fn warn_if_signal_failed(result: io::Result<()>) {
     if let Err(error) = result {
         let _ = writeln!(io::stderr(), "a node cannot be told to end: {error}");
     }

@@ -10,7 +10,7 @@ pub(crate) use mdns::Announcement;
 
 use crate::address::Address;
 use crate::config::{ClusterOptions, Discovery};
-use crate::members::ask_anybody;
+use crate::members::request_from_any_node;
 use crate::net::Net;
 use crate::node::SharedNode;
 use crate::peers::Secret;
@@ -27,7 +27,7 @@ use tokio::time::sleep;
 /// Retry interval while no member has responded.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Refresh interval while the node waits to be added, since member addresses may change.
-const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(30);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Periodically passes the members' addresses to `node`, until it has been added to the cluster.
 pub(crate) async fn discover<N: Net>(
@@ -60,7 +60,7 @@ pub(crate) async fn discover<N: Net>(
             _ => return,
         };
         let asked = match found {
-            Ok(found) => ask_one_of(&net, &identity, found).await,
+            Ok(found) => fetch_directory(&net, &identity, found).await,
             Err(why) => Err(why),
         };
         match asked {
@@ -75,7 +75,7 @@ pub(crate) async fn discover<N: Net>(
                     );
                 }
                 node.borrow_mut().meet(addresses(&directory));
-                sleep(LOOK_AGAIN_EVERY).await;
+                sleep(REFRESH_INTERVAL).await;
             }
             Err(why) => {
                 if told != "lost" {
@@ -100,10 +100,14 @@ async fn look_up<N: Net>(net: &N, name: &Address) -> Result<Vec<Place>, String> 
 
 /// Returns the cluster directory from the first candidate that responds and is a member. The
 /// candidates may include this node.
-async fn ask_one_of<N: Net>(net: &N, identity: &Identity, places: Vec<Place>) -> Result<Directory, String> {
+async fn fetch_directory<N: Net>(
+    net: &N,
+    identity: &Identity,
+    places: Vec<Place>,
+) -> Result<Directory, String> {
     let mut why = "there is none".to_owned();
     for (address, number) in places {
-        match ask_anybody(net, identity, &address, number, &Question::Members).await {
+        match request_from_any_node(net, identity, &address, number, &Question::Members).await {
             Ok(Answer::Members(directory)) => return Ok(*directory),
             Ok(_) => why = format!("{number}: it does not say who the members are"),
             Err(trouble) => why = format!("{number}: {trouble}"),

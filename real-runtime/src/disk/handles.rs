@@ -78,7 +78,7 @@ mod tests {
     use super::{File, Handles, KEPT_MAX};
 
     #[test]
-    fn few_files_are_open_and_none_is_closed_before_it_is_synced() {
+    fn cache_is_bounded_but_never_evicts_unsynced_files() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mut handles = Handles::default();
         let name = |number: usize| format!("{number}");

@@ -40,7 +40,7 @@ pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
             folder.display()
         )));
     }
-    let own = member_in(folder)?;
+    let own = first_member_dir(folder)?;
     let source = Source::read(&own.join("quorate.toml"))?.without_resolving_paths();
     let config = source.checked()?;
     let cluster =
@@ -92,7 +92,7 @@ fn ports(config: &Config, cluster: &ClusterOptions) -> Ports {
 }
 
 /// The first member directory from `quorate prepare` that still exists in `folder`.
-fn member_in(folder: &Path) -> Result<PathBuf, Failure> {
+fn first_member_dir(folder: &Path) -> Result<PathBuf, Failure> {
     let entries = fs::read_dir(folder)
         .map_err(|error| Failure::run(format!("cannot read the folder {}: {error}", folder.display())))?;
     let members =

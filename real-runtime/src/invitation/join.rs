@@ -7,7 +7,7 @@ use crate::address::Host;
 use crate::cli::ServeArgs;
 use crate::config::{Config, Source};
 use crate::failure::Failure;
-use crate::members::{ask_anybody, client_for, members_at};
+use crate::members::{client_for, members_at, request_from_any_node};
 use crate::net::{Net as _, TokioNet};
 use crate::peers::Secret;
 use crate::peers::handshake::{INVITED, Identity};
@@ -30,7 +30,7 @@ const CONFIGURATION: &str = "quorate.toml";
 /// The name of the configuration file until the join is committed. An interrupted attempt is
 /// retried with the node ID in this file, because the cluster may have committed the join and would
 /// otherwise wait for that member forever.
-const ASKED: &str = "quorate.toml.asked";
+const PENDING_CONFIGURATION: &str = "quorate.toml.asked";
 
 /// Arguments of `quorate join`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ pub(crate) fn join_in_place_of(old: Option<u32>, args: &JoinArgs) -> Result<(), 
         .enable_all()
         .build()
         .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
-    let node = be_taken_in(&runtime, &token, &host, old.map(NodeId));
+    let node = join_cluster(&runtime, &token, &host, old.map(NodeId));
     // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
     let node = node?;
@@ -116,7 +116,7 @@ fn write(file: &str, text: &str) -> Result<(), Failure> {
 
 /// Fetches the secrets and settings that are not in the token, adds the node to the cluster, and
 /// writes its configuration. Returns its node ID.
-fn be_taken_in(
+fn join_cluster(
     runtime: &Runtime,
     token: &Token,
     host: &Host,
@@ -131,7 +131,7 @@ fn be_taken_in(
     let mut client = client_for(&checked(configure(provisional)?)?, Path::new(CONFIGURATION))?;
     let directory = tasks.block_on(runtime, client.directory())?;
     let address = host.at(token.ports.members);
-    let node = number_for(&address.to_string(), asked_before(), &directory);
+    let node = choose_node_id(&address.to_string(), pending_node_id(), &directory);
     let listed = token.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect();
     let mut others = members_at(&address, &directory, &listed).filter(|other| *other != node);
     if let Some(other) = others.find(|other| Some(*other) != old) {
@@ -148,14 +148,14 @@ fn be_taken_in(
              `quorate invite`"
         )));
     }
-    write(ASKED, &text)?;
+    write(PENDING_CONFIGURATION, &text)?;
     let change = match old {
         Some(old) => Change::Replace { old, new: node, address: address.to_string() },
         None => Change::Join { node, member: Member::plain(node, address.to_string()) },
     };
     old.into_iter().for_each(|old| client.avoid(old));
     tasks.block_on(runtime, client.decide(&change, |_| Ok(())))?;
-    fs::rename(ASKED, CONFIGURATION)
+    fs::rename(PENDING_CONFIGURATION, CONFIGURATION)
         .map_err(|error| Failure::run(format!("cannot write {CONFIGURATION}: {error}")))?;
     if settings.is_partial {
         // Ignore write errors: the node can serve without this warning.
@@ -193,15 +193,15 @@ fn write_files(
     Ok(format!("# Node {node} of a cluster. `quorate config` prints every option.\n{config}"))
 }
 
-/// The number that an earlier attempt in this folder has asked for.
-fn asked_before() -> Option<NodeId> {
-    let config = Source::read(Path::new(ASKED)).and_then(|source| source.parse()).ok()?;
+/// The node ID requested by an earlier attempt in this directory.
+fn pending_node_id() -> Option<NodeId> {
+    let config = Source::read(Path::new(PENDING_CONFIGURATION)).and_then(|source| source.parse()).ok()?;
     config.cluster.map(|cluster| NodeId(cluster.node))
 }
 
 /// Reuses the node ID of an earlier attempt, unless another node has or had it. Otherwise picks the
 /// next unused ID.
-fn number_for(address: &str, asked: Option<NodeId>, directory: &Directory) -> NodeId {
+fn choose_node_id(address: &str, asked: Option<NodeId>, directory: &Directory) -> NodeId {
     let is_ours = |node: &NodeId| {
         let member = directory.members().get(node);
         !directory.is_former(*node) && member.is_none_or(|member| member.address == address)
@@ -241,7 +241,7 @@ async fn papers(token: &Token, config: &Config) -> Result<(Papers, Settings), Fa
             }
         };
         for number in numbers {
-            match ask_anybody(&net, &identity, address, number, &Question::Papers).await {
+            match request_from_any_node(&net, &identity, address, number, &Question::Papers).await {
                 Ok(Answer::Papers(papers)) => match Settings::decode(&papers.rules, &token.authority) {
                     Ok(settings) if settings.is_partial => partial = partial.or(Some((papers, settings))),
                     Ok(settings) => return Ok((papers, settings)),
@@ -274,14 +274,15 @@ fn next_number(directory: &Directory) -> NodeId {
 
 #[cfg(test)]
 mod tests {
-    use super::{Directory, Member, NodeId, members_at, number_for};
+    use super::{Directory, Member, NodeId, choose_node_id, members_at};
     use broker_core::cluster::Standing;
 
     #[test]
-    fn an_attempt_that_was_interrupted_is_continued_under_its_number() {
+    fn interrupted_join_resumes_with_the_same_node_id() {
         let member = |node: u32| (NodeId(node), Member::plain(NodeId(node), format!("192.0.2.{node}:7001")));
         let directory = Directory::found(16, 3, (1..=4).map(member).collect());
-        let number = |address: &str, asked: Option<u32>| number_for(address, asked.map(NodeId), &directory).0;
+        let number =
+            |address: &str, asked: Option<u32>| choose_node_id(address, asked.map(NodeId), &directory).0;
         assert_eq!(number("192.0.2.8:7001", None), 5);
         assert_eq!(number("192.0.2.4:7001", Some(4)), 4, "it was taken in");
         assert_eq!(number("192.0.2.8:7001", Some(7)), 7, "that may still be decided");

@@ -83,7 +83,7 @@ mod tests {
     use super::{Ports, Token};
 
     #[test]
-    fn a_token_comes_back_as_it_was_and_damaged_not_at_all() {
+    fn token_round_trips_and_damaged_tokens_are_rejected() {
         let token = Token {
             until_s: 7,
             key: vec![1; 32],

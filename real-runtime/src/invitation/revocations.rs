@@ -18,7 +18,7 @@ pub(super) const BEGIN: &str = "-----BEGIN X509 CRL-----";
 ///
 /// # Errors
 /// If a file cannot be read.
-pub(crate) fn outside_of(ca: &Path, tls: &TlsOptions) -> Result<String, String> {
+pub(crate) fn external_crls(ca: &Path, tls: &TlsOptions) -> Result<String, String> {
     let beside = ca.with_extension("crl");
     let mut pem = String::new();
     for path in [&beside, &tls.certificate, &tls.key] {
@@ -44,21 +44,21 @@ pub(crate) fn outside_of(ca: &Path, tls: &TlsOptions) -> Result<String, String> 
 
 #[cfg(test)]
 mod tests {
-    use super::{TlsOptions, fs, outside_of};
+    use super::{TlsOptions, external_crls, fs};
 
     #[test]
-    fn a_list_beside_the_authority_is_passed_on_in_pem() {
+    fn crl_next_to_the_ca_is_returned_as_pem() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = |name: &str| folder.path().join(name);
         let own = path("node.pem");
         fs::write(&own, "no list").expect("writable");
         let tls: TlsOptions =
             toml::from_str(&format!("certificate = {own:?}\nkey = {own:?}")).expect("well-formed");
-        assert_eq!(outside_of(&path("ca.crt"), &tls).as_deref(), Ok(""));
+        assert_eq!(external_crls(&path("ca.crt"), &tls).as_deref(), Ok(""));
         let pem = "\n-----BEGIN X509 CRL-----\nMAEC\n-----END X509 CRL-----\n";
         for content in [&[0x30, 1, 2], pem.as_bytes()] {
             fs::write(path("ca.crl"), content).expect("writable");
-            assert_eq!(outside_of(&path("ca.crt"), &tls).as_deref(), Ok(pem));
+            assert_eq!(external_crls(&path("ca.crt"), &tls).as_deref(), Ok(pem));
         }
     }
 }

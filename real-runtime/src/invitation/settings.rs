@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn shared_options_reach_new_and_older_programs_and_local_ones_do_not() {
+    fn shared_options_reach_old_and_new_versions_and_local_ones_do_not() {
         let expected = parse(&text(&[OPTIONS, RULES].concat())).expect("a configuration");
         let mut inviter = expected.clone();
         inviter.data = "/var/lib/quorate".into();
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_authority_for_clients_is_that_of_the_inviter_and_older_programs_refuse_another() {
+    fn client_ca_is_inherited_and_older_versions_reject_a_custom_one() {
         for client_ca in [None, Some("./devices.crt")] {
             let mut inviter = parse(&text("")).expect("a configuration");
             let tls = inviter.tls.as_mut().expect("it has TLS");
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn revocation_lists_reach_the_new_member_and_older_programs_refuse_them() {
+    fn crls_are_inherited_and_older_versions_reject_them() {
         let authority = format!("{AUTHORITY}\n{}", super::revocations::BEGIN);
         let inviter = parse(&text("")).expect("a configuration");
         let sent = Settings::encode(&inviter, |_| Ok(authority.clone())).expect("all can be read");
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_inviter_gives_its_rules() {
+    fn older_inviter_sends_only_its_rules() {
         for sent in ["", RULES] {
             assert!(Settings::decode(sent, AUTHORITY).expect("TOML").is_partial);
             assert_eq!(Ok(inherit(sent).0), parse(&text(sent)));

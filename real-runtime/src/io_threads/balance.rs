@@ -11,24 +11,24 @@ pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
 const BUSY: f64 = 0.9;
 /// Combined CPU usage, in cores, above which offloading pays off. Below it, either one thread could
 /// do the work more cheaply, or no spare core is available.
-const WORTH: f64 = 1.1;
-/// Offloading stops after this many consecutive samples below `WORTH`.
-const TRIAL: u32 = 15;
+const WORTHWHILE_USAGE_MIN: f64 = 1.1;
+/// Offloading stops after this many consecutive samples below `WORTHWHILE_USAGE_MIN`.
+const TRIAL_SAMPLES: u32 = 15;
 /// Initial backoff, in samples, after an attempt at offloading that never paid off. It doubles with
 /// each further failed attempt.
-const PAUSE_LEAST: u32 = 50;
+const BACKOFF_SAMPLES_MIN: u32 = 50;
 /// Maximum backoff, in samples.
-const PAUSE_MOST: u32 = 1_500;
+const BACKOFF_SAMPLES_MAX: u32 = 1_500;
 /// Two threads count as balanced if the ratio of their CPU usage is at least this.
-const ALIKE: f64 = 0.9;
+const BALANCED_RATIO: f64 = 0.9;
 /// Number of samples to skip once the search oscillates by a single socket.
 const REST: u32 = 25;
 
 /// The state of the load balancer.
 #[derive(Debug)]
 pub(super) struct Balance {
-    own: Course,
-    others: Vec<Course>,
+    own: CpuUsage,
+    others: Vec<CpuUsage>,
     state: State,
     /// Length of the next backoff, in samples.
     pause: u32,
@@ -44,14 +44,14 @@ pub(super) struct Balance {
 enum State {
     /// Only the node's thread serves sockets. Offloading is not retried for `pause` samples.
     Alone { pause: u32 },
-    /// Offloading is active. `useless` counts the consecutive samples below `WORTH`.
+    /// Offloading is active. `useless` counts the consecutive samples below `WORTHWHILE_USAGE_MIN`.
     Together { useless: u32 },
 }
 
 /// A thread's cumulative CPU time at the last sample, and its usage in the last interval as a
 /// fraction of a core.
 #[derive(Clone, Copy, Debug, Default)]
-struct Course {
+struct CpuUsage {
     last: Duration,
     share: f64,
 }
@@ -74,7 +74,7 @@ impl Balance {
     pub(super) fn new() -> Self {
         let (own, others, latest, is_narrowed, rest) = Default::default();
         let state = State::Alone { pause: 0 };
-        Balance { own, others, state, pause: PAUSE_LEAST, latest, is_narrowed, rest }
+        Balance { own, others, state, pause: BACKOFF_SAMPLES_MIN, latest, is_narrowed, rest }
     }
 
     /// Takes a sample, `time` after the previous one, and plans the next migration. `own` and
@@ -91,7 +91,7 @@ impl Balance {
         left: u32,
     ) -> Option<Move> {
         self.own.add(time, own);
-        self.others.resize(others.len(), Course::default());
+        self.others.resize(others.len(), CpuUsage::default());
         self.others.iter_mut().zip(others).for_each(|(course, used)| course.add(time, *used));
         self.change_state();
         if self.rest > 0 {
@@ -128,13 +128,13 @@ impl Balance {
         self.state = match self.state {
             State::Alone { pause: 0 } if self.own.share >= BUSY => State::Together { useless: 0 },
             State::Alone { pause } => State::Alone { pause: pause.saturating_sub(1) },
-            State::Together { .. } if all >= WORTH => {
+            State::Together { .. } if all >= WORTHWHILE_USAGE_MIN => {
                 self.pause = 0;
                 State::Together { useless: 0 }
             }
-            State::Together { useless: TRIAL } => {
+            State::Together { useless: TRIAL_SAMPLES } => {
                 let pause = self.pause;
-                (self.pause, self.rest) = ((2 * pause).clamp(PAUSE_LEAST, PAUSE_MOST), 0);
+                (self.pause, self.rest) = ((2 * pause).clamp(BACKOFF_SAMPLES_MIN, BACKOFF_SAMPLES_MAX), 0);
                 State::Alone { pause }
             }
             State::Together { useless } => State::Together { useless: useless + 1 },
@@ -148,14 +148,14 @@ impl Balance {
         let (least, most) = (others().min_by(by_share)?, others().max_by(by_share)?);
         match self.state {
             State::Alone { .. } if most.1 > 0.0 => Some(Way::From(most.0)),
-            State::Together { .. } if least.1 < ALIKE * self.own.share => Some(Way::To(least.0)),
-            State::Together { .. } if self.own.share < ALIKE * most.1 => Some(Way::From(most.0)),
+            State::Together { .. } if least.1 < BALANCED_RATIO * self.own.share => Some(Way::To(least.0)),
+            State::Together { .. } if self.own.share < BALANCED_RATIO * most.1 => Some(Way::From(most.0)),
             State::Alone { .. } | State::Together { .. } => None,
         }
     }
 }
 
-impl Course {
+impl CpuUsage {
     fn add(&mut self, time: Duration, used: Duration) {
         self.share = used.saturating_sub(self.last).div_duration_f64(time);
         self.last = used;
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn all_threads_soon_have_as_much_to_do() {
+    fn load_is_balanced_quickly() {
         for count in [10, 100, 10_000] {
             let mut threads = Threads::new(0.3, vec![vec![1.3 / f64::from(count); count as usize], vec![]]);
             let shares = threads.run(6);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn sockets_come_back_when_others_have_more_to_do() {
+    fn sockets_return_when_an_io_thread_is_busier() {
         let mut threads = Threads::new(0.3, vec![vec![0.01; 130], vec![]]);
         threads.run(6);
         // The clients on the node's thread disconnect.
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn all_sockets_come_back_when_one_thread_can_do_it() {
+    fn all_sockets_return_when_one_thread_suffices() {
         let mut threads = Threads::new(0.3, vec![vec![0.01; 130], vec![]]);
         threads.run(6);
         threads.sockets.iter_mut().for_each(|sockets| sockets.truncate(20));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn load_that_comes_again_is_shared_out_at_once() {
+    fn returning_load_is_rebalanced_without_backoff() {
         let mut threads = Threads::new(0.3, vec![vec![0.01; 130], vec![]]);
         threads.run(6);
         let sockets = std::mem::replace(&mut threads.sockets, vec![vec![], vec![]]);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn more_threads_are_seldom_tried_where_no_core_is_to_spare() {
+    fn offloading_backs_off_without_a_spare_core() {
         let mut threads = Threads::new(0.3, vec![vec![0.01; 100], vec![]]);
         threads.cores = 0.95;
         threads.run(600);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_that_is_wrong_everywhere_moves_seldom() {
+    fn indivisible_load_rarely_oscillates() {
         let mut threads = Threads::new(0.0, vec![vec![0.5; 3], vec![]]);
         threads.run(60);
         assert!(threads.moves < 30, "{}", threads.moves);

@@ -13,26 +13,24 @@
 //! Offloading is transparent to the connection: its end of the pipe behaves like the socket, and
 //! delegates to the socket once that is back. A pipe is bounded like a socket buffer, so
 //! backpressure from a slow client is preserved. Wake-ups between threads are batched over several
-//! pipes ([`line`]).
+//! pipes ([`wake_queue`]).
 
 mod balance;
-mod line;
 mod pick;
 mod pipe;
-mod portable;
 mod pump;
+mod transfer;
+mod wake_queue;
 
 pub use pipe::Distant;
-pub(crate) use portable::settle;
+pub(crate) use transfer::settle;
 
 use crate::node::Spread;
 use crate::tls::SecureStream;
 use balance::{Balance, LOOK_EVERY, Move, Way};
 use broker_core::time::Instant;
-use line::{Courier, Line, Tray};
 use pick::Picker;
-use pipe::{End, Pipe, Side, WAY_BYTES_MAX, lock};
-use portable::{Parcel, send_off};
+use pipe::{End, PIPE_BYTES_MAX, Pipe, Side, lock};
 use pump::{Pump, Scratch};
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::RefCell;
@@ -49,15 +47,17 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::spawn_local;
+use transfer::{SocketInTransit, replace_with_proxy};
+use wake_queue::{Line, Mailbox, WakeDispatcher};
 
 /// How often an I/O thread publishes its CPU time.
-const SAY_EVERY: Duration = Duration::from_millis(10);
+const CPU_REPORT_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The pool of I/O threads that serve sockets besides the node's thread. Threads are started on
 /// demand.
 pub struct IoThreads {
     threads_max: usize,
-    threads: Vec<Helper>,
+    threads: Vec<IoThread>,
     balance: Balance,
     looked_at: Instant,
     next: Option<Move>,
@@ -66,9 +66,9 @@ pub struct IoThreads {
 }
 
 /// The node thread's handle to one I/O thread.
-struct Helper {
+struct IoThread {
     line: Rc<Line>,
-    tray: Arc<Tray>,
+    tray: Arc<Mailbox>,
     used_ns: Arc<AtomicU64>,
     /// Selects which of this thread's sockets to move back.
     picker: Picker,
@@ -95,19 +95,19 @@ impl IoThreads {
 
     /// Samples each thread's CPU usage and plans the next migration, starting a thread if needed.
     fn decide(&mut self, passed: Duration) {
-        let mut others: Vec<Duration> = self.threads.iter().map(Helper::used).collect();
+        let mut others: Vec<Duration> = self.threads.iter().map(IoThread::used).collect();
         if others.len() < self.threads_max {
             others.push(Duration::ZERO);
         }
         let left = self.next.map_or(0, |next| next.count);
-        self.next = self.balance.look(passed, own_use(), &others, left);
+        self.next = self.balance.look(passed, thread_cpu_time(), &others, left);
         let count = self.next.map_or(0, |next| next.count);
         self.picker.plan(count);
         self.threads.iter_mut().for_each(|helper| helper.picker.plan(count));
         if !self.next.is_some_and(|next| next.way == Way::To(self.threads.len())) {
             return;
         }
-        match Helper::start(self.threads.len() + 1) {
+        match IoThread::start(self.threads.len() + 1) {
             Ok(helper) => self.threads.push(helper),
             Err(error) => {
                 tracing::warn!(
@@ -138,8 +138,8 @@ impl Spread<SecureStream<TcpStream>> for IoThreads {
                 let helper = &self.threads[thread];
                 let pipe = Pipe::new();
                 let distant = Distant::new(pipe.clone(), helper.line.clone());
-                let Some(socket) = send_off(stream, distant) else { return false };
-                helper.tray.leave_socket(pipe, socket);
+                let Some(socket) = replace_with_proxy(stream, distant) else { return false };
+                helper.tray.send_socket(pipe, socket);
                 next.count -= 1;
                 true
             }
@@ -159,14 +159,14 @@ impl Spread<SecureStream<TcpStream>> for IoThreads {
     }
 
     fn wake(&self) {
-        self.threads.iter().for_each(|helper| helper.line.tell_now());
+        self.threads.iter().for_each(|helper| helper.line.flush_wakeups());
     }
 }
 
-impl Helper {
+impl IoThread {
     /// Starts an I/O thread. `number` is used in its name.
-    fn start(number: usize) -> io::Result<Helper> {
-        let (to_helper, to_core) = (Tray::new(), Tray::new());
+    fn start(number: usize) -> io::Result<IoThread> {
+        let (to_helper, to_core) = (Mailbox::new(), Mailbox::new());
         let (from_core, to_core_too) = (to_helper.clone(), to_core.clone());
         let used_ns = Arc::new(AtomicU64::new(0));
         let says_use = used_ns.clone();
@@ -186,8 +186,8 @@ impl Helper {
         })?;
         is_started.recv().map_err(io::Error::other)??;
         let line = Line::new(Side::Core, to_helper.clone());
-        spawn_local(Courier { line: line.clone(), from_other: to_core, welcome: |_, _| {} });
-        Ok(Helper { line, tray: to_helper, used_ns, picker: Picker::default() })
+        spawn_local(WakeDispatcher { line: line.clone(), from_other: to_core, welcome: |_, _| {} });
+        Ok(IoThread { line, tray: to_helper, used_ns, picker: Picker::default() })
     }
 
     /// The CPU time that the thread has used.
@@ -196,19 +196,19 @@ impl Helper {
     }
 }
 
-impl Drop for Helper {
+impl Drop for IoThread {
     fn drop(&mut self) {
         self.tray.close();
     }
 }
 
 /// Main loop of an I/O thread: serves offloaded sockets until the node's thread closes the queue.
-async fn serve(from_core: Arc<Tray>, to_core: Arc<Tray>, used_ns: Arc<AtomicU64>) {
+async fn serve(from_core: Arc<Mailbox>, to_core: Arc<Mailbox>, used_ns: Arc<AtomicU64>) {
     let line = Line::new(Side::Socket, to_core);
-    let scratch: Scratch = Rc::new(RefCell::new(vec![0; WAY_BYTES_MAX].into()));
+    let scratch: Scratch = Rc::new(RefCell::new(vec![0; PIPE_BYTES_MAX].into()));
     let welcome = {
         let line = line.clone();
-        move |pipe: Arc<Pipe>, unpack: Parcel| match unpack() {
+        move |pipe: Arc<Pipe>, unpack: SocketInTransit| match unpack() {
             Ok(socket) => {
                 spawn_local(Pump::new(socket, pipe, line.clone(), scratch.clone()));
             }
@@ -218,12 +218,12 @@ async fn serve(from_core: Arc<Tray>, to_core: Arc<Tray>, used_ns: Arc<AtomicU64>
             }
         }
     };
-    let mut courier = Courier { line, from_other: from_core, welcome };
+    let mut courier = WakeDispatcher { line, from_other: from_core, welcome };
     let mut said_at = std::time::Instant::now();
     let ended = spawn_local(poll_fn(move |context| {
-        if said_at.elapsed() >= SAY_EVERY {
+        if said_at.elapsed() >= CPU_REPORT_INTERVAL {
             said_at = std::time::Instant::now();
-            used_ns.store(own_use().as_nanos().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
+            used_ns.store(thread_cpu_time().as_nanos().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
         }
         Pin::new(&mut courier).poll(context)
     }));
@@ -232,7 +232,7 @@ async fn serve(from_core: Arc<Tray>, to_core: Arc<Tray>, used_ns: Arc<AtomicU64>
 }
 
 /// The CPU time that the calling thread has used.
-fn own_use() -> Duration {
+fn thread_cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 

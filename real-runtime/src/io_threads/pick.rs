@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn the_subscribers_of_each_topic_are_shared_out() {
+    fn picks_are_spread_evenly_over_topics() {
         // Four topics with 250 subscribers each get twelve messages each.
         let mut of_topic = [0; 4];
         for offer in picked(12_000, 120) {
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn sockets_that_are_seldom_used_move_at_once() {
+    fn every_offer_is_picked_when_offers_are_rare() {
         assert_eq!(picked(3, 8), [0, 1, 2]);
     }
 }

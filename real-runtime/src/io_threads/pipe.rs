@@ -1,8 +1,8 @@
 //! A bounded, bidirectional byte pipe between a socket on an I/O thread and its connection on the
 //! node's thread.
 
-use super::line::Line;
-use super::portable::Parcel;
+use super::transfer::SocketInTransit;
+use super::wake_queue::Line;
 use crate::tls::SecureStream;
 use bytes::{Buf as _, BytesMut};
 use std::fmt;
@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 /// Capacity of each direction of a pipe, comparable to a socket buffer.
-pub(super) const WAY_BYTES_MAX: usize = 64 << 10;
+pub(super) const PIPE_BYTES_MAX: usize = 64 << 10;
 /// A buffer that has grown beyond this is freed when it becomes empty.
 const KEPT_BYTES_MAX: usize = 4 << 10;
 
@@ -49,8 +49,8 @@ pub(super) struct Pipe {
     /// Set when the node's thread has requested the socket back.
     pub(super) is_recalled: AtomicBool,
     /// The socket, while it is being returned to the node's thread.
-    pub(super) returned: Mutex<Option<Parcel>>,
-    bells: [Bell; 2],
+    pub(super) returned: Mutex<Option<SocketInTransit>>,
+    bells: [WakeSlot; 2],
 }
 
 /// One direction of a pipe.
@@ -79,7 +79,7 @@ pub(super) enum End {
 
 /// The wake-up state of one end of a pipe.
 #[derive(Debug)]
-struct Bell {
+struct WakeSlot {
     /// Whether a wake-up is queued but not yet delivered.
     is_rung: AtomicBool,
     waker: Mutex<Waker>,
@@ -87,7 +87,7 @@ struct Bell {
 
 impl Pipe {
     pub(super) fn new() -> Arc<Pipe> {
-        let bell = || Bell { is_rung: AtomicBool::new(false), waker: Mutex::new(Waker::noop().clone()) };
+        let bell = || WakeSlot { is_rung: AtomicBool::new(false), waker: Mutex::new(Waker::noop().clone()) };
         let (inward, outward, is_left, is_recalled, returned) = Default::default();
         Arc::new(Pipe { inward, outward, is_left, is_recalled, returned, bells: [bell(), bell()] })
     }
@@ -117,13 +117,13 @@ impl Pipe {
 impl Way {
     /// The free capacity in bytes.
     pub(super) fn room(&self) -> usize {
-        WAY_BYTES_MAX.saturating_sub(self.buffer.len() + self.taken)
+        PIPE_BYTES_MAX.saturating_sub(self.buffer.len() + self.taken)
     }
 
     /// Whether a blocked writer should be woken, because half the capacity is free. If so, clears
     /// the waiting flag.
-    pub(super) fn has_to_tell(&mut self) -> bool {
-        self.is_awaited && self.room() >= WAY_BYTES_MAX / 2 && std::mem::take(&mut self.is_awaited)
+    pub(super) fn should_wake_writer(&mut self) -> bool {
+        self.is_awaited && self.room() >= PIPE_BYTES_MAX / 2 && std::mem::take(&mut self.is_awaited)
     }
 }
 
@@ -159,12 +159,12 @@ impl Distant {
     }
 
     /// Takes the returned socket. `None` until an I/O call on this proxy has noticed the return.
-    pub(super) fn take_home(&mut self) -> Option<SecureStream<TcpStream>> {
+    pub(super) fn take_returned_socket(&mut self) -> Option<SecureStream<TcpStream>> {
         self.home.take().map(|home| *home)
     }
 
     /// The returned socket, which is registered with this thread's runtime on first use.
-    fn come_home(&mut self) -> io::Result<Pin<&mut SecureStream<TcpStream>>> {
+    fn returned_socket(&mut self) -> io::Result<Pin<&mut SecureStream<TcpStream>>> {
         if self.home.is_none() {
             let parcel = lock(&self.pipe.returned).take().ok_or(ErrorKind::NotConnected)?;
             self.home = Some(Box::new(parcel()?));
@@ -175,7 +175,7 @@ impl Distant {
     /// Number of bytes not yet written to the socket.
     #[cfg(test)]
     pub(super) fn waiting_bytes(&self) -> usize {
-        WAY_BYTES_MAX - lock(&self.pipe.outward).room()
+        PIPE_BYTES_MAX - lock(&self.pipe.outward).room()
     }
 }
 
@@ -191,7 +191,7 @@ impl AsyncRead for Distant {
             return match way.end {
                 Some(End::Returned) => {
                     drop(way);
-                    self.come_home()?.poll_read(context, into)
+                    self.returned_socket()?.poll_read(context, into)
                 }
                 None => Poll::Pending,
                 Some(End::Said | End::Arrived) => Poll::Ready(Ok(())),
@@ -204,7 +204,7 @@ impl AsyncRead for Distant {
         if way.buffer.is_empty() && way.buffer.capacity() > KEPT_BYTES_MAX {
             way.buffer = BytesMut::new();
         }
-        let has_to_tell = way.has_to_tell();
+        let has_to_tell = way.should_wake_writer();
         drop(way);
         if has_to_tell {
             self.line.tell(&self.pipe);
@@ -229,7 +229,7 @@ impl AsyncWrite for Distant {
             None => {}
             Some(End::Returned) => {
                 drop(way);
-                return self.come_home()?.poll_write_vectored(context, slices);
+                return self.returned_socket()?.poll_write_vectored(context, slices);
             }
             Some(End::Failed(kind)) => return Poll::Ready(Err(kind.into())),
             Some(End::Said | End::Arrived) => return Poll::Ready(Err(ErrorKind::BrokenPipe.into())),
@@ -268,7 +268,7 @@ impl AsyncWrite for Distant {
         match way.end {
             Some(End::Returned) => {
                 drop(way);
-                self.come_home()?.poll_shutdown(context)
+                self.returned_socket()?.poll_shutdown(context)
             }
             Some(End::Arrived) => Poll::Ready(Ok(())),
             Some(End::Failed(kind)) => Poll::Ready(Err(kind.into())),

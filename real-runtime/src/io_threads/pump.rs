@@ -1,8 +1,8 @@
 //! Copies bytes between an offloaded socket and its pipe, on an I/O thread.
 
-use super::line::Line;
 use super::pipe::{End, Pipe, Side, Way, lock};
-use super::portable::pack;
+use super::transfer::pack;
+use super::wake_queue::Line;
 use crate::tls::SecureStream;
 use bytes::{Buf as _, Bytes};
 use std::cell::RefCell;
@@ -92,7 +92,7 @@ impl PipeEnd {
             self.writing.advance(count);
             let mut way = lock(&self.pipe.outward);
             way.taken = self.writing.len();
-            if way.has_to_tell() {
+            if way.should_wake_writer() {
                 drop(way);
                 self.line.tell(&self.pipe);
             }

@@ -1,4 +1,4 @@
-use super::{Helper, IoThreads, Move, SecureStream, Spread as _, WAY_BYTES_MAX, Way, settle};
+use super::{IoThread, IoThreads, Move, PIPE_BYTES_MAX, SecureStream, Spread as _, Way, settle};
 use crate::certs;
 use crate::cli::CertsArgs;
 use crate::config::Config;
@@ -29,7 +29,7 @@ async fn moved() -> (TcpStream, SecureStream<TcpStream>, IoThreads) {
 /// Starts a pool with one thread and offloads the socket of `stream` to it.
 fn take(stream: &mut SecureStream<TcpStream>) -> IoThreads {
     let mut threads = IoThreads::new(1, Instant::ZERO);
-    threads.threads.push(Helper::start(1).expect("a thread"));
+    threads.threads.push(IoThread::start(1).expect("a thread"));
     threads.give(stream);
     threads
 }
@@ -51,7 +51,7 @@ impl IoThreads {
 }
 
 #[test]
-fn an_encrypted_connection_moves_with_its_keys() {
+fn tls_connection_migrates_with_its_session_state() {
     run(async {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let args = CertsArgs { folder: folder.path().into(), names: vec!["b,127.0.0.1".into()], days: 1 };
@@ -95,10 +95,10 @@ fn an_encrypted_connection_moves_with_its_keys() {
 }
 
 #[test]
-fn everything_arrives_in_order_and_the_end_comes_last() {
+fn bytes_arrive_in_order_before_end_of_stream() {
     run(async {
         let (client, mut stream, _threads) = moved().await;
-        let data: Vec<u8> = (0..10 * WAY_BYTES_MAX).map(|i| (i % 251) as u8).collect();
+        let data: Vec<u8> = (0..10 * PIPE_BYTES_MAX).map(|i| (i % 251) as u8).collect();
         let (sent, (mut from, mut to)) = (data.clone(), client.into_split());
         let talking = tokio::task::spawn_local(async move {
             to.write_all(&sent).await?;
@@ -119,10 +119,10 @@ fn everything_arrives_in_order_and_the_end_comes_last() {
 }
 
 #[test]
-fn a_socket_comes_and_goes_while_bytes_pass() {
+fn socket_migrates_back_and_forth_under_traffic() {
     run(async {
         let (client, mut stream, mut threads) = moved().await;
-        let data: Vec<u8> = (0..100 * WAY_BYTES_MAX).map(|i| (i % 251) as u8).collect();
+        let data: Vec<u8> = (0..100 * PIPE_BYTES_MAX).map(|i| (i % 251) as u8).collect();
         let (sent, (mut from, mut to)) = (data.clone(), client.into_split());
         let talking = tokio::task::spawn_local(async move {
             to.write_all(&sent).await?;
@@ -161,10 +161,10 @@ fn a_socket_comes_and_goes_while_bytes_pass() {
 
 #[test]
 #[cfg(any(target_os = "linux", target_os = "android"))]
-fn the_socket_of_a_silent_client_comes_back_and_is_put_away() {
+fn idle_offloaded_socket_is_recalled_and_parked() {
     run(async {
         let (_client, stream, _threads) = moved().await;
-        let mut shelf = crate::shelf::SystemShelf::new().expect("a file");
+        let mut shelf = crate::idle_sockets::EpollIdleSockets::new().expect("a file");
         let Put::NotYet(mut stream) = shelf.put(ConnId(1), stream) else { panic!("it is elsewhere") };
         let is_back = poll_fn(|context| {
             let reading = Pin::new(&mut stream).poll_read(context, &mut ReadBuf::new(&mut [0]));
@@ -178,10 +178,10 @@ fn the_socket_of_a_silent_client_comes_back_and_is_put_away() {
 }
 
 #[test]
-fn a_client_that_takes_nothing_holds_up_whoever_writes() {
+fn slow_client_blocks_the_writer() {
     run(async {
         let (client, mut stream, _threads) = moved().await;
-        let piece = vec![7; WAY_BYTES_MAX];
+        let piece = vec![7; PIPE_BYTES_MAX];
         let mut written = 0;
         // Writes succeed until the kernel's buffers are full, then block.
         let is_held_up = async {
@@ -192,7 +192,7 @@ fn a_client_that_takes_nothing_holds_up_whoever_writes() {
         let patience = std::time::Duration::from_millis(500);
         assert!(tokio::time::timeout(patience, is_held_up).await.is_err());
         let SecureStream::Distant(distant, _) = &stream else { panic!("it has moved") };
-        assert!(distant.waiting_bytes() <= WAY_BYTES_MAX);
+        assert!(distant.waiting_bytes() <= PIPE_BYTES_MAX);
         let reading = tokio::task::spawn_local(async move {
             let (mut client, mut all) = (client, Vec::new());
             client.read_to_end(&mut all).await.map(|_| all.len())

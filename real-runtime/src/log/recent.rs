@@ -1,7 +1,7 @@
 //! An in-memory ring buffer of recent log lines, for remote monitoring.
 
-use super::lines::name_of;
-use crate::plain_text::plain;
+use super::subscriber::name_of;
+use crate::escape::plain;
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_lines_are_kept_and_none_is_long() {
+    fn old_lines_are_evicted_and_long_lines_truncated() {
         let recent = Recent::new();
         for number in 0..LINES_MAX + 10 {
             recent.add("info", "", format!("{number} {}", "é".repeat(TEXT_BYTES_MAX)));

@@ -76,14 +76,14 @@ mod tests {
     }
 
     #[test]
-    fn what_arrives_in_order_is_complete() {
+    fn in_order_messages_leave_no_gaps() {
         let (arrivals, said) = take(&[0, 1, 2]);
         assert_eq!(said, [Arrival::Next(1); 3]);
         assert_eq!((arrivals.lost(3), arrivals.lost(5)), (0, 2));
     }
 
     #[test]
-    fn a_gap_is_lost_until_it_is_filled_from_any_side() {
+    fn gap_counts_as_lost_until_filled_in_any_order() {
         let (arrivals, said) = take(&[0, 6, 3, 1, 5, 3, 6]);
         let (late, again) = (Arrival::Late, Arrival::Again);
         assert_eq!(said, [Arrival::Next(1), Arrival::Next(6), late, late, late, again, again]);

@@ -1,6 +1,6 @@
 //! A load-generating MQTT client: the core's codec over a socket, with batched reads and writes.
 
-use super::door::Door;
+use super::endpoint::Door;
 use crate::tls::SecureStream;
 use broker_core::codec::packet::{
     Disconnect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,

@@ -1,8 +1,8 @@
 //! Renders benchmark results as JSON, for scripts.
 
 use super::Comparison;
-use super::figures::Figures;
 use super::plan::Speed;
+use super::results::RunResults;
 use serde::Serialize;
 
 /// The parameters and results of one workload.
@@ -21,7 +21,7 @@ struct Measured<'a> {
 #[derive(Serialize)]
 struct Broker<'a> {
     name: &'a str,
-    rounds: &'a [Figures],
+    rounds: &'a [RunResults],
 }
 
 /// Renders a JSON array of workloads, each with the results per broker and round.

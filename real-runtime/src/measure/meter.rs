@@ -1,6 +1,6 @@
 //! Measures the CPU and memory usage of the broker and the benchmark during the measurement window.
 
-use super::used::{cpu, resident};
+use super::proc_stats::{cpu, resident};
 use crate::failure::Failure;
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_process_that_runs_is_measured_and_one_that_does_not_is_named() {
+    fn running_process_is_measured_and_missing_process_is_reported() {
         let own = [std::process::id()];
         let meter = Meter::start(&own).expect("this process is there");
         let (used, _) = meter.stop(10).expect("it still is");

@@ -9,47 +9,47 @@
 mod arrivals;
 mod chart;
 mod client;
-mod crew;
-mod door;
-mod figures;
+mod client_tasks;
+mod connect_storm;
+mod endpoint;
+mod html_report;
 mod json;
 mod meter;
-mod metronome;
-mod pace;
-mod page;
 mod plan;
+mod proc_stats;
+mod progress;
 mod publisher;
+mod results;
 mod round;
 mod run;
+mod run_stats;
 mod schedule;
+mod schedule_timer;
+mod send_credit;
 mod stamp;
-mod storm;
 mod subscriber;
 mod table;
-mod tally;
 mod target;
-mod used;
-mod watcher;
 
 pub use client::BenchClient;
-pub use door::Door;
-pub use used::{cpu, peak, resident};
+pub use endpoint::Door;
+pub use proc_stats::{cpu, peak, resident};
 
-pub(crate) use door::Login;
-pub(crate) use plan::{Plan, Speed, Wishes, Workload};
+pub(crate) use endpoint::Login;
+pub(crate) use plan::{LoadOptions, Plan, Speed, Workload};
 pub(crate) use target::Named;
 
 use crate::failure::Failure;
 use crate::process::raise_open_files;
-use figures::Figures;
 use meter::Meter;
+use progress::Watcher;
+use results::RunResults;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use target::Target;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio_rustls::TlsConnector;
-use watcher::Watcher;
 
 /// File descriptors that this process needs in addition to its connections.
 const OTHER_FILES: u64 = 32;
@@ -72,7 +72,7 @@ pub(crate) struct Order {
 #[derive(Debug)]
 struct Comparison {
     plan: Plan,
-    brokers: Vec<(String, Vec<Figures>)>,
+    brokers: Vec<(String, Vec<RunResults>)>,
 }
 
 /// Runs the benchmark and prints the results.
@@ -93,7 +93,8 @@ pub(crate) fn run(order: &Order) -> Result<(), Failure> {
         .map_err(|error| Failure::run(format!("cannot start: {error}")))?;
     let comparisons = runtime.block_on(measure(order))?;
     if let (Some(path), Some(file)) = (&order.html, &mut file) {
-        file.write_all(page::html(&comparisons).as_bytes()).map_err(|error| cannot_write(path, &error))?;
+        file.write_all(html_report::html(&comparisons).as_bytes())
+            .map_err(|error| cannot_write(path, &error))?;
     }
     let text = match order.json {
         true => {
@@ -162,13 +163,13 @@ async fn measure(order: &Order) -> Result<Vec<Comparison>, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::figures::tests::figures;
-    use super::{Comparison, Plan, Speed, Wishes, Workload, check_files, json, page, table};
+    use super::results::tests::figures;
+    use super::{Comparison, LoadOptions, Plan, Speed, Workload, check_files, html_report, json, table};
     use broker_core::codec::QoS;
     use std::time::Duration;
 
     fn plan(publishers: u32) -> Plan {
-        let wishes = Wishes {
+        let wishes = LoadOptions {
             publishers: Some(publishers),
             subscribers: None,
             qos: QoS::AtMostOnce,
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_shown_side_by_side_in_every_form() {
+    fn results_are_compared_in_text_html_and_json() {
         let mut slow = figures(&[4_000; 10]);
         (slow.unsent, slow.lost, slow.own_cpu_percent) = (3, 2, 95.0);
         let rounds = vec![figures(&[100; 10]), figures(&[300; 10]), figures(&[200; 10])];
@@ -211,7 +212,7 @@ mod tests {
         assert!(text.contains("\nother: the benchmark itself was busy (95 %"), "{text}");
         assert!(text.contains("does not manage 5 a second") && !text.contains("\n<ours>: "), "{text}");
 
-        let html = page::html(&comparisons);
+        let html = html_report::html(&comparisons);
         assert!(html.contains("&lt;ours&gt;") && !html.contains("<ours>"), "{html}");
         assert!(!html.contains("<script") && !html.contains("http"), "{html}");
         // One line per broker in the latency chart, and one per round in the throughput chart.

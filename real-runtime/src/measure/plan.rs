@@ -77,7 +77,7 @@ pub(crate) enum Speed {
 
 /// The load options from the command line, before defaults and validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wishes {
+pub(crate) struct LoadOptions {
     pub(crate) publishers: Option<u32>,
     pub(crate) subscribers: Option<u32>,
     pub(crate) qos: QoS,
@@ -108,7 +108,7 @@ impl Plan {
     ///
     /// # Errors
     /// Returns a one-sentence message with a remedy if the options conflict or exceed a limit.
-    pub(crate) fn new(workload: Workload, wishes: &Wishes) -> Result<Self, String> {
+    pub(crate) fn new(workload: Workload, wishes: &LoadOptions) -> Result<Self, String> {
         let name = workload.name();
         let (publishers, subscribers) = match (workload, wishes.publishers, wishes.subscribers) {
             (Workload::Connect, _, Some(_)) => {
@@ -212,11 +212,11 @@ impl fmt::Display for Plan {
 
 #[cfg(test)]
 mod tests {
-    use super::{Plan, QoS, Speed, Wishes, Workload};
+    use super::{LoadOptions, Plan, QoS, Speed, Workload};
     use std::time::Duration;
 
-    fn wishes(publishers: Option<u32>, subscribers: Option<u32>) -> Wishes {
-        Wishes {
+    fn wishes(publishers: Option<u32>, subscribers: Option<u32>) -> LoadOptions {
+        LoadOptions {
             publishers,
             subscribers,
             qos: QoS::AtLeastOnce,
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_says_has_a_default() {
+    fn omitted_client_counts_have_defaults() {
         assert_eq!(counts(Workload::FanIn, None, None), (25, 1));
         assert_eq!(counts(Workload::FanOut, None, Some(100)), (1, 100));
         assert_eq!(counts(Workload::Pairs, Some(3), None), (3, 3));
@@ -242,14 +242,14 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_what_to_do() {
+    fn invalid_options_are_rejected_with_a_remedy() {
         let refused = |workload, publishers, subscribers| {
             Plan::new(workload, &wishes(publishers, subscribers)).expect_err("it cannot be")
         };
         assert!(refused(Workload::Pairs, Some(1), Some(2)).contains("leave out --publishers"));
         assert!(refused(Workload::Connect, None, Some(2)).contains("leave out --subscribers"));
         assert!(refused(Workload::FanIn, Some(10_000), Some(101)).contains("1000000 at most"));
-        let volatile = Wishes { qos: QoS::AtMostOnce, ..wishes(None, None) };
+        let volatile = LoadOptions { qos: QoS::AtMostOnce, ..wishes(None, None) };
         assert!(Plan::new(Workload::Persistent, &volatile).expect_err("QoS 0").contains("--qos 1 or 2"));
     }
 }

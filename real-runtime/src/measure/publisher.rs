@@ -15,7 +15,7 @@ use std::pin::pin;
 /// Maximum number of unacknowledged messages per publisher.
 const UNACKNOWLEDGED_MAX: usize = 1_000;
 /// The batch size of one write, in bytes. The last message of a batch may exceed it.
-const CALL_BYTES: usize = 64 << 10;
+const WRITE_BATCH_BYTES: usize = 64 << 10;
 
 struct Publisher<'a> {
     run: &'a Run,
@@ -61,7 +61,7 @@ pub(super) async fn publish(run: &Run, index: u32, client: BenchClient) -> io::R
 
 impl Publisher<'_> {
     fn has_room(&self) -> bool {
-        self.unacknowledged.len() < UNACKNOWLEDGED_MAX && self.client.queued_bytes() < CALL_BYTES
+        self.unacknowledged.len() < UNACKNOWLEDGED_MAX && self.client.queued_bytes() < WRITE_BATCH_BYTES
     }
 
     fn queue(&mut self, stamp: Stamp) {

@@ -1,14 +1,14 @@
 //! Drives one run against one broker, from connecting the clients to disconnecting them.
 
-use super::crew::{Crew, forget_sessions};
-use super::figures::Figures;
+use super::client_tasks::{ClientTasks, delete_sessions};
 use super::meter::{Meter, Used};
-use super::metronome::{Metronome, nanos};
-use super::pace::Pace;
 use super::plan::{Plan, Speed, Workload};
+use super::progress::Watcher;
+use super::results::RunResults;
 use super::run::{Run, Stage};
+use super::schedule_timer::{ScheduleTimer, nanos};
+use super::send_credit::SendCredit;
 use super::target::Target;
-use super::watcher::Watcher;
 use crate::failure::Failure;
 use broker_core::codec::QoS;
 use std::io;
@@ -20,21 +20,21 @@ use tokio::time::sleep;
 /// The interval at which the run's progress is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The interval between a publisher's probe messages, until they have reached all subscribers.
-const GREET_EVERY: Duration = Duration::from_millis(250);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for probing. The nodes of a cluster need time to propagate subscriptions.
-const GREETING_MAX: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval of the stall check, which grants new credit to a publisher whose messages were
 /// lost.
-const REVIVE_EVERY: Duration = Duration::from_secs(1);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after the measurement publishers may still send overdue messages.
-const LATE_MAX: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// After the measurement, outstanding messages count as lost if nothing arrives for this long: for
 /// QoS 0, and for QoS 1 and 2.
-const QUIET_MAX: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
+const DRAIN_IDLE_TIMEOUT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
 /// Maximum total time to wait for outstanding messages, even if they keep arriving.
-const REST_MAX: Duration = Duration::from_secs(60);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the subscribers to disconnect.
-const FAREWELL_MAX: Duration = Duration::from_secs(5);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of intervals that the measurement window is divided into.
 const SLICES_MAX: u32 = 600;
 
@@ -48,25 +48,25 @@ pub(super) async fn measure(
     plan: &Plan,
     prefix: &str,
     watcher: &mut Watcher,
-) -> Result<Option<Figures>, Failure> {
+) -> Result<Option<RunResults>, Failure> {
     let run = Run::new(plan, target.doors.clone(), prefix)
         .map_err(|error| Failure::run(format!("cannot begin: {error}")))?;
     let run = Rc::new(run);
     let measured = drive(&run, target, watcher).await;
-    let forgotten = forget_sessions(&run).await;
+    let forgotten = delete_sessions(&run).await;
     let figures = measured?;
     forgotten.map_err(|error| target.failure("cannot remove the sessions of this run", &error))?;
     Ok(figures)
 }
 
-async fn drive(run: &Rc<Run>, target: &Target, watcher: &mut Watcher) -> Result<Option<Figures>, Failure> {
+async fn drive(run: &Rc<Run>, target: &Target, watcher: &mut Watcher) -> Result<Option<RunResults>, Failure> {
     let failed = |error| target.failure("a client cannot go on", &error);
-    let Some(crew) = watcher.unless_stopped(Crew::connect(run)).await else { return Ok(None) };
+    let Some(crew) = watcher.unless_stopped(ClientTasks::connect(run)).await else { return Ok(None) };
     let mut crew = crew.map_err(|error| target.failure("cannot prepare the clients", &error))?;
     if !greet(run, target, &mut crew, watcher).await? {
         return Ok(None);
     }
-    run.begin_to_flow();
+    run.start_publishing();
     let mut ticking = JoinSet::new();
     match run.plan.speed {
         Speed::Window(_) if run.plan.workload == Workload::Connect => {
@@ -74,7 +74,7 @@ async fn drive(run: &Rc<Run>, target: &Target, watcher: &mut Watcher) -> Result<
         }
         Speed::Window(window) => run.paces.iter().for_each(|pace| pace.allow(window.into())),
         Speed::Rate(_) => {
-            ticking.spawn_local(keep_time(run.clone()));
+            ticking.spawn_local(grant_scheduled_credit(run.clone()));
         }
     }
     let Some((used, own_cpu)) = flow(run, target, &mut crew, watcher).await? else { return Ok(None) };
@@ -85,25 +85,30 @@ async fn drive(run: &Rc<Run>, target: &Target, watcher: &mut Watcher) -> Result<
     drop(ticking);
     finish(run, &mut crew, watcher).await.map_err(failed)?;
     run.enter(Stage::Over);
-    let farewell = Instant::now() + FAREWELL_MAX;
+    let farewell = Instant::now() + DISCONNECT_TIMEOUT;
     while !crew.subscribers.is_empty() && Instant::now() < farewell {
         crew.check().map_err(failed)?;
         sleep(LOOK_EVERY).await;
     }
-    Ok(Some(Figures::of(run, used, own_cpu)))
+    Ok(Some(RunResults::of(run, used, own_cpu)))
 }
 
 /// Sends probe messages until every subscriber has received one from each of its publishers.
 /// Returns false if interrupted.
-async fn greet(run: &Run, target: &Target, crew: &mut Crew, watcher: &mut Watcher) -> Result<bool, Failure> {
+async fn greet(
+    run: &Run,
+    target: &Target,
+    crew: &mut ClientTasks,
+    watcher: &mut Watcher,
+) -> Result<bool, Failure> {
     let begun = Instant::now();
     let mut last = None;
     while run.unheard.get() > 0 {
-        if last.is_none_or(|last: Instant| last.elapsed() >= GREET_EVERY) {
-            run.paces.iter().for_each(Pace::ask_for_greeting);
+        if last.is_none_or(|last: Instant| last.elapsed() >= PROBE_INTERVAL) {
+            run.paces.iter().for_each(SendCredit::request_probe);
             last = Some(Instant::now());
         }
-        if begun.elapsed() > GREETING_MAX {
+        if begun.elapsed() > PROBE_TIMEOUT {
             let nodes = match target.doors.len() {
                 1 => "",
                 _ => "the addresses are nodes of one cluster, and ",
@@ -127,9 +132,9 @@ async fn greet(run: &Run, target: &Target, crew: &mut Crew, watcher: &mut Watche
 }
 
 /// Grants credit to the publishers as their scheduled messages become due.
-async fn keep_time(run: Rc<Run>) -> io::Result<()> {
+async fn grant_scheduled_credit(run: Rc<Run>) -> io::Result<()> {
     let Some(schedule) = run.plan.schedule() else { return Ok(()) };
-    let mut metronome = Metronome::start(schedule, run.first_due())?;
+    let mut metronome = ScheduleTimer::start(schedule, run.first_due())?;
     let end = nanos(run.plan.warm_up + run.plan.time) - 1;
     let mut last = 0;
     loop {
@@ -153,7 +158,7 @@ async fn keep_time(run: Rc<Run>) -> io::Result<()> {
 async fn flow(
     run: &Run,
     target: &Target,
-    crew: &mut Crew,
+    crew: &mut ClientTasks,
     watcher: &mut Watcher,
 ) -> Result<Option<(Option<Used>, f64)>, Failure> {
     let window = run.tally.borrow().window.clone();
@@ -185,9 +190,9 @@ async fn flow(
             return meter.map(|meter| meter.stop(delivered)).transpose();
         }
         if let Speed::Window(window) = run.plan.speed
-            && revived.elapsed() >= REVIVE_EVERY
+            && revived.elapsed() >= STALL_CHECK_INTERVAL
         {
-            run.paces.iter().for_each(|pace| pace.revive(window.into()));
+            run.paces.iter().for_each(|pace| pace.grant_if_stalled(window.into()));
             revived = Instant::now();
         }
         watcher.show(run);
@@ -196,18 +201,18 @@ async fn flow(
 }
 
 /// Stops publishing and waits for in-flight messages. A stop signal ends the wait early.
-async fn finish(run: &Run, crew: &mut Crew, watcher: &mut Watcher) -> io::Result<()> {
+async fn finish(run: &Run, crew: &mut ClientTasks, watcher: &mut Watcher) -> io::Result<()> {
     let begun = Instant::now();
     run.enter(Stage::CatchingUp);
-    run.allow_what_was_due();
+    run.grant_all_due_credit();
     if run.plan.workload != Workload::Connect || run.plan.schedule().is_some() {
-        while begun.elapsed() < LATE_MAX && !run.paces.iter().all(Pace::is_done) {
+        while begun.elapsed() < CATCH_UP_TIMEOUT && !run.paces.iter().all(SendCredit::is_done) {
             crew.check()?;
             sleep(LOOK_EVERY).await;
         }
     }
     run.enter(Stage::Ending);
-    let quiet_max = if run.plan.qos == QoS::AtMostOnce { QUIET_MAX.0 } else { QUIET_MAX.1 };
+    let quiet_max = if run.plan.qos == QoS::AtMostOnce { DRAIN_IDLE_TIMEOUT.0 } else { DRAIN_IDLE_TIMEOUT.1 };
     let (mut before, mut changed) = (0, Instant::now());
     loop {
         crew.check()?;
@@ -218,7 +223,7 @@ async fn finish(run: &Run, crew: &mut Crew, watcher: &mut Watcher) -> io::Result
         let is_complete = run.plan.workload == Workload::Connect || arrived >= run.sent() * run.plan.copies();
         if (crew.publishers.is_empty() && is_complete)
             || changed.elapsed() > quiet_max
-            || begun.elapsed() > REST_MAX
+            || begun.elapsed() > DRAIN_TIMEOUT
             || watcher.is_stopped().await
         {
             return Ok(());

@@ -1,11 +1,11 @@
 //! The state shared by the clients of one run.
 
 use super::arrivals::Arrivals;
-use super::door::Door;
-use super::metronome::nanos;
-use super::pace::Pace;
+use super::endpoint::Door;
 use super::plan::{Plan, Speed, Workload};
-use super::tally::Tally;
+use super::run_stats::RunStats;
+use super::schedule_timer::nanos;
+use super::send_credit::SendCredit;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::io;
@@ -46,12 +46,12 @@ pub(super) struct Run {
     /// When the `Flowing` stage began, in nanoseconds since the start of the run.
     flowing_since: Cell<u64>,
     /// The send credit of each publisher.
-    pub(super) paces: Vec<Pace>,
+    pub(super) paces: Vec<SendCredit>,
     /// The received messages of each subscriber, or a single entry for a shared subscription.
     pub(super) heard: Vec<Heard>,
     /// The number of publisher-subscriber pairs that have not had a delivery yet.
     pub(super) unheard: Cell<u64>,
-    pub(super) tally: RefCell<Tally>,
+    pub(super) tally: RefCell<RunStats>,
     stage: watch::Sender<Stage>,
 }
 
@@ -70,7 +70,7 @@ impl Run {
             name: format!("bench{number:08x}"),
             begun: Instant::now(),
             flowing_since: Cell::new(0),
-            paces: (0..plan.publishers).map(|_| Pace::default()).collect(),
+            paces: (0..plan.publishers).map(|_| SendCredit::default()).collect(),
             heard: (0..groups).map(|_| Heard::default()).collect(),
             unheard: Cell::new(plan.streams()),
             tally: RefCell::default(),
@@ -84,7 +84,7 @@ impl Run {
     }
 
     /// Enters the `Flowing` stage, and schedules the measurement window to follow the warm-up.
-    pub(super) fn begin_to_flow(&self) {
+    pub(super) fn start_publishing(&self) {
         let (now, Plan { warm_up, time, .. }) = (self.now(), &self.plan);
         self.flowing_since.set(now);
         let begin = now + nanos(*warm_up);
@@ -112,7 +112,7 @@ impl Run {
     /// Enters `stage` and wakes the tasks that wait for it.
     pub(super) fn enter(&self, stage: Stage) {
         self.stage.send_replace(stage);
-        self.paces.iter().for_each(Pace::wake);
+        self.paces.iter().for_each(SendCredit::wake);
     }
 
     /// Waits until the run is in `stage`, or beyond it.
@@ -129,7 +129,7 @@ impl Run {
     }
 
     /// Grants every publisher credit for all its messages that were scheduled during the run.
-    pub(super) fn allow_what_was_due(&self) {
+    pub(super) fn grant_all_due_credit(&self) {
         let Some(schedule) = self.plan.schedule() else { return };
         for (publisher, pace) in (0..).zip(&self.paces) {
             pace.allow_until(schedule.count(publisher, self.last_due()));
@@ -167,13 +167,13 @@ impl Run {
 
     /// The endpoint for connection number `time` of publisher `index`. Clients are spread over the
     /// nodes, and move to the next node each time they reconnect.
-    pub(super) fn publisher_door(&self, index: u32, time: u32) -> &Door {
+    pub(super) fn publisher_endpoint(&self, index: u32, time: u32) -> &Door {
         &self.doors[(index as usize + time as usize) % self.doors.len()]
     }
 
     /// The endpoint for connection number `time` of subscriber `index`. The offset puts some
     /// publisher-subscriber pairs on the same node, and most on different nodes.
-    pub(super) fn subscriber_door(&self, index: u32, time: u32) -> &Door {
+    pub(super) fn subscriber_endpoint(&self, index: u32, time: u32) -> &Door {
         let round = index as usize / self.doors.len();
         &self.doors[(index as usize + round + 1 + time as usize) % self.doors.len()]
     }
@@ -191,7 +191,7 @@ impl Run {
 
     /// How many messages were published.
     pub(super) fn sent(&self) -> u64 {
-        self.paces.iter().map(Pace::sent).sum()
+        self.paces.iter().map(SendCredit::sent).sum()
     }
 
     /// How many deliveries are missing.

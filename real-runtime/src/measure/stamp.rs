@@ -25,7 +25,7 @@ impl Stamp {
         Stamp { publisher, sequence: GREETING, due: 0 }
     }
 
-    pub(super) fn is_greeting(self) -> bool {
+    pub(super) fn is_probe(self) -> bool {
         self.sequence == GREETING
     }
 
@@ -64,6 +64,6 @@ mod tests {
             assert_eq!((payload.len(), Stamp::of(&payload)), (size, Some(stamp)));
         }
         assert_eq!(Stamp::of(&[0; STAMP_BYTES - 1]), None);
-        assert!(Stamp::greeting(1).is_greeting() && !stamp.is_greeting());
+        assert!(Stamp::greeting(1).is_probe() && !stamp.is_probe());
     }
 }

@@ -45,7 +45,7 @@ impl<'a> Subscriber<'a> {
 
     /// Receives messages until the run is over, periodically disconnecting and resuming the
     /// session. The subscribers' disconnects are staggered.
-    pub(super) async fn come_and_go(mut self, mut client: BenchClient) -> io::Result<()> {
+    pub(super) async fn run_with_reconnects(mut self, mut client: BenchClient) -> io::Result<()> {
         let run = self.run;
         self.listen(&mut client, run.until(Stage::Flowing)).await?;
         let mut stay = STAY * (self.index + 1) / run.plan.subscribers;
@@ -60,7 +60,7 @@ impl<'a> Subscriber<'a> {
             client.leave().await?;
             sleep(AWAY).await;
             self.back_at = run.now();
-            let door = run.subscriber_door(self.index, time);
+            let door = run.subscriber_endpoint(self.index, time);
             client = BenchClient::connect(door, run.subscriber(self.index), false).await?;
             if !client.had_session() {
                 return Err(io::Error::other(
@@ -136,7 +136,7 @@ impl<'a> Subscriber<'a> {
                 new.insert(Default::default())
             }
         };
-        if stamp.is_some_and(Stamp::is_greeting) {
+        if stamp.is_some_and(Stamp::is_probe) {
             return Ok(());
         }
         let mut tally = run.tally.borrow_mut();

@@ -1,8 +1,8 @@
 //! Renders benchmark results as text tables.
 
 use super::Comparison;
-use super::figures::{Figures, Spread};
 use super::plan::{Speed, Workload};
+use super::results::{RunResults, Spread};
 
 /// The CPU usage, in percent of a core, at which the benchmark itself may be the bottleneck.
 const BUSY_PERCENT: f64 = 80.0;
@@ -46,14 +46,14 @@ fn table(comparison: &Comparison) -> String {
 /// The table rows: a header with the broker names, then one row per metric.
 pub(super) fn lines(comparison: &Comparison) -> Vec<Line> {
     let connects = comparison.plan.workload == Workload::Connect;
-    let line = |title: &'static str, cell: &dyn Fn(&[Figures]) -> String| Line {
+    let line = |title: &'static str, cell: &dyn Fn(&[RunResults]) -> String| Line {
         title,
         cells: comparison.brokers.iter().map(|(_, rounds)| cell(rounds)).collect(),
     };
-    let time = |title: &'static str, of: fn(&Figures) -> Option<u64>| {
+    let time = |title: &'static str, of: fn(&RunResults) -> Option<u64>| {
         line(title, &|rounds| spread(rounds, |figures| of(figures).map(|us| us as f64), &duration))
     };
-    let count = |title: &'static str, of: fn(&Figures) -> u64| {
+    let count = |title: &'static str, of: fn(&RunResults) -> u64| {
         line(title, &|rounds| grouped(rounds.iter().map(of).sum()))
     };
     let rate = if connects { "connections a second" } else { "messages a second" };
@@ -72,7 +72,7 @@ pub(super) fn lines(comparison: &Comparison) -> Vec<Line> {
     if connects {
         lines.push(count("failed", |figures| figures.failed));
     } else {
-        let acknowledged = |of: fn(Spread) -> u64| move |figures: &Figures| figures.acknowledged.map(of);
+        let acknowledged = |of: fn(Spread) -> u64| move |figures: &RunResults| figures.acknowledged.map(of);
         if comparison.plan.qos as u8 > 0 {
             for (title, of) in [
                 ("acknowledged, p50", (|spread| spread.p50_us) as fn(Spread) -> u64),
@@ -95,7 +95,7 @@ pub(super) fn lines(comparison: &Comparison) -> Vec<Line> {
         lines.push(count("subscribers came back", |figures| figures.returns));
     }
     if comparison.brokers.iter().any(|(_, rounds)| rounds.iter().any(|figures| figures.broker.is_some())) {
-        let used = |title, of: fn(&Figures) -> Option<f64>, show: &dyn Fn(f64) -> String| {
+        let used = |title, of: fn(&RunResults) -> Option<f64>, show: &dyn Fn(f64) -> String| {
             line(title, &|rounds| spread(rounds, of, show))
         };
         lines.push(used("broker's CPU", |figures| Some(figures.broker?.cpu_percent), &|percent| {
@@ -112,13 +112,13 @@ pub(super) fn lines(comparison: &Comparison) -> Vec<Line> {
 
 /// Caveats that affect how the results should be interpreted.
 pub(super) fn notes(comparison: &Comparison) -> Vec<String> {
-    let of = |(name, rounds): &(String, Vec<Figures>)| {
+    let of = |(name, rounds): &(String, Vec<RunResults>)| {
         notes_of(comparison, rounds).into_iter().map(|note| format!("{name}: {note}")).collect::<Vec<_>>()
     };
     comparison.brokers.iter().flat_map(of).collect()
 }
 
-fn notes_of(comparison: &Comparison, rounds: &[Figures]) -> Vec<String> {
+fn notes_of(comparison: &Comparison, rounds: &[RunResults]) -> Vec<String> {
     let mut notes = Vec::new();
     let whole = comparison.plan.time.as_secs_f64();
     let short = rounds.iter().map(|figures| figures.seconds).find(|seconds| *seconds < whole);
@@ -144,7 +144,11 @@ fn notes_of(comparison: &Comparison, rounds: &[Figures]) -> Vec<String> {
 
 /// Formats the median over all rounds, followed by the minimum and maximum if there are several
 /// rounds.
-fn spread(rounds: &[Figures], of: impl Fn(&Figures) -> Option<f64>, show: &dyn Fn(f64) -> String) -> String {
+fn spread(
+    rounds: &[RunResults],
+    of: impl Fn(&RunResults) -> Option<f64>,
+    show: &dyn Fn(f64) -> String,
+) -> String {
     let mut figures: Vec<f64> = rounds.iter().filter_map(of).collect();
     figures.sort_by(f64::total_cmp);
     match &figures[..] {
@@ -189,7 +193,7 @@ mod tests {
     use super::{duration, grouped, median};
 
     #[test]
-    fn figures_are_easy_to_read() {
+    fn numbers_and_durations_are_formatted() {
         assert_eq!([0, 999, 1_000, 1_234_567].map(grouped), ["0", "999", "1,000", "1,234,567"]);
         let times = [12.0, 1_234.0, 12_345.0, 123_456.0, 1_234_567.0].map(duration);
         assert_eq!(times, ["12 µs", "1.23 ms", "12.3 ms", "123 ms", "1.23 s"]);

@@ -1,7 +1,7 @@
 //! The broker or cluster under test.
 
 use super::client::{BenchClient, Refusal};
-use super::door::{Door, Login};
+use super::endpoint::{Door, Login};
 use crate::address::Address;
 use crate::failure::Failure;
 use broker_core::codec::{DecodeError, ReasonCode};
@@ -107,7 +107,7 @@ mod tests {
     use super::{ReasonCode, Refusal, Target, io};
 
     #[test]
-    fn a_failure_says_what_to_do() {
+    fn failure_includes_a_remedy() {
         let target = Target { name: "lab".to_owned(), doors: Vec::new(), processes: Vec::new() };
         let said = |refusal| target.failure("cannot begin", &io::Error::other(refusal)).to_string();
         let refused = said(Refusal::Connect(ReasonCode::NotAuthorized));

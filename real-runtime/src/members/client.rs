@@ -30,12 +30,12 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a change waits while no member can be reached, as during a restart of the whole cluster.
 const RESTART_GRACE: Duration = Duration::from_secs(10);
-/// How often to ask how far everything is.
+/// Polling interval for progress.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 /// Number of retries, and the delay between them, for a change that the cluster's feature level
 /// does not allow yet. The level rises shortly after the last member has started.
-const LEVEL_RETRIES: u32 = 4;
-const LEVEL_RETRY_AFTER: Duration = Duration::from_secs(1);
+const FEATURE_LEVEL_RETRIES: u32 = 4;
+const FEATURE_LEVEL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A client for admin requests, connected to one member at a time.
 pub(crate) struct OperatorClient<N: Net> {
@@ -144,7 +144,7 @@ impl<N: Net> OperatorClient<N> {
     /// If the member does not respond.
     pub(crate) async fn links(&mut self) -> Result<Option<Lost>, Failure> {
         let (node, address) = self.members[self.at].clone();
-        match self.ask_here(node, &address, &Question::Links).await {
+        match self.request_from(node, &address, &Question::Links).await {
             Ok(Answer::Links(lost)) => Ok(Some(lost)),
             Ok(_) | Err(Trouble::NotUnderstood | Trouble::NotMember) => Ok(None),
             Err(trouble) => Err(nobody(&[(node, address, trouble)])),
@@ -158,7 +158,7 @@ impl<N: Net> OperatorClient<N> {
     /// If the member does not respond, or rejects the request.
     pub(crate) async fn look(&mut self, path: &str) -> Result<Option<String>, Failure> {
         let (node, address) = self.members[self.at].clone();
-        match self.ask_here(node, &address, &Question::Look(path.to_owned())).await {
+        match self.request_from(node, &address, &Question::Look(path.to_owned())).await {
             Ok(Answer::Seen(seen)) => seen.map(Some).map_err(Failure::run),
             Ok(_) | Err(Trouble::NotUnderstood | Trouble::NotMember) => Ok(None),
             Err(trouble) => Err(nobody(&[(node, address, trouble)])),
@@ -209,7 +209,7 @@ impl<N: Net> OperatorClient<N> {
         mut tell: impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<u64, Failure> {
         let end = Instant::now() + PATIENCE;
-        let mut level_retries = LEVEL_RETRIES;
+        let mut level_retries = FEATURE_LEVEL_RETRIES;
         loop {
             let (node, answer) = self.ask(&Question::Change(change.clone())).await?;
             match answer {
@@ -218,13 +218,13 @@ impl<N: Net> OperatorClient<N> {
                     if level_retries > 0 =>
                 {
                     level_retries -= 1;
-                    self.turn_to_next();
-                    sleep(LEVEL_RETRY_AFTER).await;
+                    self.advance_to_next_member();
+                    sleep(FEATURE_LEVEL_RETRY_DELAY).await;
                 }
                 Answer::Changed(Err(refusal)) => return Err(Failure::run(refusal.to_string())),
                 Answer::Undecided if Instant::now() < end => {
                     tell(&format!("node {node} cannot tell whether it is decided; it is asked for again"))?;
-                    self.turn_to_next();
+                    self.advance_to_next_member();
                 }
                 Answer::Undecided => {
                     return Err(Failure::run(format!(
@@ -291,7 +291,7 @@ impl<N: Net> OperatorClient<N> {
         let mut troubles = Vec::new();
         for _ in 0..self.members.len() {
             let (node, address) = self.members[self.at].clone();
-            match self.ask_here(node, &address, question).await {
+            match self.request_from(node, &address, question).await {
                 Ok(answer) => return Ok((node, answer)),
                 Err(Trouble::NotUnderstood) if matches!(question, Question::Change(change) if has_name(change)) =>
                 {
@@ -302,17 +302,17 @@ impl<N: Net> OperatorClient<N> {
                 }
                 Err(trouble) => troubles.push((node, address, trouble)),
             }
-            self.turn_to_next();
+            self.advance_to_next_member();
         }
         Err(troubles)
     }
 
-    fn turn_to_next(&mut self) {
+    fn advance_to_next_member(&mut self) {
         self.connection = None;
         self.at = (self.at + 1) % self.members.len();
     }
 
-    async fn ask_here(
+    async fn request_from(
         &mut self,
         node: NodeId,
         address: &Address,
@@ -343,7 +343,7 @@ impl<N: Net> OperatorClient<N> {
 ///
 /// # Errors
 /// If no member responds at that address.
-pub(crate) async fn ask_anybody<N: Net>(
+pub(crate) async fn request_from_any_node<N: Net>(
     net: &N,
     identity: &Identity,
     address: &Address,

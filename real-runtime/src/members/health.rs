@@ -2,8 +2,8 @@
 
 use super::client::{Lost, OperatorClient};
 use crate::address::Address;
+use crate::escape::plain;
 use crate::net::Net;
-use crate::plain_text::plain;
 use broker_core::cluster::{Directory, Member, Standing};
 use broker_core::ids::NodeId;
 use broker_core::view::health::{GroupHealth, GroupState, Health};
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_down_or_cut_off_is_told_with_what_that_means() {
+    fn down_or_partitioned_members_are_reported_with_their_effect() {
         let judge = |answers| survey(answers).complaints();
         assert_eq!(judge([lost(&[]), lost(&[]), lost(&[])]), [""; 0]);
         assert_eq!(judge([(); 3].map(|()| Some(Answer::default()))), [""; 0], "of the first version");

@@ -14,7 +14,7 @@ use crate::replica_count;
 use crate::tls::{Keys, SecureNet};
 use broker_core::cluster::{Change, Directory, Standing};
 use broker_core::ids::NodeId;
-pub(crate) use client::{OperatorClient, ask_anybody};
+pub(crate) use client::{OperatorClient, request_from_any_node};
 use health::Survey;
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -148,7 +148,7 @@ fn check_address_is_free(
     }
 }
 
-/// What has been decided.
+/// Describes a committed membership change.
 fn done(change: &Change) -> String {
     match change {
         Change::Join { node, .. } => format!("node {node} joins"),

@@ -58,7 +58,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn columns_stand_below_each_other_and_shares_go_by_weight() {
+    fn columns_are_aligned_and_shares_follow_weights() {
         let member = |node: u32| (NodeId(node), Member::plain(NodeId(node), format!("192.0.2.{node}:7001")));
         let mut members: BTreeMap<_, _> = [member(1), member(2), member(10)].into();
         let heavy = members.get_mut(&NodeId(10)).expect("a member");

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// Maximum size of a response body, in bytes.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of a token file, in bytes.
 const TOKEN_BYTES_MAX: u64 = 4_096;
 /// The default port, for a URL without a port.
@@ -69,7 +69,7 @@ impl Client {
     ///
     /// # Errors
     /// Returns a one-sentence message if the file is unreadable or holds no valid token.
-    pub(crate) fn with_token_of(self, path: &Path) -> Result<Self, String> {
+    pub(crate) fn with_token_file(self, path: &Path) -> Result<Self, String> {
         let wrong = |why: &dyn Display| {
             let path = path.display();
             format!(
@@ -123,7 +123,7 @@ impl Client {
         let answer = pin!(async move {
             let response = sender.send_request(request).await.map_err(|error| causes(&error))?;
             let status = response.status();
-            let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
+            let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
             Ok(Answer { status, body: body.map_err(|error| error.to_string())?.to_bytes() })
         });
         // The connection future must be polled until the response is complete. It may finish before
@@ -152,7 +152,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_url_is_taken_in_the_forms_that_people_type() {
+    fn common_url_forms_are_accepted() {
         for (url, address, prefix) in [
             ("http://127.0.0.1:9883", "127.0.0.1:9883", ""),
             ("127.0.0.1:9883", "127.0.0.1:9883", ""),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_the_first_line_of_a_file() {
+    fn token_is_read_from_first_line_of_file() {
         let folder = tempfile::tempdir().expect("there is room for a folder");
         let path = folder.path().join("token");
         let client = || Client::new("h:1").expect("a URL");
@@ -178,10 +178,10 @@ mod tests {
             [("\na", "its first line is empty"), ("a\u{1b}b", "characters that no token can have")]
         {
             fs::write(&path, text).expect("the folder is writable");
-            assert!(client().with_token_of(&path).expect_err(text).contains(why));
+            assert!(client().with_token_file(&path).expect_err(text).contains(why));
         }
         fs::write(&path, "secret\nmore\n").expect("the folder is writable");
-        let client = client().with_token_of(&path).expect("a token");
+        let client = client().with_token_file(&path).expect("a token");
         assert_eq!(client.token.as_ref().and_then(|token| token.to_str().ok()), Some("Bearer secret"));
         assert!(!format!("{client:?}").contains("secret"), "it is not shown");
     }

@@ -1,8 +1,8 @@
 //! Queries all reachable members, so that any node can serve the API for the whole cluster.
 
-use super::inquiry::{Inquiry, Query};
 use super::merge::{self, Answers};
 use super::overview::{self, Known};
+use super::request::{AdminRequest, Query};
 use crate::address::Address;
 use crate::clock;
 use crate::config::ClusterOptions;
@@ -74,7 +74,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
                 Ok(self.with_completeness(merge::topics(&answers, limit), &answers))
             }
             "/events" => {
-                let after = after_each(fields.get("after").unwrap_or_default());
+                let after = parse_cursors(fields.get("after").unwrap_or_default());
                 let path = |node: NodeId| format!("/events?after={}", after.get(&node).unwrap_or(&0));
                 Ok(merge::events(&self.ask(path).await?))
             }
@@ -141,7 +141,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     /// If the local node rejects the request. Members that fail are omitted instead.
     pub(super) async fn ask(&self, path: impl Fn(NodeId) -> String) -> Result<Answers, String> {
         let own =
-            Inquiry::parse(&path(self.own)).and_then(|inquiry| self.node.borrow_mut().look(&inquiry))?;
+            AdminRequest::parse(&path(self.own)).and_then(|inquiry| self.node.borrow_mut().look(&inquiry))?;
         let mut answers = Answers::from([(self.own, own)]);
         let Some((_, client)) = &self.membership else { return Ok(answers) };
         let mut asked = JoinSet::new();
@@ -166,7 +166,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
 }
 
 /// Parses per-node event cursors, written as `NODE:NUMBER` pairs such as `1:881,3:200`.
-fn after_each(text: &str) -> BTreeMap<NodeId, u64> {
+fn parse_cursors(text: &str) -> BTreeMap<NodeId, u64> {
     let pairs = text.split(',').filter_map(|pair| pair.split_once(':'));
     pairs.filter_map(|(node, after)| Some((NodeId(node.parse().ok()?), after.parse().ok()?))).collect()
 }

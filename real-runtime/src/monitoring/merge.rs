@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn queues_of_a_session_at_several_leaders_are_one() {
+    fn session_queues_are_summed_across_leaders() {
         let session = |home: Value, messages: u64| json!({ "client": "a", "home": home, "messages": messages, "bytes": 1 });
         let home = json!({ "shard": 3, "connected_to": null, "subscriptions": 2, "expires_in_s": 9 });
         let merged = sessions(
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_and_subscriptions_of_all_nodes_are_in_one_order() {
+    fn clients_and_subscriptions_are_merged_across_nodes() {
         let client = |name: &str, sent: u64| json!({ "client": name, "bytes_sent": sent });
         let both = answers([
             json!({ "total": 7, "first": [client("b", 1), client("c", 9)] }),

@@ -1,6 +1,6 @@
 //! The Prometheus metrics of this node.
 
-use crate::node::NodeNumbers;
+use crate::node::NodeMetrics;
 use broker_core::event::DropReason;
 use broker_core::view::health::Health;
 use broker_core::view::{LATENCY_BOUNDS_US, Latency, ShardHeld};
@@ -26,7 +26,7 @@ pub(super) struct Concerns {
 }
 
 /// Renders the metrics in the Prometheus text format.
-pub(super) fn text(numbers: NodeNumbers, health: Health, concerns: Concerns) -> String {
+pub(super) fn text(numbers: NodeMetrics, health: Health, concerns: Concerns) -> String {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Scrape { numbers, health, concerns }));
     let mut text = String::new();
@@ -36,7 +36,7 @@ pub(super) fn text(numbers: NodeNumbers, health: Health, concerns: Concerns) -> 
 
 #[derive(Debug)]
 struct Scrape {
-    numbers: NodeNumbers,
+    numbers: NodeMetrics,
     health: Health,
     concerns: Concerns,
 }
@@ -44,7 +44,7 @@ struct Scrape {
 impl Collector for Scrape {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut out = Out(&mut encoder);
-        let NodeNumbers { view, synced, machine, uptime_s } = &self.numbers;
+        let NodeMetrics { view, synced, machine, uptime_s } = &self.numbers;
         let counters = &view.counters;
         let led = || view.shards.iter().filter_map(|shard| Some((shard.shard, shard.held.as_ref()?)));
         let sum = |number: fn(&ShardHeld) -> u64| led().map(|(_, held)| number(held)).sum::<u64>();

@@ -7,16 +7,16 @@
 //! ```
 //! All endpoints are read-only. Data is collected only on request.
 
-pub(crate) mod inquiry;
-pub(crate) mod machine;
-pub(crate) mod traces;
+pub(crate) mod host_stats;
+pub(crate) mod request;
+pub(crate) mod trace_buffers;
 
+#[cfg(not(madsim))]
+mod access_control;
 #[cfg(not(madsim))]
 pub(crate) mod client;
 #[cfg(not(madsim))]
 mod cluster;
-#[cfg(not(madsim))]
-mod guard;
 #[cfg(not(madsim))]
 mod merge;
 #[cfg(not(madsim))]
@@ -28,7 +28,7 @@ mod page;
 #[cfg(not(madsim))]
 mod server;
 #[cfg(not(madsim))]
-mod trace;
+mod trace_stream;
 
 #[cfg(not(madsim))]
 pub(crate) use start::{Access, start};

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_no_leader_reports_are_unknown() {
+    fn shard_stats_are_null_without_a_leader_report() {
         for (state, leader, has_quorum) in
             [("no_quorum", None, false), ("no_leader", None, true), ("led", Some(2), true)]
         {

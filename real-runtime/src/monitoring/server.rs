@@ -1,10 +1,10 @@
 //! The HTTP server of a node.
 
+use super::access_control::Guard;
 use super::cluster::Cluster;
-use super::guard::Guard;
-use super::inquiry::Query;
 use super::metrics::Concerns;
-use super::{metrics, page, trace};
+use super::request::Query;
+use super::{metrics, page, trace_stream};
 use crate::net::{Listener, Net, Stream};
 use crate::tls::Keys;
 use bytes::Bytes;
@@ -28,12 +28,12 @@ use tokio::time::{sleep, timeout};
 /// Maximum number of concurrent connections per listener.
 const CONNECTIONS_MAX: usize = 64;
 /// Timeout for reading the request headers.
-const HEAD_MAX: Duration = Duration::from_secs(10);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this time a connection is shut down gracefully, and the client has to reconnect.
-const CONNECTION_MAX: Duration = Duration::from_secs(60);
+const CONNECTION_LIFETIME_MAX: Duration = Duration::from_secs(60);
 /// Timeout for the response in progress at shutdown. Without it, a client that stops reading would
 /// hold its connection slot forever.
-const LAST_ANSWER_MAX: Duration = Duration::from_secs(trace::LAST_MAX.as_secs() + 60);
+const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(trace_stream::TRACE_DURATION_MAX.as_secs() + 60);
 /// The delay after `accept` fails with an operating system error.
 const BACK_OFF: Duration = Duration::from_millis(100);
 
@@ -88,14 +88,14 @@ where
             let mut serving = pin!(
                 http1::Builder::new()
                     .timer(TokioTimer::new())
-                    .header_read_timeout(HEAD_MAX)
+                    .header_read_timeout(HEADER_READ_TIMEOUT)
                     .serve_connection(TokioIo::new(stream), answer)
             );
-            let served = match timeout(CONNECTION_MAX, serving.as_mut()).await {
+            let served = match timeout(CONNECTION_LIFETIME_MAX, serving.as_mut()).await {
                 Ok(served) => served,
                 Err(_) => {
                     serving.as_mut().graceful_shutdown();
-                    timeout(LAST_ANSWER_MAX, serving).await.unwrap_or(Ok(()))
+                    timeout(LAST_RESPONSE_TIMEOUT, serving).await.unwrap_or(Ok(()))
                 }
             };
             if let Err(error) = served {
@@ -130,7 +130,7 @@ impl<N: Net + Clone + 'static> Server<N> {
         }
         match path.strip_prefix("/api") {
             _ if path == "/metrics" => self.metrics(),
-            Some("/trace") => match trace::begin(self.clone(), &Query::parse(query)) {
+            Some("/trace") => match trace_stream::begin(self.clone(), &Query::parse(query)) {
                 Ok(body) => with_headers(StatusCode::OK, "application/x-ndjson", body),
                 Err(why) => text(StatusCode::BAD_REQUEST, &why),
             },

@@ -1,7 +1,7 @@
 //! Starts the monitoring server.
 
+use super::access_control::Guard;
 use super::cluster::Cluster;
-use super::guard::Guard;
 use super::server::{Server, serve};
 use crate::config::{Config, MonitoringOptions};
 use crate::net::{Listener, Net, Stream};
@@ -39,7 +39,7 @@ pub(crate) fn start<N, L>(
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    node.borrow_mut().set_data_folder(config.data.clone());
+    node.borrow_mut().set_data_dir(config.data.clone());
     let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret);
     let certificate = config.tls.as_ref().map(|tls| tls.certificate.clone());
     let server = Rc::new(Server { cluster, guard, keys: keys.clone(), certificate });

@@ -93,7 +93,7 @@ mod tests {
     use tokio::runtime::Builder;
 
     #[test]
-    fn a_name_stands_for_each_address_once_and_never_for_all() {
+    fn resolved_addresses_exclude_duplicates_and_wildcards() {
         let found = |texts: &[&str]| {
             usable(texts.iter().map(|text| text.parse().expect("an address")))
                 .map(|numbers| numbers.iter().map(ToString::to_string).collect::<Vec<_>>())

@@ -165,7 +165,7 @@ impl Authenticator {
     }
 
     /// Remembers the user name of a client that connects with an empty client identifier.
-    pub(super) fn note_name(&mut self, conn: ConnId, credentials: &Credentials) {
+    pub(super) fn remember_user_without_client_id(&mut self, conn: ConnId, credentials: &Credentials) {
         if credentials.client_id.is_empty() && self.has_rules() {
             self.nameless.insert(conn, credentials.user_name.clone());
         }
@@ -173,12 +173,12 @@ impl Authenticator {
 
     /// Called once a client is connected. Returns its user name if the broker assigned its client
     /// identifier.
-    pub(super) fn take_nameless(&mut self, conn: ConnId) -> Option<Option<ByteString>> {
+    pub(super) fn take_user_without_client_id(&mut self, conn: ConnId) -> Option<Option<ByteString>> {
         self.nameless.remove(&conn)
     }
 
-    /// The next check to begin, if one may begin now. It is that of the client that has waited
-    /// longest and is still connected.
+    /// Dequeues the longest-waiting client that is still connected, if the concurrency limit allows
+    /// another check.
     fn next_check(&mut self) -> Option<(ConnId, Credentials, PasswordGate)> {
         let Gate::Passwords(gate) = &self.gate else { return None };
         if self.running >= self.bounds.at_once_max {

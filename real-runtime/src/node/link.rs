@@ -12,9 +12,9 @@
 //! A client sends nothing after DISCONNECT, so its task skips `Draining` and ends once the outbox
 //! is flushed.
 
+use super::idle_sockets::Seen;
 use super::outbox::Outbox;
-use super::portion::Portion;
-use super::silent::Seen;
+use super::read_budget::ReadBudget;
 use super::{Node, SharedNode, Spread};
 use crate::net::Stream;
 use broker_core::ids::ConnId;
@@ -29,11 +29,11 @@ use tokio::task::yield_now;
 use tokio::time::Sleep;
 
 /// Maximum number of reads per poll before the task yields to other connections.
-const READS_A_POLL: usize = 4;
+const READS_PER_POLL: usize = 4;
 
 /// Number of reads and writes before a socket may be offloaded to an I/O thread. For a client that
 /// connects, publishes once and disconnects, offloading costs more than it saves.
-pub(super) const USES_AT_HOME: u8 = 8;
+pub(super) const USES_BEFORE_OFFLOAD: u8 = 8;
 
 /// A client connection, shared by its own task and by the turn task, which writes to it.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ struct Io<S> {
     stream: S,
     outbox: Outbox,
     phase: Phase,
-    portion: Portion,
+    portion: ReadBudget,
     /// Whether the core allows reading (flow control).
     reading: bool,
     /// Whether this connection is already on the current turn's flush list.
@@ -58,7 +58,7 @@ struct Io<S> {
     farewell: bool,
     /// Activity since the last idle check.
     seen: Seen,
-    /// Number of reads and writes, saturating at [`USES_AT_HOME`].
+    /// Number of reads and writes, saturating at [`USES_BEFORE_OFFLOAD`].
     uses: u8,
     /// Whether the task should park the socket at its next poll.
     is_to_go: bool,
@@ -94,7 +94,7 @@ impl<S> Io<S> {
     /// Offers the socket to the I/O threads after a read or write. Returns true if it was
     /// offloaded.
     fn offer(&mut self, threads: &mut Option<Box<dyn Spread<S>>>) -> bool {
-        if self.uses < USES_AT_HOME {
+        if self.uses < USES_BEFORE_OFFLOAD {
             self.uses += 1;
             return false;
         }
@@ -108,7 +108,7 @@ impl<S: Stream> Link<S> {
             stream,
             outbox: Outbox::default(),
             phase: Phase::Open,
-            portion: Portion::FULL,
+            portion: ReadBudget::FULL,
             reading: true,
             touched: false,
             stalled: false,
@@ -178,7 +178,7 @@ impl<S: Stream> Link<S> {
     }
 
     /// Records that the client has sent DISCONNECT.
-    pub(super) fn note_farewell(&self) {
+    pub(super) fn mark_disconnect_received(&self) {
         self.io.borrow_mut().farewell = true;
     }
 
@@ -255,7 +255,7 @@ impl<S: Stream> LinkTask<S> {
                 node.sent(conn, io.outbox.discard());
             }
         }
-        for _ in 0..READS_A_POLL {
+        for _ in 0..READS_PER_POLL {
             let mut node = node.borrow_mut();
             if !Self::may_read(io, link, &mut node) {
                 return Poll::Pending;
@@ -320,8 +320,8 @@ impl<S: Stream> LinkTask<S> {
             }
             io.phase = Phase::Draining;
         }
-        for _ in 0..READS_A_POLL {
-            match ready!(node.borrow_mut().scratch.poll_read(&mut io.stream, Portion::FULL, context)) {
+        for _ in 0..READS_PER_POLL {
+            match ready!(node.borrow_mut().scratch.poll_read(&mut io.stream, ReadBudget::FULL, context)) {
                 Ok(read) if !read.bytes.is_empty() => {}
                 Ok(_) | Err(_) => return Poll::Ready(()),
             }
@@ -338,7 +338,7 @@ impl<S: Stream> Future for LinkTask<S> {
         let task = &mut *self;
         if task.link.as_ref().is_some_and(|link| std::mem::take(&mut link.io.borrow_mut().is_to_go)) {
             let mut node = task.node.borrow_mut();
-            task.link = task.link.take().and_then(|link| node.put_away(link));
+            task.link = task.link.take().and_then(|link| node.park(link));
         }
         let Some(link) = &task.link else { return Poll::Ready(()) };
         let mut io = link.io.borrow_mut();
@@ -386,7 +386,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(madsim, ignore = "simulated streams are larger")]
-    fn a_silent_connection_costs_the_loop_little_memory() {
+    fn idle_connection_state_is_small() {
         assert!(size_of::<Link<TcpStream>>() <= 192, "{}", size_of::<Link<TcpStream>>());
         assert!(size_of::<LinkTask<TcpStream>>() <= 32, "{}", size_of::<LinkTask<TcpStream>>());
     }

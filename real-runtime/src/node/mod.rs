@@ -11,28 +11,28 @@
 //!   sockets ─► LinkTask ─┘                     └─► requests to the authenticator
 //! ```
 //! Inbound and outbound connections with other cluster members are handled in the same way
-//! ([`peers`]). Each admin connection is served by its own task ([`operators`]). Messages do not
+//! ([`peers`]). Each admin connection is served by its own task ([`admin`]). Messages do not
 //! pass through channels, and there is no task wake-up per message.
 
+mod admin;
+mod admin_api;
 mod auth;
+mod idle_sockets;
 mod link;
-mod look;
-mod operators;
+mod offload;
 mod outbox;
 mod peers;
-mod portion;
+mod read_budget;
+mod read_buffer;
 mod revocation;
-mod scratch;
-mod silent;
-mod spread;
 mod turn;
 
+pub(crate) use admin::JoinBundleSource;
+pub(crate) use admin_api::NodeMetrics;
 pub use auth::{Authenticator, CheckBounds};
-pub(crate) use look::NodeNumbers;
-pub(crate) use operators::PapersSource;
+pub use idle_sockets::{Put, Rounds, Shelf};
+pub use offload::Spread;
 pub use peers::Membership;
-pub use silent::{Put, Rounds, Shelf};
-pub use spread::Spread;
 pub use turn::Turns;
 
 use crate::audit::Audit;
@@ -42,6 +42,8 @@ use crate::config::AclRule;
 use crate::log::EventLog;
 use crate::net::{Stream, Unserved};
 use crate::storage::{Storage, StorageError};
+use admin::Operators;
+use admin_api::AdminState;
 use auth::ask;
 use broker_core::auth::{Credentials, Decision};
 use broker_core::cluster::Directory;
@@ -50,13 +52,11 @@ use broker_core::face::{Broker, Connected, Input, Memory, Output, Room};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use bytes::Bytes;
+use idle_sockets::Silent;
 use link::Link;
-use look::Looked;
-use operators::Operators;
 use peers::Peers;
-use scratch::Scratch;
+use read_buffer::Scratch;
 use serde_json::json;
-use silent::Silent;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
@@ -116,7 +116,7 @@ pub struct Node<S> {
     outbox_bytes_max: usize,
     close_timeout: Duration,
     me: Weak<RefCell<Node<S>>>,
-    /// The client connections known to the core, except [parked](silent) ones.
+    /// The client connections known to the core, except [parked](idle_sockets) ones.
     links: BTreeMap<ConnId, Rc<Link<S>>>,
     last_conn: ConnId,
     /// Number of open client sockets, including parked ones and those being closed.
@@ -137,7 +137,7 @@ pub struct Node<S> {
     spread: Option<Box<dyn Spread<S>>>,
     silent: Silent<S>,
     questions: Vec<(ConnId, Credentials)>,
-    looked: Looked,
+    looked: AdminState,
 }
 
 impl<S: Stream> Node<S> {
@@ -172,7 +172,7 @@ impl<S: Stream> Node<S> {
             spread: None,
             silent: Silent::default(),
             questions: Vec::new(),
-            looked: Looked::default(),
+            looked: AdminState::default(),
         };
         Rc::new_cyclic(|me| RefCell::new(node(me)))
     }
@@ -261,14 +261,14 @@ impl<S: Stream> Node<S> {
     pub fn replace_passwords(&mut self, passwords: Arc<Passwords>) {
         self.audit.tell("changed", json!({ "what": "users", "users": passwords.users() }));
         self.authenticator.replace(passwords);
-        self.review_rights();
+        self.refresh_permissions();
     }
 
     /// Replaces the access rules, also for clients that are already connected.
     pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         self.audit.tell("changed", json!({ "what": "access rules", "rules": acl.len() }));
         self.authenticator.replace_acl(acl);
-        self.review_rights();
+        self.refresh_permissions();
     }
 
     /// The cluster's directory, as far as the core knows it.
@@ -281,13 +281,13 @@ impl<S: Stream> Node<S> {
         self.authenticator.has_rules()
     }
 
-    fn review_rights(&mut self) {
+    fn refresh_permissions(&mut self) {
         for Connected { conn, client_id, user } in self.broker.connected() {
-            self.give_rights(conn, &client_id, user.as_deref());
+            self.apply_permissions(conn, &client_id, user.as_deref());
         }
     }
 
-    fn give_rights(&mut self, conn: ConnId, client_id: &str, user: Option<&str>) {
+    fn apply_permissions(&mut self, conn: ConnId, client_id: &str, user: Option<&str>) {
         let proven = self.broker.proven_user(conn);
         let rights = self.authenticator.rights(client_id, user, proven);
         self.broker.set_permissions(conn, rights);
@@ -371,7 +371,7 @@ impl<S: Stream> Node<S> {
             self.peers.resume();
         }
         let now = self.clock.now();
-        let has_told = self.tell_room(now);
+        let has_told = self.report_disk_space(now);
         let due = self.deadline().is_some_and(|deadline| deadline <= now);
         if !self.pending && !due && !has_told && reports.is_empty() {
             return Ok(());
@@ -406,7 +406,7 @@ impl<S: Stream> Node<S> {
             self.broker.answer_auth(now, request.conn, answer);
             self.mark();
         }
-        self.tell_room(now);
+        self.report_disk_space(now);
         self.gather_traces(now);
         // Flush peers first, so that they process their frames while this node writes to clients.
         self.flush_peers();
@@ -421,7 +421,7 @@ impl<S: Stream> Node<S> {
     /// Reports changes in available disk space, and any snapshot abandoned for lack of space, to
     /// the core. Returns true if anything was reported. The core's response can wait until the next
     /// turn.
-    fn tell_room(&mut self, now: Instant) -> bool {
+    fn report_disk_space(&mut self, now: Instant) -> bool {
         let given_up = self.storage.take_given_up();
         given_up.into_iter().for_each(|upto| self.broker.snapshot_given_up(now, upto));
         let room = self.storage.room();
@@ -459,7 +459,7 @@ impl<S: Stream> Node<S> {
             Output::SendPeer { peer, frame } => self.send_peer(peer, frame),
             Output::Authenticate { conn, credentials } => {
                 self.audit.asks(conn, &credentials);
-                self.authenticator.note_name(conn, &credentials);
+                self.authenticator.remember_user_without_client_id(conn, &credentials);
                 self.questions.push((conn, credentials));
             }
             Output::Persist { write, records, urgent } => self.storage.persist(write, records, urgent),
@@ -473,12 +473,12 @@ impl<S: Stream> Node<S> {
                 if let Event::Disconnected { conn, code: BY_CLIENT, .. } = &event
                     && let Some(link) = self.links.get(conn)
                 {
-                    link.note_farewell();
+                    link.mark_disconnect_received();
                 }
                 if let Event::Connected { conn, client_id, .. } = &event
-                    && let Some(user) = self.authenticator.take_nameless(*conn)
+                    && let Some(user) = self.authenticator.take_user_without_client_id(*conn)
                 {
-                    self.give_rights(*conn, client_id, user.as_deref());
+                    self.apply_permissions(*conn, client_id, user.as_deref());
                 }
                 self.audit.note(&event);
                 self.events.write(now, &event);

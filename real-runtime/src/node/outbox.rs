@@ -98,13 +98,13 @@ mod tests {
     use std::task::Waker;
 
     /// A writer that accepts up to `room` bytes in each of the first `calls` calls, then blocks.
-    struct Narrow {
+    struct LimitedWriter {
         room: usize,
         calls: usize,
         taken: Vec<u8>,
     }
 
-    impl AsyncWrite for Narrow {
+    impl AsyncWrite for LimitedWriter {
         fn poll_write(
             mut self: Pin<&mut Self>,
             _: &mut Context<'_>,
@@ -138,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn bytes_leave_in_order_whatever_the_socket_takes() {
+    fn partial_writes_preserve_order() {
         for room in 1..12 {
             let mut outbox = Outbox::default();
             for piece in ["ab", "", "cde", "f"] {
                 outbox.push(Bytes::from_static(piece.as_bytes()));
             }
             assert_eq!(outbox.len(), 6);
-            let mut stream = Narrow { room, calls: 1, taken: Vec::new() };
+            let mut stream = LimitedWriter { room, calls: 1, taken: Vec::new() };
             let mut context = Context::from_waker(Waker::noop());
             let mut sent = 0;
             let first = outbox.poll_send(&mut stream, &mut context, &mut sent);
@@ -159,11 +159,11 @@ mod tests {
 
     /// A writer that accepts everything, but completes only the second flush.
     #[derive(Default)]
-    struct Hoarder {
+    struct SlowFlushWriter {
         asked: u32,
     }
 
-    impl AsyncWrite for Hoarder {
+    impl AsyncWrite for SlowFlushWriter {
         fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
             Poll::Ready(Ok(bytes.len()))
         }
@@ -179,10 +179,10 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stream_holds_back_is_still_to_be_sent() {
+    fn outbox_is_not_empty_until_flushed() {
         let mut outbox = Outbox::default();
         outbox.push(Bytes::from_static(b"x"));
-        let (mut stream, mut sent) = (Hoarder::default(), 0);
+        let (mut stream, mut sent) = (SlowFlushWriter::default(), 0);
         let mut context = Context::from_waker(Waker::noop());
         assert!(outbox.poll_send(&mut stream, &mut context, &mut sent).is_pending());
         assert_eq!(outbox.len(), 0);
@@ -192,12 +192,12 @@ mod tests {
     }
 
     #[test]
-    fn more_pieces_than_one_call_takes_leave_in_several() {
+    fn long_queue_is_split_over_vectored_writes() {
         let mut outbox = Outbox::default();
         for _ in 0..1000 {
             outbox.push(Bytes::from_static(b"x"));
         }
-        let mut stream = Narrow { room: usize::MAX, calls: 4, taken: Vec::new() };
+        let mut stream = LimitedWriter { room: usize::MAX, calls: 4, taken: Vec::new() };
         let mut sent = 0;
         let sending = outbox.poll_send(&mut stream, &mut Context::from_waker(Waker::noop()), &mut sent);
         assert!(sending.is_ready() && outbox.is_empty());

@@ -1,7 +1,7 @@
 //! Tests the event loop with a scripted core, in-memory streams and a mock storage.
 
-mod silent;
-mod spread;
+mod idle_sockets;
+mod offload;
 
 use super::{Authenticator, Bounds, CheckBounds, Node, Parts, SharedNode, Turns};
 use crate::auth::{Anonymous, PasswordGate, Passwords};
@@ -204,7 +204,7 @@ fn credentials(user: Option<&'static str>) -> Credentials {
 }
 
 #[test]
-fn bytes_come_back_whole_and_every_one_is_credited() {
+fn echoed_bytes_are_intact_and_reported_as_sent() {
     run(async {
         let bench = Bench::new(echo);
         let (near, far) = duplex(3_000);
@@ -271,7 +271,7 @@ impl AsyncWrite for Counting {
 
 #[test]
 #[cfg_attr(madsim, ignore = "there tasks run in any order, not in that in which they were woken")]
-fn what_many_clients_sent_at_the_same_time_leaves_in_one_turn_and_one_write_a_client() {
+fn concurrent_input_is_batched_into_one_write_per_client() {
     run(async {
         // The core broadcasts all received bytes to every client, twice.
         let bench = Bench::new(|_, input, out| {
@@ -307,7 +307,7 @@ fn what_many_clients_sent_at_the_same_time_leaves_in_one_turn_and_one_write_a_cl
 }
 
 #[test]
-fn a_client_that_does_not_read_is_not_read_either() {
+fn full_outbox_pauses_reading() {
     run(async {
         let bench = Bench::new(echo);
         let (mut near, far) = duplex(100);
@@ -327,7 +327,7 @@ fn a_client_that_does_not_read_is_not_read_either() {
 }
 
 #[test]
-fn no_client_is_read_while_the_disk_is_behind() {
+fn storage_backpressure_pauses_client_reads() {
     run(async {
         let bench = Bench::new(echo);
         let (mut near, far) = duplex(1_000);
@@ -342,7 +342,7 @@ fn no_client_is_read_while_the_disk_is_behind() {
 }
 
 #[test]
-fn the_core_can_stop_and_start_the_reading_of_a_connection() {
+fn core_can_pause_and_resume_reading() {
     run(async {
         let bench = Bench::new(|_, input, out| match input {
             Input::ClientBytes { conn, .. } => out.push(Output::ReadClient { conn: *conn, on: false }),
@@ -364,7 +364,7 @@ fn the_core_can_stop_and_start_the_reading_of_a_connection() {
 }
 
 #[test]
-fn a_closed_client_still_gets_its_last_bytes_and_then_the_end() {
+fn close_flushes_the_outbox_first() {
     run(async {
         let bench = Bench::new(|_, input, out| {
             if let Input::ClientBytes { conn, .. } = input {
@@ -391,7 +391,7 @@ fn a_closed_client_still_gets_its_last_bytes_and_then_the_end() {
 }
 
 #[test]
-fn a_closed_client_that_does_not_read_is_given_up_in_time() {
+fn close_times_out_if_the_client_does_not_read() {
     run(async {
         let bench = Bench::new(|_, input, out| {
             if let Input::ClientOpened { conn, .. } = input {
@@ -411,7 +411,7 @@ fn a_closed_client_that_does_not_read_is_given_up_in_time() {
 }
 
 #[test]
-fn the_core_is_told_once_when_a_client_goes() {
+fn client_close_is_reported_to_the_core() {
     run(async {
         let bench = Bench::new(nothing);
         let (near, far) = duplex(64);
@@ -422,7 +422,7 @@ fn the_core_is_told_once_when_a_client_goes() {
 }
 
 #[test]
-fn too_many_connections_are_turned_away() {
+fn connections_over_the_limit_are_rejected() {
     run(async {
         let bench = Bench::new(nothing);
         let mut near = Vec::new();
@@ -453,7 +453,7 @@ fn a_deadline_wakes_the_core_once_and_not_early() {
 }
 
 #[test]
-fn writes_are_asked_for_and_reported() {
+fn writes_are_submitted_and_reported_when_durable() {
     run(async {
         let bench = Bench::new(|_, input, out| {
             if let Input::ClientBytes { bytes, .. } = input {
@@ -474,7 +474,7 @@ fn writes_are_asked_for_and_reported() {
 }
 
 #[test]
-fn a_disk_that_failed_ends_the_node_before_it_says_another_word() {
+fn disk_failure_stops_the_node_before_any_output() {
     run(async {
         let bench = Bench::new(echo);
         let (mut near, far) = duplex(64);
@@ -489,7 +489,7 @@ fn a_disk_that_failed_ends_the_node_before_it_says_another_word() {
 }
 
 #[test]
-fn a_node_that_stops_ends_when_its_last_client_is_gone() {
+fn shutdown_completes_after_the_last_client_closes() {
     run(async {
         let bench = Bench::new(|_, input, out| {
             if let Input::Shutdown = input {
@@ -511,7 +511,7 @@ fn a_node_that_stops_ends_when_its_last_client_is_gone() {
 }
 
 #[test]
-fn passwords_are_checked_aside_and_only_so_many_may_wait() {
+fn password_checks_are_asynchronous_and_bounded() {
     run(async {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("passwords");
@@ -544,7 +544,7 @@ fn passwords_are_checked_aside_and_only_so_many_may_wait() {
 }
 
 #[test]
-fn the_password_of_a_client_that_has_gone_is_not_checked() {
+fn password_check_is_skipped_for_closed_connection() {
     run(async {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("passwords");

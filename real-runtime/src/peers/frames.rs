@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_as_they_went_in_however_they_are_cut() {
+    fn frames_round_trip_for_any_chunking() {
         let big = [7; 1_000];
         let frames: [&[u8]; 5] = [b"a", b"bcd", &big, b"e", b"fg"];
         let stream = [&framed(&frames)[..], &KEEP_ALIVE].concat();
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn the_memory_of_a_large_frame_is_given_back() {
+    fn large_frame_buffer_is_released() {
         let size = 10 * KEPT_BYTES_MAX;
         let (mut splitter, mut bytes) = (Splitter::default(), framed(&[&vec![1; size]]));
         splitter.push(bytes.split_to(size / 2), |_| panic!("it is not whole")).expect("it is not too long");
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_claims_too_much_is_refused_before_there_is_room_for_it() {
+    fn oversized_frame_is_rejected_before_allocation() {
         let claim = |bytes: usize| u32::try_from(bytes).expect("32 bits").to_le_bytes();
         let mut splitter = Splitter::default();
         let most = Bytes::copy_from_slice(&claim(FRAME_BYTES_MAX));

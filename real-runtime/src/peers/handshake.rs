@@ -36,7 +36,7 @@ use tokio::time::timeout;
 
 /// Nonce suffix by which a member advertises that it can send frames on a connection that it
 /// accepted. Older versions treat the suffix as random bytes.
-pub(super) const TALKS_BACK: [u8; 8] = *b"talkback";
+pub(super) const DUPLEX_MARKER: [u8; 8] = *b"talkback";
 
 /// Timeout for connecting and completing the handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -76,7 +76,7 @@ pub struct Peer {
 
 /// The outcome of a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Met {
+pub(crate) struct HandshakeOutcome {
     /// The remote side's identity.
     pub(crate) peer: Peer,
     /// Whether both sides can send frames on a connection that they accepted.
@@ -195,13 +195,13 @@ pub fn nonce() -> io::Result<Nonce> {
     Ok(nonce)
 }
 
-/// Generates a member's nonce, which ends in `TALKS_BACK` to advertise that capability.
+/// Generates a member's nonce, which ends in `DUPLEX_MARKER` to advertise that capability.
 ///
 /// # Errors
 /// If the operating system's random number generator fails.
 pub(crate) fn member_nonce() -> io::Result<Nonce> {
     let mut nonce = nonce()?;
-    *nonce.last_chunk_mut().expect("it is longer") = TALKS_BACK;
+    *nonce.last_chunk_mut().expect("it is longer") = DUPLEX_MARKER;
     Ok(nonce)
 }
 

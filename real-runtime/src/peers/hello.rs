@@ -205,19 +205,19 @@ mod tests {
     }
 
     #[test]
-    fn handshakes_keep_their_form() {
+    fn handshake_wire_format_is_stable() {
         super::super::tests::hold("Handshake", |bytes| decode(bytes).map(|message| message.encode().into()));
     }
 
     #[test]
-    fn messages_come_back_as_they_were() {
+    fn messages_round_trip() {
         for message in messages() {
             assert_eq!(decode(&message.encode()), Some(message));
         }
     }
 
     #[test]
-    fn a_message_cut_anywhere_or_with_more_at_its_end_is_none() {
+    fn truncated_or_padded_messages_are_rejected() {
         for message in messages() {
             let bytes = message.encode();
             let header = Header::decode(&bytes).expect("ours");
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn other_programs_and_too_much_are_told_by_the_header() {
+    fn header_rejects_wrong_magic_and_oversized_body() {
         let ours = Message::Welcome.encode();
         for place in 0..8 {
             let mut other = ours.clone();

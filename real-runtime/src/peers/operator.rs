@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_back_as_they_were_and_of_another_version_not_at_all() {
+    fn messages_round_trip_and_other_versions_are_rejected() {
         let member = Member::plain(NodeId(1), "127.0.0.1:7001");
         let directory = Directory::found(16, 3, BTreeMap::from([(NodeId(1), member)]));
         for answer in [Answer::Members(Box::new(directory)), Answer::Changed(Ok(7)), Answer::Undecided] {
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_and_answers_keep_their_form() {
+    fn admin_wire_format_is_stable() {
         super::super::tests::hold("Question", |frame| {
             Some(encode(&decode::<Question>(&frame[HEADER_BYTES..])?))
         });
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn who_could_not_be_dialled_or_would_be_an_operator_is_not_taken_in() {
+    fn join_with_invalid_address_or_node_id_zero_is_rejected() {
         let join = |node: u32, address: &str| Change::Join {
             node: NodeId(node),
             member: Member::plain(NodeId(node), address),

@@ -75,7 +75,7 @@ mod tests {
     use super::{CODES, Refusal};
 
     #[test]
-    fn codes_are_told_apart() {
+    fn codes_round_trip() {
         for (refusal, code) in CODES {
             assert_eq!((refusal.code(), Refusal::of_code(code)), (code, Some(refusal)));
         }

@@ -14,7 +14,7 @@ use std::path::Path;
 pub const SECRET_BYTES_LEAST: usize = 16;
 
 /// Maximum secret length in bytes. A longer file is most likely the wrong file.
-const SECRET_BYTES_MOST: usize = 4_096;
+const SECRET_BYTES_MAX: usize = 4_096;
 
 /// Size of a proof (an HMAC-SHA-256 tag) in bytes.
 pub(super) const PROOF_BYTES: usize = 32;
@@ -66,8 +66,8 @@ impl Secret {
             let len = secret.len();
             return Err(failure(format!("has {len} bytes, and needs at least {SECRET_BYTES_LEAST}")));
         }
-        if bytes.len() > SECRET_BYTES_MOST {
-            return Err(failure(format!("has more than {SECRET_BYTES_MOST} bytes")));
+        if bytes.len() > SECRET_BYTES_MAX {
+            return Err(failure(format!("has more than {SECRET_BYTES_MAX} bytes")));
         }
         if bytes.starts_with(BYTE_ORDER_MARK) || is_utf16(&bytes) {
             let file = path.display();
@@ -122,7 +122,7 @@ impl fmt::Debug for Secret {
 /// Reads at most one byte more than a secret can have, which is enough to notice a longer file.
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(SECRET_BYTES_MOST as u64 + 1).read_to_end(&mut bytes)?;
+    File::open(path)?.take(SECRET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_short_or_too_long_is_refused() {
+    fn too_short_or_too_long_secret_is_rejected() {
         let short = read(b"0123456789abcde \n").expect_err("15 bytes");
         assert!(short.contains("has 15 bytes, and needs at least 16"), "{short}");
         assert!(!short.contains("0123"), "{short}");
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_is_of_the_parts_as_they_were_cut_and_of_the_secret() {
+    fn proof_depends_on_part_boundaries_and_secret() {
         let secret = Secret(b"0123456789abcdef".to_vec());
         let proof = secret.prove(&[b"ab", b"c"]);
         assert!(secret.verify(&[b"ab", b"c"], &proof));

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// All listeners of a node.
-pub(super) struct Doors<L: Listener<Stream: Stream> + 'static> {
+pub(super) struct BoundListeners<L: Listener<Stream: Stream> + 'static> {
     /// MQTT listeners, each with its protocol name.
     pub(super) clients: Vec<(&'static str, SecureListener<L>)>,
     /// Monitoring listeners (HTTP and HTTPS), each with its protocol name.
@@ -45,8 +45,8 @@ pub(super) async fn bind_all<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
     stop: &mut impl Stop,
-) -> Result<Option<Doors<N::Listener>>, Failure> {
-    let mut binding = pin!(bind_patiently(net, config));
+) -> Result<Option<BoundListeners<N::Listener>>, Failure> {
+    let mut binding = pin!(bind_with_retry(net, config));
     // Poll `stop` throughout, so that a slow DNS lookup can be interrupted too.
     let bound = poll_fn(|context| match binding.as_mut().poll(context) {
         Poll::Ready(bound) => Poll::Ready(bound.map(Some)),
@@ -62,7 +62,7 @@ pub(super) async fn bind_all<N: Net + Clone>(
 pub(super) async fn bind_once<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
-) -> Result<Option<Doors<N::Listener>>, Failure> {
+) -> Result<Option<BoundListeners<N::Listener>>, Failure> {
     match try_all(net, config).await {
         Ok(doors) => Ok(Some(doors)),
         Err(Trouble::Failed(failure)) => Err(failure),
@@ -73,10 +73,10 @@ pub(super) async fn bind_once<N: Net + Clone>(
     }
 }
 
-async fn bind_patiently<N: Net + Clone>(
+async fn bind_with_retry<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
-) -> Result<Doors<N::Listener>, Failure> {
+) -> Result<BoundListeners<N::Listener>, Failure> {
     let mut told = Vec::new();
     loop {
         // Bind all addresses or none, so that clients are refused rather than left in the backlog.
@@ -94,7 +94,10 @@ async fn bind_patiently<N: Net + Clone>(
     }
 }
 
-async fn try_all<N: Net + Clone>(net: &SecureNet<N>, config: &Config) -> Result<Doors<N::Listener>, Trouble> {
+async fn try_all<N: Net + Clone>(
+    net: &SecureNet<N>,
+    config: &Config,
+) -> Result<BoundListeners<N::Listener>, Trouble> {
     // The handshake timeout equals the time that a client has to send CONNECT.
     let patience = Duration::from_millis(u64::from(config.limits.connect_timeout_ms));
     let mut clients = Vec::new();
@@ -137,7 +140,7 @@ async fn try_all<N: Net + Clone>(net: &SecureNet<N>, config: &Config) -> Result<
         let door = async |number| net.bind_for_members(number, patience).await;
         members = bind(net, &[cluster.listens_on()], "`cluster.listen`", door).await?.pop();
     }
-    Ok(Doors { clients, watchers, members })
+    Ok(BoundListeners { clients, watchers, members })
 }
 
 /// Binds the default IPv4 and IPv6 loopback `addresses`. A missing one is skipped rather than
@@ -148,7 +151,7 @@ async fn bind_default<L>(
     door: impl AsyncFn(SocketAddr) -> io::Result<L>,
 ) -> Result<Vec<L>, Trouble> {
     let numbers: Vec<SocketAddr> = addresses.iter().filter_map(Address::number).collect();
-    let bound = bind_numbers(&numbers, place, door).await?;
+    let bound = bind_available(&numbers, place, door).await?;
     match bound.is_empty() {
         true => Err(Trouble::Failed(Failure::run(format!(
             "this machine has no loopback address; give another one with {place}"
@@ -181,7 +184,7 @@ async fn bind<N: Net, L>(
             },
             Address::Name(..) => {
                 let numbers = net.look_up(address).await.map_err(|error| not_yet(&error.to_string()))?;
-                let bound = bind_numbers(&numbers, place, &door).await?;
+                let bound = bind_available(&numbers, place, &door).await?;
                 if bound.is_empty() {
                     let numbers: Vec<String> = numbers.iter().map(|number| number.ip().to_string()).collect();
                     let why = format!("this machine does not have the address {}", numbers.join(" or "));
@@ -203,7 +206,7 @@ async fn bind<N: Net, L>(
 }
 
 /// Binds the socket addresses in `numbers`, skipping those that the host does not have.
-async fn bind_numbers<L>(
+async fn bind_available<L>(
     numbers: &[SocketAddr],
     place: &str,
     door: impl AsyncFn(SocketAddr) -> io::Result<L>,
@@ -259,9 +262,9 @@ mod tests {
 
     /// A network whose DNS lookups never complete.
     #[derive(Clone)]
-    struct Nameless;
+    struct HangingResolver;
 
-    impl Net for Nameless {
+    impl Net for HangingResolver {
         type Stream = TcpStream;
         type Listener = TcpListener;
 
@@ -287,10 +290,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_can_be_stopped_while_it_waits_for_a_name_server() {
+    fn shutdown_interrupts_a_pending_dns_lookup() {
         let name = "broker.lab:1883".parse().expect("a name");
         let config = Config { listen: Vec::new(), listen_names: vec![name], ..Config::default() };
-        let net = SecureNet::new(Nameless, Keys::of(&config).expect("none are needed"));
+        let net = SecureNet::new(HangingResolver, Keys::of(&config).expect("none are needed"));
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         let bound = runtime.block_on(bind_all(&net, &config, &mut Asked));
         assert!(matches!(bound, Ok(None)));

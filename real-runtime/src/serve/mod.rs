@@ -2,10 +2,10 @@
 //! arrives.
 
 mod dry_run;
+mod join_bundle;
 mod listen;
 mod member_certificate;
 mod open;
-mod papers;
 mod probe_net;
 mod startup;
 mod writable;
@@ -25,7 +25,7 @@ use crate::log;
 use crate::memory;
 use crate::monitoring;
 use crate::net::{Net, Stream, TokioNet};
-use crate::node::{Membership, Node, PapersSource, Rounds, SharedNode};
+use crate::node::{JoinBundleSource, Membership, Node, Rounds, SharedNode};
 use crate::peers::Secret;
 use crate::peers::handshake::Identity;
 use crate::process;
@@ -35,7 +35,7 @@ use crate::storage::StorageError;
 use crate::systemd;
 use crate::tls::{HANDSHAKES_MAX, Keys};
 use broker_core::ids::NodeId;
-use listen::Doors;
+use listen::BoundListeners;
 use open::{Opened, open, random_u64};
 use startup::{Mode, Prepared};
 use std::io::{self, Write as _};
@@ -64,8 +64,8 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     log::start(&config.log);
     // Capture the configuration for invited nodes before its limits are lowered to fit this
     // process.
-    let papers = papers::papers(&config, args.config.as_deref());
-    let Held { refused, handshakes } = leave_files_for_the_node(&mut config);
+    let papers = join_bundle::papers(&config, args.config.as_deref());
+    let Held { refused, handshakes } = reserve_file_descriptors(&mut config);
     let runtime = runtime(&config)?;
     let serving = async {
         let mut signals = StopSignals::catch().map_err(|error| signals_failure(&error))?;
@@ -96,7 +96,7 @@ struct Held {
 
 /// Raises the open file limit, and caps client connections so that the node keeps enough file
 /// descriptors for itself.
-fn leave_files_for_the_node(config: &mut Config) -> Held {
+fn reserve_file_descriptors(config: &mut Config) -> Held {
     let files = process::raise_open_files().unwrap_or_else(|error| {
         tracing::warn!(
             name: "open_files_not_raised", target: "node",
@@ -190,7 +190,7 @@ async fn serve<N>(
     prepared: Prepared<N>,
     config: &Config,
     read_from: Option<&Path>,
-    papers: Option<PapersSource>,
+    papers: Option<JoinBundleSource>,
     refused: Option<u32>,
     mut signals: StopSignals,
 ) -> Result<(), Failure>
@@ -198,7 +198,9 @@ where
     N: Net<Stream = TcpStream> + Clone + 'static,
 {
     let Prepared { net, secret, passwords, monitoring, watch_alerts, doors, data } = prepared;
-    let (Some(Doors { clients, watchers, members }), Some(data)) = (doors, data) else { return Ok(()) };
+    let (Some(BoundListeners { clients, watchers, members }), Some(data)) = (doors, data) else {
+        return Ok(());
+    };
     let net = &net;
     let Opened { node, disk, life } = open(config, data, passwords)?;
     let mut shown = Vec::new();
@@ -215,7 +217,7 @@ where
         node.borrow_mut().set_audit(audit);
     }
     refused.into_iter().for_each(|count| node.borrow_mut().refuse_at_most(count));
-    reload_when_asked(config, read_from, &node, net.keys())?;
+    reload_on_sighup(config, read_from, &node, net.keys())?;
     if let Some(bound) = memory::bound(config.protection.memory_max_mib) {
         spawn_local(memory::watch(node.clone(), bound));
     }
@@ -236,7 +238,7 @@ where
         lines.push(format!("listening peers {address}"));
         announcement = announce(cluster, address);
         if let Some(papers) = papers {
-            node.borrow_mut().welcome_invited(papers);
+            node.borrow_mut().set_join_bundle_source(papers);
         }
         spawn_local(discover(net.clone(), cluster.clone(), secret.clone(), node.clone()));
         peers = Some((listener, membership(cluster, secret, life)?));
@@ -255,7 +257,7 @@ where
     }
     // Parking is optional: without it, idle clients merely use more memory.
     #[cfg(any(target_os = "linux", target_os = "android"))]
-    if let Ok(shelf) = crate::shelf::SystemShelf::new() {
+    if let Ok(shelf) = crate::idle_sockets::EpollIdleSockets::new() {
         spawn_local(Rounds::new(node.clone(), Box::new(shelf)));
     }
     let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));
@@ -273,7 +275,7 @@ where
 }
 
 /// Reloads users, access rules, certificates and logging options on SIGHUP.
-fn reload_when_asked<S: Stream>(
+fn reload_on_sighup<S: Stream>(
     config: &Config,
     read_from: Option<&Path>,
     node: &SharedNode<S>,

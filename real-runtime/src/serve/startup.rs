@@ -4,7 +4,7 @@
 //! Every step that can fail because of the configuration, a file or the stored data belongs in
 //! [`prepare`]. That way `check` finds the failure too, and a failed start leaves no trace.
 
-use super::listen::{self, Doors};
+use super::listen::{self, BoundListeners};
 use super::open::{self, Loaded};
 use super::{member_certificate, secret, writable};
 use crate::admission::Admission;
@@ -43,7 +43,7 @@ pub(super) struct Prepared<N: Net> {
     pub(super) monitoring: Option<monitoring::Access>,
     pub(super) watch_alerts: NodeTask<N::Stream>,
     /// The listeners. `None` if the host lacks a configured address.
-    pub(super) doors: Option<Doors<N::Listener>>,
+    pub(super) doors: Option<BoundListeners<N::Listener>>,
     /// The recovered state. `None` if a signal interrupted startup or a node is already running.
     pub(super) data: Option<Loaded>,
 }
@@ -83,7 +83,7 @@ pub(super) async fn prepare<N: Net + Clone>(
     let disk = match mode {
         Mode::Serve(_) if prepared.doors.is_none() => return Ok(prepared),
         Mode::Serve(_) => FileDisk::look(&config.data),
-        Mode::Check { .. } => FileDisk::look_without_lock(&config.data),
+        Mode::Check { .. } => FileDisk::open_unlocked(&config.data),
     };
     let disk = disk.map_err(|error| Failure::run(error.to_string()))?;
     writable::check(config)?;

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 /// Idle time after which the log is marked as fully durable and its next segment is preallocated.
 pub(super) const IDLE_AFTER: Duration = Duration::from_millis(500);
 /// Interval between checks of the free disk space.
-pub(super) const ROOM_AGAIN: Duration = Duration::from_secs(1);
+pub(super) const DISK_SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Non-urgent writes are flushed early once they fill `1 / LAZY_SHARE` of the queue.
 pub(super) const LAZY_SHARE: u64 = 4;
 
@@ -120,7 +120,7 @@ impl DiskThread {
             waker: Waker::noop().clone(),
         };
         let shared = Arc::new(Shared { bounds, state: Mutex::new(state), work: Condvar::new() });
-        let ending = EndNotice(shared.clone());
+        let ending = ExitGuard(shared.clone());
         let handle = thread::Builder::new().name("disk".to_owned()).spawn(move || {
             let writer = Writer {
                 wal,
@@ -146,7 +146,7 @@ impl DiskThread {
     pub fn close(self) -> Result<(), StorageError> {
         self.shared.lock().closing = true;
         self.shared.work.notify_one();
-        // A thread that panicked has printed the reason. `EndNotice` turned the panic into a
+        // A thread that panicked has printed the reason. `ExitGuard` turned the panic into a
         // failure.
         let _ = self.handle.join();
         match self.shared.lock().failed.take() {
@@ -293,9 +293,9 @@ fn wake(state: MutexGuard<'_, ThreadState>) {
 }
 
 /// A guard that wakes the event loop when the thread exits, and reports a panic as a failure.
-struct EndNotice(Arc<Shared>);
+struct ExitGuard(Arc<Shared>);
 
-impl Drop for EndNotice {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         let mut state = self.0.lock();
         if thread::panicking() {
@@ -366,13 +366,13 @@ impl<D: Disk> Writer<'_, D> {
         let began = Instant::now();
         self.wal.sync()?;
         let took = began.elapsed();
-        if self.looked_at.elapsed() >= ROOM_AGAIN {
+        if self.looked_at.elapsed() >= DISK_SPACE_CHECK_INTERVAL {
             self.looked_at = Instant::now();
             self.wal.look();
         }
         self.shared.written(last, bytes - self.waiting.bytes(), self.wal.room(), took);
         if self.wal.is_cramped() || !self.waiting.is_empty() {
-            self.look_at.get_or_insert_with(|| Instant::now() + ROOM_AGAIN);
+            self.look_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
         }
         Ok(())
     }

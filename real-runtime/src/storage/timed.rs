@@ -5,7 +5,7 @@
 //! Operations run one at a time, in the same order as on the real disk thread (`thread.rs`). Each
 //! takes effect at the end of its simulated duration.
 
-use super::thread::{IDLE_AFTER, LAZY_SHARE, ROOM_AGAIN};
+use super::thread::{DISK_SPACE_CHECK_INTERVAL, IDLE_AFTER, LAZY_SHARE};
 use super::{DiskBounds, Reports, Storage, StorageError};
 use crate::alarm::Alarm;
 use broker_core::face::{Record, Room, Snapshot};
@@ -108,7 +108,7 @@ impl<D: Disk> TimedStorage<D> {
                     self.wal.attest()?;
                     self.wal.prepare()?;
                     self.rest_at = None;
-                    self.note_room();
+                    self.schedule_disk_space_check();
                 }
             }
         }
@@ -174,13 +174,13 @@ impl<D: Disk> TimedStorage<D> {
             self.waiting = Some(last);
             self.due = self.due.or_else(|| Some(Instant::now() + self.bounds.sync_delay_max));
         }
-        self.note_room();
+        self.schedule_disk_space_check();
         Ok(())
     }
 
-    fn note_room(&mut self) {
+    fn schedule_disk_space_check(&mut self) {
         if self.wal.is_cramped() || !self.backlog.is_empty() {
-            self.look_at.get_or_insert_with(|| Instant::now() + ROOM_AGAIN);
+            self.look_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
         }
     }
 

@@ -38,7 +38,7 @@ pub(super) fn is_old(certificate: &CertificateDer<'_>) -> Result<bool, String> {
 }
 
 /// Whether the certificate can be a CA's. Version 1 has no CA flag, so it is always accepted.
-pub(super) fn may_sign(certificate: &CertificateDer<'_>) -> Result<bool, String> {
+pub(super) fn may_be_ca(certificate: &CertificateDer<'_>) -> Result<bool, String> {
     let parsed = parse(certificate)?;
     Ok(parsed.is_ca() || parsed.version() == X509Version::V1)
 }

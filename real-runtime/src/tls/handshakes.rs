@@ -1,10 +1,10 @@
 //! Runs TLS and WebSocket handshakes concurrently, so that a slow one does not block others.
 
-use super::door::Door;
 use super::keys::Keys;
+use super::proxy_listener::Door;
 use super::stream::{Accepted, SecureStream};
-use super::web::{WebBounds, WebStream};
-use super::{SecureListener, Whose, admit, certificate, why};
+use super::websocket::{WebBounds, WebStream};
+use super::{PeerKind, SecureListener, admit, certificate, handshake_errors};
 use crate::admission::Admission;
 use crate::net::{Listener, Stream, Unserved};
 use std::cell::Cell;
@@ -24,11 +24,11 @@ use tokio::time::timeout;
 pub const HANDSHAKES_MAX: usize = 128;
 /// The handshake timeout while at least half of the handshake slots are in use, so that idle
 /// connections cannot lock out other clients.
-const PATIENCE_IN_A_CROWD: Duration = Duration::from_secs(1);
+const TIMEOUT_UNDER_LOAD: Duration = Duration::from_secs(1);
 
 /// Limits on the handshakes of one listener.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct HandshakeBounds {
+pub(super) struct HandshakeLimits {
     pub(super) at_once_max: usize,
     /// The handshake timeout.
     pub(super) patience: Duration,
@@ -39,7 +39,7 @@ type Done<T> = io::Result<(T, SocketAddr)>;
 /// A listener and its accepted connections whose handshake is still in progress.
 pub(super) struct Upgrades<L: Listener, T> {
     listener: L,
-    bounds: HandshakeBounds,
+    bounds: HandshakeLimits,
     running: JoinSet<Done<T>>,
     is_crowded: Rc<Cell<bool>>,
 }
@@ -50,7 +50,7 @@ enum Next<S, T> {
 }
 
 impl<L: Listener, T: 'static> Upgrades<L, T> {
-    pub(super) fn new(listener: L, bounds: HandshakeBounds) -> Self {
+    pub(super) fn new(listener: L, bounds: HandshakeLimits) -> Self {
         Upgrades { listener, bounds, running: JoinSet::new(), is_crowded: Rc::default() }
     }
 
@@ -109,7 +109,7 @@ async fn in_time<T>(
     let mut handshake = pin!(handshake);
     let mut left = patience;
     while !left.is_zero() {
-        let step = left.min(PATIENCE_IN_A_CROWD);
+        let step = left.min(TIMEOUT_UNDER_LOAD);
         match timeout(step, handshake.as_mut()).await {
             Ok(done) => return done,
             Err(_) if is_crowded.get() => break,
@@ -127,7 +127,7 @@ where
 {
     upgrades: Upgrades<Door<L>, SecureStream<L::Stream>>,
     keys: Keys,
-    whose: Whose,
+    whose: PeerKind,
     /// Admission control, which also counts connections that are still in their handshake.
     admission: Option<Admission>,
 }
@@ -140,8 +140,8 @@ where
     pub(super) fn new(
         listener: Door<L>,
         keys: Keys,
-        whose: Whose,
-        bounds: HandshakeBounds,
+        whose: PeerKind,
+        bounds: HandshakeLimits,
         admission: Option<Admission>,
     ) -> Self {
         Handshakes { upgrades: Upgrades::new(listener, bounds), keys, whose, admission }
@@ -175,15 +175,16 @@ async fn shake_hands<S: Stream>(
     stream: S,
     peer: SocketAddr,
     keys: &Keys,
-    whose: Whose,
+    whose: PeerKind,
 ) -> Result<Accepted<S>, String> {
     let acceptor = keys.acceptor(whose);
-    let stream = acceptor.accept(stream).await.map_err(|error| why::not_accepted(whose, &error))?;
+    let stream =
+        acceptor.accept(stream).await.map_err(|error| handshake_errors::not_accepted(whose, &error))?;
     let connection = stream.get_ref().1;
     let peer_certificate = keys
         .admit(whose, peer, connection, acceptor.config())
-        .map_err(|error| why::refused(whose, &error))?;
-    let chain = connection.peer_certificates().filter(|_| whose == Whose::Clients);
+        .map_err(|error| handshake_errors::refused(whose, &error))?;
+    let chain = connection.peer_certificates().filter(|_| whose == PeerKind::Clients);
     let user = chain.and_then(|chain| chain.first()).map(certificate::user).transpose()?;
     Ok(Accepted { stream, user, peer_certificate, seat: None })
 }
@@ -203,7 +204,7 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    pub(super) fn new(listener: SecureListener<L>, bounds: HandshakeBounds, web: &WebBounds) -> Self {
+    pub(super) fn new(listener: SecureListener<L>, bounds: HandshakeLimits, web: &WebBounds) -> Self {
         WebSockets { upgrades: Upgrades::new(listener, bounds), web: Rc::new(web.clone()) }
     }
 

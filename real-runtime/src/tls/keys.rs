@@ -1,9 +1,9 @@
 //! The node's certificate and private key, and the CAs that it trusts for clients and members.
 
-use super::certified::{PeerCertificate, Registry};
 use super::crl::{Crl, FILE_BYTES_MAX, Revocations};
+use super::peer_certificates::{PeerCertificate, Registry};
 use super::verifier::Verifier;
-use super::{Whose, certificate, provider, why};
+use super::{PeerKind, certificate, handshake_errors, provider};
 use crate::config::Config;
 use crate::text_file;
 use rustls::client::{ClientConfig, ClientConnection, Resumption};
@@ -99,7 +99,7 @@ impl Keys {
         Ok(())
     }
 
-    pub(super) fn acceptor(&self, whose: Whose) -> TlsAcceptor {
+    pub(super) fn acceptor(&self, whose: PeerKind) -> TlsAcceptor {
         let files = self.files.borrow();
         // A reload uses the same options as the original load, so the server configuration exists.
         TlsAcceptor::from(files.server(whose).expect("who listens with TLS has certificates").config.clone())
@@ -111,7 +111,7 @@ impl Keys {
     /// may have overtaken a slow handshake. In both cases the certificate is verified here.
     pub(super) fn admit(
         &self,
-        whose: Whose,
+        whose: PeerKind,
         address: SocketAddr,
         connection: &ServerConnection,
         used: &Arc<ServerConfig>,
@@ -136,7 +136,7 @@ impl Keys {
     /// Fails if the member that this node has dialled has a revoked certificate.
     pub(super) fn check_dialled(&self, connection: &ClientConnection) -> io::Result<()> {
         let (files, chain) = (self.files.borrow(), connection.peer_certificates().unwrap_or_default());
-        let checked = files.verifier(Whose::Members).and_then(|verifier| verifier.check_revocation(chain));
+        let checked = files.verifier(PeerKind::Members).and_then(|verifier| verifier.check_revocation(chain));
         checked.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
@@ -180,15 +180,15 @@ impl KeyFiles {
         Ok(KeyFiles { clients, members, valid_until: Some(now + left.unwrap_or_default()) })
     }
 
-    fn server(&self, whose: Whose) -> Option<&Server> {
+    fn server(&self, whose: PeerKind) -> Option<&Server> {
         match whose {
-            Whose::Clients => self.clients.as_ref(),
-            Whose::Members => self.members.as_ref().map(|(server, _)| server),
+            PeerKind::Clients => self.clients.as_ref(),
+            PeerKind::Members => self.members.as_ref().map(|(server, _)| server),
         }
     }
 
     /// Fails if no authority is configured, because every certificate then has an unknown issuer.
-    fn verifier(&self, whose: Whose) -> Result<&Verifier, Error> {
+    fn verifier(&self, whose: PeerKind) -> Result<&Verifier, Error> {
         let verifier = self.server(whose).and_then(|server| server.verifier.as_deref());
         verifier.ok_or(CertificateError::UnknownIssuer.into())
     }
@@ -273,7 +273,7 @@ pub(super) fn authority(path: &Path, revocations: &Revocations) -> Result<Arc<Ro
     let mut trusted = Vec::new();
     for der in &certificates {
         let unreadable = |why| unusable(&format_args!(": {why}"));
-        if !certificate::may_sign(der).map_err(unreadable)? {
+        if !certificate::may_be_ca(der).map_err(unreadable)? {
             return Err(unusable(&""));
         }
         trusted.push((der, certificate::parse(der).map_err(unreadable)?));
@@ -364,7 +364,7 @@ fn check(certificate: &CertificateDer<'_>, path: &Path) -> Result<(), String> {
     let file = path.display();
     let unusable = |why: String| format!("cannot use the certificate in {file}: {why}");
     if certificate::is_old(certificate).map_err(unusable)? {
-        return Err(unusable(why::OLD_VERSION.to_owned()));
+        return Err(unusable(handshake_errors::OLD_VERSION.to_owned()));
     }
     match certificate::time_left(certificate, SystemTime::now()).map_err(unusable)? {
         None => {

@@ -13,30 +13,30 @@
 //! closing connections. Either all members of a cluster use TLS between them, or none does.
 
 mod certificate;
-mod certified;
 pub(crate) mod crl;
-mod door;
+mod handshake_errors;
 mod handshakes;
 pub(crate) mod host_header;
 mod keys;
-mod proxied;
+mod peer_certificates;
+mod proxy_listener;
+mod proxy_protocol;
 mod stream;
 pub(crate) mod trust;
 mod verifier;
-mod web;
-mod why;
+mod websocket;
 
-pub use door::Door;
 pub use handshakes::{HANDSHAKES_MAX, Handshakes, WebSockets};
 pub use keys::{KeyFiles, Keys};
+pub use proxy_listener::Door;
 pub use stream::{Accepted, SecureStream};
-pub use web::WebBounds;
+pub use websocket::WebBounds;
 
 use crate::address::{Address, Host};
 use crate::admission::{Admission, Seat};
 use crate::config::Network;
 use crate::net::{Listener, Net, Stream, Unserved};
-use handshakes::HandshakeBounds;
+use handshakes::HandshakeLimits;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::ServerName;
 use std::io;
@@ -46,7 +46,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for the PROXY protocol header on listeners that have no handshake timeout of their own.
-const PROXY_PATIENCE: Duration = Duration::from_secs(10);
+const PROXY_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A network that adds TLS where certificates are configured.
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ pub struct SecureNet<N> {
 
 /// The kind of peer that a listener accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Whose {
+enum PeerKind {
     Clients,
     Members,
 }
@@ -125,7 +125,7 @@ impl<N: Net> SecureNet<N> {
         patience: Duration,
     ) -> io::Result<SecureListener<N::Listener>> {
         let door = self.door(address, patience).await?;
-        Ok(self.shake_hands(door, Whose::Clients, patience))
+        Ok(self.shake_hands(door, PeerKind::Clients, patience))
     }
 
     /// Listens on `address` for WebSocket clients. `patience` is the timeout of each handshake.
@@ -141,7 +141,7 @@ impl<N: Net> SecureNet<N> {
     ) -> io::Result<SecureListener<N::Listener>> {
         let listener = match is_encrypted {
             true => self.bind_for_clients(address, patience).await?,
-            false => self.bind_in_the_clear(address, patience).await?,
+            false => self.bind_plaintext(address, patience).await?,
         };
         Ok(SecureListener::Web(Box::new(WebSockets::new(listener, self.bounds(patience), web))))
     }
@@ -159,10 +159,10 @@ impl<N: Net> SecureNet<N> {
         if self.keys.to_members().is_none() {
             return Ok(SecureListener::Plain(door, None));
         }
-        Ok(self.shake_hands(door, Whose::Members, patience))
+        Ok(self.shake_hands(door, PeerKind::Members, patience))
     }
 
-    async fn bind_in_the_clear(
+    async fn bind_plaintext(
         &self,
         address: SocketAddr,
         patience: Duration,
@@ -176,17 +176,17 @@ impl<N: Net> SecureNet<N> {
         Ok(Door::new(listener, self.bounds(patience), &self.proxies))
     }
 
-    fn bounds(&self, patience: Duration) -> HandshakeBounds {
-        HandshakeBounds { at_once_max: self.handshakes_max, patience }
+    fn bounds(&self, patience: Duration) -> HandshakeLimits {
+        HandshakeLimits { at_once_max: self.handshakes_max, patience }
     }
 
     fn shake_hands(
         &self,
         door: Door<N::Listener>,
-        whose: Whose,
+        whose: PeerKind,
         patience: Duration,
     ) -> SecureListener<N::Listener> {
-        let admission = (whose == Whose::Clients).then(|| self.admissions.1.clone());
+        let admission = (whose == PeerKind::Clients).then(|| self.admissions.1.clone());
         let bounds = self.bounds(patience);
         SecureListener::Tls(Handshakes::new(door, self.keys.clone(), whose, bounds, admission))
     }
@@ -198,7 +198,7 @@ impl<N: Net> Net for SecureNet<N> {
 
     /// Binds a plaintext listener.
     async fn bind(&self, address: SocketAddr) -> io::Result<Self::Listener> {
-        self.bind_in_the_clear(address, PROXY_PATIENCE).await
+        self.bind_plaintext(address, PROXY_HEADER_TIMEOUT).await
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Self::Stream> {
@@ -218,7 +218,7 @@ impl<N: Net> Net for SecureNet<N> {
         encrypted
             .and_then(|stream| self.keys.check_dialled(stream.get_ref().1).map(|()| stream))
             .map(|stream| SecureStream::Dialled(Box::new(stream)))
-            .map_err(|error| io::Error::new(error.kind(), why::not_connected(&error)))
+            .map_err(|error| io::Error::new(error.kind(), handshake_errors::not_connected(&error)))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The stream type that covers all transports.
 
-use super::certified::PeerCertificate;
-use super::web::WebStream;
+use super::peer_certificates::PeerCertificate;
+use super::websocket::WebStream;
 use crate::admission::Seat;
 use crate::io_threads::Distant;
 use crate::net::Stream;

@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 ///
 /// # Errors
 /// If the system has no usable root certificates.
-pub(crate) fn like_this_machine() -> Result<TlsConnector, String> {
+pub(crate) fn with_system_roots() -> Result<TlsConnector, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(system_roots()?);
     config(Arc::new(roots)).map(|config| TlsConnector::from(Arc::new(config)))

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_taken_over_some_seconds_and_begin_anew_with_the_node() {
+    fn rates_use_a_sliding_window_and_reset_on_node_restart() {
         let mut history = History::default();
         let rate = |history: &History<Cluster>| history.rate(1, |report| report.counters.messages_received);
         history.add(0, cluster(100, 1_000, [0; 3]));
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_connects_again_is_counted_anew() {
+    fn client_rates_reset_on_reconnect() {
         let client = |address: &str, messages_received| Client {
             address: address.to_owned(),
             messages_received,

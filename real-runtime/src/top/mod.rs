@@ -1,10 +1,10 @@
 //! `quorate top`: a live terminal view of a cluster.
 //!
-//! One thread [polls](ask) a node every second, and another waits for signals. Their messages and
+//! One thread [polls](poller) a node every second, and another waits for signals. Their messages and
 //! the user's key presses update the [state], which [screen] renders.
 
-mod ask;
 mod history;
+mod poller;
 mod report;
 mod screen;
 mod state;
@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 
 /// How long to wait for a key press before checking for responses.
-const KEY_WAIT: Duration = Duration::from_millis(100);
+const KEY_POLL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A message from a background thread to the UI thread.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub(crate) fn run(client: Client, is_once: bool) -> Result<(), Failure> {
     let (ask, questions) = channel();
     let first = state.question();
     thread::spawn(move || {
-        ask::ask_on(&runtime, &client, first, &questions, |answer| {
+        poller::poll_node(&runtime, &client, first, &questions, |answer| {
             news.send(News::Answer(Box::new(answer))).is_ok()
         });
     });
@@ -93,7 +93,7 @@ fn show(
     loop {
         state.now_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
         terminal.draw(|frame| screen::draw(frame, &state, theme))?;
-        if event::poll(KEY_WAIT)?
+        if event::poll(KEY_POLL_TIMEOUT)?
             && let Event::Key(key) = event::read()?
             && key.kind != KeyEventKind::Release
         {
@@ -118,10 +118,10 @@ fn print(client: &Client) -> Result<(), Failure> {
     let mut state = State::new(client.address());
     for at in 0..2 {
         if at > 0 {
-            thread::sleep(ask::EVERY);
+            thread::sleep(poller::EVERY);
         }
-        let said = runtime.block_on(ask::ask(client, &state.question())).map_err(Failure::run)?;
-        let at_ms = at * u64::try_from(ask::EVERY.as_millis()).unwrap_or(u64::MAX);
+        let said = runtime.block_on(poller::ask(client, &state.question())).map_err(Failure::run)?;
+        let at_ms = at * u64::try_from(poller::EVERY.as_millis()).unwrap_or(u64::MAX);
         state.take(Answer { at_ms, said: Ok(said) });
     }
     match writeln!(io::stdout(), "{}", text::text(&state)) {

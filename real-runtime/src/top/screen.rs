@@ -17,7 +17,7 @@ use super::state::{State, View};
 use super::summary;
 use super::table::{self, Column};
 use super::value::Value;
-use crate::plain_text::plain;
+use crate::escape::plain;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -25,7 +25,7 @@ use ratatui::text::{Line, Text};
 use ratatui::widgets::{Cell, Row, Table};
 
 /// The spacing between columns, in characters.
-const BETWEEN: u16 = 2;
+const COLUMN_SPACING: u16 = 2;
 /// Maximum number of alert lines.
 const ALERTS_MAX: usize = 4;
 
@@ -152,7 +152,7 @@ fn draw_table(
         true => Constraint::Min(column.width),
         false => Constraint::Length(column.width),
     });
-    let places = Layout::horizontal(wanted).spacing(BETWEEN).split(area);
+    let places = Layout::horizontal(wanted).spacing(COLUMN_SPACING).split(area);
     let widths: Vec<u16> = places.iter().map(|place| place.width).collect();
     let cell = |place: usize, text: &str| {
         let line = Line::raw(cut(text, usize::from(widths[place])));
@@ -171,16 +171,19 @@ fn draw_table(
             .map(|(place, value)| cell(place, &value.to_string()));
         Row::new(cells.collect::<Vec<_>>()).style(style)
     });
-    frame.render_widget(Table::new(rows, widths.iter().copied()).header(head).column_spacing(BETWEEN), area);
+    frame.render_widget(
+        Table::new(rows, widths.iter().copied()).header(head).column_spacing(COLUMN_SPACING),
+        area,
+    );
 }
 
 /// The leading columns that fit in `width`, and at least one.
 fn fitting(columns: &'static [Column], width: u16) -> &'static [Column] {
     let ends = columns.iter().scan(0, |end, column| {
-        *end += column.width + BETWEEN;
+        *end += column.width + COLUMN_SPACING;
         Some(*end)
     });
-    &columns[..ends.take_while(|end| *end <= width + BETWEEN).count().max(1)]
+    &columns[..ends.take_while(|end| *end <= width + COLUMN_SPACING).count().max(1)]
 }
 
 /// Truncates `text` to `width` terminal columns, marking the cut with an ellipsis.

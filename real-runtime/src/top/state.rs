@@ -249,7 +249,7 @@ mod tests {
     use ratatui::crossterm::event::{KeyEvent, KeyModifiers};
 
     #[test]
-    fn keys_choose_what_is_asked() {
+    fn key_presses_update_the_query() {
         let mut state = State::new("h:1".to_owned());
         let mut press = |code| (state.press(KeyEvent::new(code, KeyModifiers::NONE)), state.question());
         let clients =

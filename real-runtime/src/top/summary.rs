@@ -4,7 +4,7 @@ use super::history::Latency;
 use super::report::{Cluster, Node, Report};
 use super::state::State;
 use super::value::Value;
-use crate::plain_text::plain;
+use crate::escape::plain;
 use broker_core::view::health::GroupState;
 
 /// The status line: how many nodes are up, and how many shards are unavailable.

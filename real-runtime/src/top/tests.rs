@@ -65,7 +65,7 @@ fn text_for_scripts_has_all_in_full() {
 }
 
 #[test]
-fn what_a_node_does_not_know_is_no_error() {
+fn null_fields_are_accepted() {
     let session = r#"{"sessions": [{"client": "a", "messages": 3, "bytes": 9, "shard": null,
         "connected_to": null, "subscriptions": null, "expires_in_s": null}]}"#;
     let report = r#"{"nodes": [{"node": 1, "state": "up", "silent_s": null, "report":
@@ -90,7 +90,7 @@ fn text_of(cluster: &str, sessions: &str) -> String {
 }
 
 #[test]
-fn architectures_without_quorums_lack_none() {
+fn architectures_without_quorums_report_no_quorum_loss() {
     for said in [r#""health": {"has_quorums": false}"#, r#""architecture": "flooding""#] {
         let nodes = r#""nodes": [{"node": 1, "state": "up"}, {"node": 2, "state": "down"}]"#;
         let text = text_of(&format!(r#"{{{said}, {nodes}, "shards": [{{"has_quorum": false}}]}}"#), "{}");
@@ -117,7 +117,7 @@ fn tolerance_problems_and_unknown_totals_are_shown() {
 }
 
 #[test]
-fn no_size_is_too_small_and_nothing_is_drawn_that_no_colour_forbids() {
+fn any_terminal_size_renders_and_plain_theme_has_no_colour() {
     let state = after(&[]);
     for (width, height) in [(1, 1), (3, 2), (10, 5), (80, 3), (20, 40), (300, 100)] {
         screen(&state, width, height);

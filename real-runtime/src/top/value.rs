@@ -1,6 +1,6 @@
 //! Formatting and ordering of table cells.
 
-use crate::plain_text::plain;
+use crate::escape::plain;
 use std::cmp::Ordering;
 use std::fmt;
 

@@ -193,7 +193,7 @@ fn a_revoked_key_gets_no_new_certificate() {
 }
 
 #[test]
-fn a_list_applies_in_every_place_and_a_bad_one_is_reported() {
+fn crl_applies_from_every_file_and_invalid_crl_is_reported() {
     let folder = lab("");
     let folder = folder.path();
     let ca = issuer(folder, "ca");
@@ -231,7 +231,7 @@ fn a_list_applies_in_every_place_and_a_bad_one_is_reported() {
 }
 
 #[test]
-fn several_common_names_are_no_user_name() {
+fn certificate_with_several_common_names_is_rejected() {
     let folder = lab("");
     let folder = folder.path();
     let common_name = DnType::CustomDnType(vec![2, 5, 4, 3]);

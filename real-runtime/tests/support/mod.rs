@@ -73,7 +73,7 @@ impl Running {
     }
 
     /// Starts `command` and immediately closes the read end of its stderr pipe.
-    pub(crate) fn start_unheard(command: &mut Command) -> Self {
+    pub(crate) fn start_with_closed_stderr(command: &mut Command) -> Self {
         let mut child =
             command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary was built");
         drop(child.stderr.take());

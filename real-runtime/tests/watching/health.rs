@@ -24,7 +24,7 @@ fn a_node_that_can_serve_is_ready() {
 }
 
 #[test]
-fn a_node_that_cannot_serve_says_why_in_one_line() {
+fn unready_node_is_reported_with_a_one_line_reason() {
     for (status, body, expected) in [
         (503, "3 shards have no leader\nmore", "not ready: 3 shards have no leader"),
         (503, "\u{1b}[2J", "not ready: \\u{1b}[2J"),
@@ -38,7 +38,7 @@ fn a_node_that_cannot_serve_says_why_in_one_line() {
 }
 
 #[test]
-fn who_is_gone_or_silent_is_not_ready_within_three_seconds() {
+fn unreachable_or_silent_node_fails_within_three_seconds() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
     let begun = Instant::now();

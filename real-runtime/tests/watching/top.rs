@@ -74,7 +74,7 @@ impl Drop for Terminal {
 }
 
 #[test]
-fn the_screen_follows_keys_and_is_given_back_however_it_ends() {
+fn screen_reacts_to_keys_and_terminal_is_restored_on_exit() {
     let Some(terminal) = Terminal::open() else { return };
     let node = Node::start(answer);
     let program = env!("CARGO_BIN_EXE_quorate");
@@ -110,7 +110,7 @@ fn the_screen_follows_keys_and_is_given_back_however_it_ends() {
 }
 
 #[test]
-fn without_a_terminal_it_is_text() {
+fn prints_plain_text_without_a_terminal() {
     let node = Node::start(answer);
     let ended = run(quorate().args(["top", "--url", &node.url()]));
     assert_eq!((ended.status.code(), &*ended.stderr), (Some(0), ""));

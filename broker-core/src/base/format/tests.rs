@@ -1,6 +1,6 @@
 use super::{
-    BESIDE_BYTES_MAX, Level, MARK, SCRATCH_BYTES_MAX, UNMARKED, Unreadable, Versions, encode, encode_marked,
-    exactly, shared, sharing, split_marked,
+    Level, MARK, PINNED_EXCESS_BYTES_MAX, SCRATCH_BYTES_MAX, UNMARKED, Unreadable, Versions, encode,
+    encode_marked, exactly, shared, sharing, split_marked,
 };
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -35,13 +35,16 @@ pub(crate) fn hold<T: Debug>(
         let chunks: Vec<Bytes> = hex.split(',').map(bytes_of).collect();
         let value = decode(&chunks).unwrap_or_else(|| panic!("{kind} {variant} cannot be read: {CHANGED}"));
         assert_eq!(hex_of(&encode(&value)), hex, "{kind} {variant} is written otherwise: {CHANGED}");
-        let now = in_former_words(&value);
-        assert!(is_still_said(text, &now), "{kind} {variant} was {text}, and is read as {now}: {CHANGED}");
+        let now = debug_with_original_names(&value);
+        assert!(
+            is_token_subsequence(text, &now),
+            "{kind} {variant} was {text}, and is read as {now}: {CHANGED}"
+        );
         held += 1;
     }
     assert!(held > 0, "there is no {kind} in broker-core/tests/formats");
     let line = |(name, value): &(&str, T)| {
-        format!("{kind}\t{name}\t{}\t{}", hex_of(&encode(value)), in_former_words(value))
+        format!("{kind}\t{name}\t{}\t{}", hex_of(&encode(value)), debug_with_original_names(value))
     };
     let is_kept = |line: &String| KEPT[1..].iter().flat_map(|file| file.lines()).any(|kept| kept == line);
     let missing: Vec<String> = new.iter().map(line).filter(|line| !is_kept(line)).collect();
@@ -53,7 +56,7 @@ pub(crate) fn hold<T: Debug>(
 }
 
 /// Like [`hold`], for a type that is encoded as a single buffer.
-pub(crate) fn hold_bytes<T: Debug>(
+pub(crate) fn check_golden_bytes<T: Debug>(
     kind: &str,
     decode: impl Fn(&Bytes) -> Option<T>,
     encode: impl Fn(&T) -> Bytes,
@@ -63,12 +66,12 @@ pub(crate) fn hold_bytes<T: Debug>(
 }
 
 /// Like [`hold`], for a type that only occurs nested in other types.
-pub(crate) fn hold_part<T: Debug + Serialize + DeserializeOwned>(kind: &str, new: &[(&str, T)]) {
-    hold_bytes(kind, |bytes| exactly(bytes), |value| encode_marked(UNMARKED, value), new);
+pub(crate) fn check_golden_nested<T: Debug + Serialize + DeserializeOwned>(kind: &str, new: &[(&str, T)]) {
+    check_golden_bytes(kind, |bytes| exactly(bytes), |value| encode_marked(UNMARKED, value), new);
 }
 
 /// The `Debug` output of `value`, with renamed types mapped to the names used in the golden files.
-fn in_former_words(value: &impl Debug) -> String {
+fn debug_with_original_names(value: &impl Debug) -> String {
     const RENAMED: [(&str, &str); 5] = [
         ("GroupMember {", "Member {"),
         ("HubQueue {", "Hub {"),
@@ -81,7 +84,7 @@ fn in_former_words(value: &impl Debug) -> String {
 }
 
 /// Whether the tokens of `then` are a subsequence of those of `now`. This allows for added fields.
-fn is_still_said(then: &str, now: &str) -> bool {
+fn is_token_subsequence(then: &str, now: &str) -> bool {
     const ENDS: [char; 8] = [' ', '(', ')', ',', '{', '}', '[', ']'];
     let mut now = now.split_inclusive(ENDS);
     then.split_inclusive(ENDS).all(|word| now.any(|other| other == word))
@@ -100,14 +103,14 @@ fn hex_of(chunks: &[Bytes]) -> String {
 const VERSIONS: Versions = Versions(&[(3, Level::FIRST), (7, Level::new(3))]);
 
 #[test]
-fn a_value_has_the_first_version_that_can_hold_it() {
+fn value_uses_oldest_sufficient_version() {
     assert_eq!([1, 2, 3, 4].map(|level| VERSIONS.of(Level::new(level))), [3, 3, 7, 7]);
-    assert!(VERSIONS.are_read_by(Level::new(2), 3) && VERSIONS.are_read_by(Level::new(3), 3));
-    assert!(!VERSIONS.are_read_by(Level::new(2), 7) && !VERSIONS.are_read_by(Level::new(9), 8));
+    assert!(VERSIONS.is_readable_by(Level::new(2), 3) && VERSIONS.is_readable_by(Level::new(3), 3));
+    assert!(!VERSIONS.is_readable_by(Level::new(2), 7) && !VERSIONS.is_readable_by(Level::new(9), 8));
 }
 
 #[test]
-fn no_number_begins_like_a_version() {
+fn no_varint_starts_with_version_marker() {
     for number in [0_u64, 1, 127, 128, 256, 1 << 14, u64::MAX] {
         let bytes = encode_marked(UNMARKED, &number);
         assert_eq!(split_marked(&bytes), Ok((UNMARKED, &bytes[..])));
@@ -118,13 +121,13 @@ fn no_number_begins_like_a_version() {
 }
 
 #[test]
-fn nothing_left_over_is_ignored() {
+fn trailing_bytes_are_rejected() {
     assert_eq!(exactly::<u8>(&[7]), Some(7));
     assert_eq!(exactly::<u8>(&[7, 0]), None);
 }
 
 #[test]
-fn bytes_are_kept_as_a_part_of_their_source_only_where_that_is_asked_for() {
+fn zero_copy_decoding_is_opt_in() {
     #[derive(Serialize, Deserialize)]
     struct Value(#[serde(deserialize_with = "shared")] Bytes);
 
@@ -137,13 +140,13 @@ fn bytes_are_kept_as_a_part_of_their_source_only_where_that_is_asked_for() {
 }
 
 #[test]
-fn a_small_part_does_not_keep_a_large_source() {
+fn small_field_does_not_pin_large_buffer() {
     #[derive(Serialize, Deserialize)]
     struct Value(#[serde(deserialize_with = "shared")] Bytes);
 
-    let source = encode(1, &[Value(vec![1; 10].into()), Value(vec![2; 2 * BESIDE_BYTES_MAX].into())]);
+    let source = encode(1, &[Value(vec![1; 10].into()), Value(vec![2; 2 * PINNED_EXCESS_BYTES_MAX].into())]);
     let [small, large] = sharing(&source, || exactly::<[Value; 2]>(&source[1..]).expect("just written"));
-    assert_eq!((&small.0[..], large.0.len()), (&[1; 10][..], 2 * BESIDE_BYTES_MAX));
+    assert_eq!((&small.0[..], large.0.len()), (&[1; 10][..], 2 * PINNED_EXCESS_BYTES_MAX));
     assert!(!source.as_ptr_range().contains(&small.0.as_ptr()), "it is copied");
     assert!(source.as_ptr_range().contains(&large.0.as_ptr()), "it is most of its source");
 }

@@ -36,7 +36,7 @@ fn apply(map: &mut SharedMap<u16, u8>, model: &mut BTreeMap<u16, u8>, change: &C
 
 proptest! {
     #[test]
-    fn it_is_a_map_and_its_copies_stay_as_they_are(before in changes(), after in changes(), from in 0_u16..600) {
+    fn matches_btree_map_and_clones_are_isolated(before in changes(), after in changes(), from in 0_u16..600) {
         let (mut map, mut model) = (SharedMap::new(), BTreeMap::new());
         before.iter().for_each(|change| apply(&mut map, &mut model, change));
         let (copy, kept, mut walk) = (map.clone(), model.clone(), map.walk());
@@ -55,7 +55,7 @@ proptest! {
 }
 
 #[test]
-fn what_comes_in_order_fills_its_nodes_and_what_goes_gives_them_back() {
+fn ascending_inserts_fill_nodes_and_removals_free_them() {
     let mut map: SharedMap<u32, ()> = (0..10_000).map(|key| (key, ())).collect();
     assert!(nodes(&map.root) < 10_000 / WIDTH_MAX + 20);
     (0..10_000).filter(|key| key % 50 > 0).for_each(|key| assert!(map.remove(&key).is_some()));
@@ -65,7 +65,7 @@ fn what_comes_in_order_fills_its_nodes_and_what_goes_gives_them_back() {
 }
 
 #[test]
-fn it_is_stored_as_any_map() {
+fn serializes_like_btree_map() {
     let model: BTreeMap<u16, u8> = (0..100).map(|key| (key * 7, 3)).collect();
     let map: SharedMap<u16, u8> = model.clone().into_iter().collect();
     let bytes = postcard::to_allocvec(&map).expect("it can be encoded");

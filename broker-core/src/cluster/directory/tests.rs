@@ -1,5 +1,5 @@
 use super::{Change, Directory, META, Member, MetaOp, NodeId, Refusal, ShardId, Standing};
-use crate::base::format::tests::{hold_bytes, hold_part};
+use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
 use crate::base::level::Level;
 use crate::cluster::{Introduction, Stranger, Weight};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,7 @@ fn leads(directory: &Directory) -> BTreeMap<NodeId, usize> {
     leads
 }
 
-fn assert_whole(directory: &Directory) {
+fn assert_fully_replicated(directory: &Directory) {
     for (group, held) in directory.assignments() {
         let distinct: BTreeSet<_> = held.replicas.iter().collect();
         assert_eq!((distinct.len(), held.replicas.len()), (3, 3), "group {group}");
@@ -62,13 +62,13 @@ fn a_new_cluster_is_spread_evenly() {
     for shards in [16, 64] {
         for count in [3, 5, 7] {
             let mut directory = founded(shards, count);
-            assert_whole(&directory);
+            assert_fully_replicated(&directory);
             let leads = leads(&directory);
             assert_eq!(leads.len(), count as usize, "everybody leads something: {leads:?}");
             let (least, most) = (leads.values().min(), leads.values().max());
             assert!(most <= least.map(|least| least + 2).as_ref(), "{shards} on {count}: {leads:?}");
             settle(&mut directory);
-            assert_whole(&directory);
+            assert_fully_replicated(&directory);
         }
     }
 }
@@ -82,14 +82,14 @@ fn a_heavier_node_leads_more() {
 }
 
 #[test]
-fn a_node_that_joins_takes_its_share_and_nothing_moves_between_the_others() {
+fn join_moves_replicas_only_to_new_node() {
     for shards in [16, 64] {
         for count in 3..=7 {
             let mut directory = founded(shards, count);
             let before = directory.clone();
             directory.apply(&join(count + 1)).expect("a new number");
             let moved = settle(&mut directory);
-            assert_whole(&directory);
+            assert_fully_replicated(&directory);
             for (group, held) in directory.assignments() {
                 let old = &before.assignments()[group].replicas;
                 let came: Vec<_> = held.replicas.iter().filter(|node| !old.contains(node)).collect();
@@ -103,7 +103,7 @@ fn a_node_that_joins_takes_its_share_and_nothing_moves_between_the_others() {
 }
 
 #[test]
-fn a_directory_tells_how_much_is_left_to_do_until_nothing_is() {
+fn remaining_moves_count_down_to_zero() {
     let mut directory = founded(16, 3);
     assert_eq!((directory.to_move(), directory.is_at_rest(), directory.replicas()), (0, true, 51));
     let before = directory.clone();
@@ -124,7 +124,7 @@ fn a_directory_tells_how_much_is_left_to_do_until_nothing_is() {
 }
 
 #[test]
-fn a_member_that_is_to_leave_is_something_left_to_do() {
+fn rebalancing_is_incomplete_until_leaving_member_is_removed() {
     let mut directory = founded(16, 4);
     directory.apply(&MetaOp::Change(Change::Leave(NodeId(2)))).expect("three are left");
     assert!(directory.to_move() >= directory.held(NodeId(2)));
@@ -138,12 +138,12 @@ fn a_member_that_is_to_leave_is_something_left_to_do() {
 }
 
 #[test]
-fn a_node_that_leaves_holds_nothing_and_then_is_no_member() {
+fn leaving_node_is_drained_then_removed() {
     let mut directory = founded(16, 4);
     let held = load(&directory)[&NodeId(2)];
     directory.apply(&MetaOp::Change(Change::Leave(NodeId(2)))).expect("three are left");
     assert!(settle(&mut directory) >= held);
-    assert_whole(&directory);
+    assert_fully_replicated(&directory);
     assert!(!directory.members().contains_key(&NodeId(2)) && directory.is_former(NodeId(2)));
     assert_eq!(directory.apply(&join(2)), Err(Refusal::Former(NodeId(2))));
     assert_eq!(directory.apply(&MetaOp::Change(Change::Leave(NodeId(2)))), Ok(()), "asked for again");
@@ -152,7 +152,7 @@ fn a_node_that_leaves_holds_nothing_and_then_is_no_member() {
 }
 
 #[test]
-fn a_node_that_is_drained_is_given_its_share_again_when_it_serves() {
+fn drained_node_regains_replicas_when_serving_again() {
     let mut directory = founded(16, 4);
     directory.apply(&MetaOp::Change(Change::Drain(NodeId(3)))).expect("three are left");
     settle(&mut directory);
@@ -162,11 +162,11 @@ fn a_node_that_is_drained_is_given_its_share_again_when_it_serves() {
     directory.apply(&MetaOp::Change(Change::Serve(NodeId(3)))).expect("a member");
     settle(&mut directory);
     assert!(load(&directory)[&NodeId(3)] > 8, "{:?}", load(&directory));
-    assert_whole(&directory);
+    assert_fully_replicated(&directory);
 }
 
 #[test]
-fn of_a_replacement_only_what_the_old_node_held_moves() {
+fn replacement_moves_only_replicas_of_old_node() {
     for count in [3, 5] {
         let mut directory = founded(16, count);
         let before = directory.clone();
@@ -190,7 +190,7 @@ fn of_a_replacement_only_what_the_old_node_held_moves() {
 }
 
 #[test]
-fn a_move_to_a_node_that_leaves_is_turned_to_another_one() {
+fn move_to_leaving_node_is_redirected() {
     let mut directory = founded(16, 3);
     directory.apply(&join(4)).expect("a new number");
     let op = directory.next_op().expect("a replica moves to it");
@@ -214,12 +214,12 @@ fn a_move_to_a_node_that_leaves_is_turned_to_another_one() {
 }
 
 #[test]
-fn with_fewer_nodes_than_replicas_all_hold_everything_and_the_next_one_too() {
+fn under_replicated_groups_are_filled_by_joining_node() {
     let mut directory = Directory::found(4, 3, plain(1..=2));
     assert!(directory.assignments().values().all(|held| held.replicas.len() == 2));
     directory.apply(&join(3)).expect("a new number");
     assert_eq!(settle(&mut directory), 5, "four shards and the meta group");
-    assert_whole(&directory);
+    assert_fully_replicated(&directory);
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn the_layout_of_a_new_cluster_never_changes() {
 }
 
 #[test]
-fn a_level_rises_only_for_the_members_who_were_asked() {
+fn feature_level_raise_is_ignored_after_membership_change() {
     let mut directory = founded(4, 3);
     let raise =
         |directory: &Directory| MetaOp::Raise { version: directory.version(), level: Level::OWNED_SESSIONS };
@@ -283,15 +283,20 @@ fn a_level_rises_only_for_the_members_who_were_asked() {
 }
 
 #[test]
-fn directories_keep_their_form() {
+fn directory_encodings_are_stable() {
     let mut raised = founded(2, 3);
     raised.apply(&MetaOp::Raise { version: 1, level: Level::OWNED_SESSIONS }).expect("it is not refused");
-    hold_bytes("Directory", |bytes| Directory::decode(bytes).ok(), Directory::encode, &[("raised", raised)]);
+    check_golden_bytes(
+        "Directory",
+        |bytes| Directory::decode(bytes).ok(),
+        Directory::encode,
+        &[("raised", raised)],
+    );
     let raise = MetaOp::Raise { version: 300, level: Level::OWNED_SESSIONS };
-    hold_part("MetaOp", &[("Raise", raise)]);
-    hold_part::<Change>("Change", &[]);
-    hold_part::<Refusal>("Refusal", &[]);
-    hold_part::<Standing>("Standing", &[]);
-    hold_part::<Stranger>("Stranger", &[]);
-    hold_part::<Introduction>("Introduction", &[]);
+    check_golden_nested("MetaOp", &[("Raise", raise)]);
+    check_golden_nested::<Change>("Change", &[]);
+    check_golden_nested::<Refusal>("Refusal", &[]);
+    check_golden_nested::<Standing>("Standing", &[]);
+    check_golden_nested::<Stranger>("Stranger", &[]);
+    check_golden_nested::<Introduction>("Introduction", &[]);
 }

@@ -4,7 +4,7 @@
 //! A record holds either an update of one group or node-wide metadata. Its meaning does not depend
 //! on the records of other groups. The format is specified in `docs/wal-format.md`.
 
-mod past;
+mod legacy;
 mod record;
 mod recovery;
 mod snapshot;
@@ -44,7 +44,7 @@ pub struct NodeLog {
     unwritten_bytes: u64,
     /// The groups with records in `unwritten`.
     groups: BTreeSet<ShardId>,
-    writes: VecDeque<Writing>,
+    writes: VecDeque<InFlightWrite>,
     next_write: WriteId,
     log_bytes: u64,
     /// When the most recently synced write was submitted; initially, when the log was opened.
@@ -63,7 +63,7 @@ pub struct Opened {
 }
 
 #[derive(Debug)]
-struct Writing {
+struct InFlightWrite {
     id: WriteId,
     last: Lsn,
     at: Instant,
@@ -134,7 +134,7 @@ impl NodeLog {
         }
         let id = self.next_write;
         self.next_write = id.next();
-        self.writes.push_back(Writing {
+        self.writes.push_back(InFlightWrite {
             id,
             last: self.last,
             at: now,

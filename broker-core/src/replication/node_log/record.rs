@@ -79,7 +79,7 @@ impl Body {
     pub(super) fn decode(program: Level, record: &Record) -> Result<Body, NodeLogError> {
         let malformed = NodeLogError::Malformed(record.lsn);
         match record.body.split_first() {
-            Some((&version, body)) if VERSIONS.are_read_by(program, version) => {
+            Some((&version, body)) if VERSIONS.is_readable_by(program, version) => {
                 format::exactly(body).ok_or(malformed)
             }
             Some((&version, _)) => Err(NodeLogError::Version(record.lsn, version)),
@@ -121,11 +121,11 @@ impl fmt::Display for NodeLogError {
         match self {
             NodeLogError::Version(lsn, version) => {
                 write!(f, "record {lsn} of the log has version {version}")?;
-                say_what_to_do(f, *version)
+                write_version_advice(f, *version)
             }
             NodeLogError::SnapshotVersion(version) => {
                 write!(f, "the snapshot has version {version}")?;
-                say_what_to_do(f, *version)
+                write_version_advice(f, *version)
             }
             NodeLogError::Malformed(lsn) => write!(f, "record {lsn} of the log cannot be decoded"),
             NodeLogError::Gap { lsn, group, expected, found } => write!(
@@ -145,8 +145,8 @@ impl fmt::Display for NodeLogError {
 
 impl std::error::Error for NodeLogError {}
 
-fn say_what_to_do(f: &mut fmt::Formatter<'_>, version: u8) -> fmt::Result {
-    if local::VERSIONS.are_read_by(Level::NEWEST, version) {
+fn write_version_advice(f: &mut fmt::Formatter<'_>, version: u8) -> fmt::Result {
+    if local::VERSIONS.is_readable_by(Level::NEWEST, version) {
         f.write_str(
             ", that of a node that is no member of a cluster; start it without one, or as a member with an empty data folder",
         )

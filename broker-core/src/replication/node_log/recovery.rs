@@ -12,11 +12,11 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// Upper bound on a stored boot epoch, so that incrementing it cannot overflow.
-const LIFE_MAX: u64 = u64::MAX / 2;
+const BOOT_EPOCH_MAX: u64 = u64::MAX / 2;
 
 /// The state recovered from a node's disk.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct FoundOnDisk {
+pub(super) struct RecoveredNodeState {
     /// The last recorded boot epoch; 0 on the first start.
     pub(super) life: u64,
     /// The node's replicas, by shard.
@@ -39,11 +39,11 @@ pub(super) struct FoundOnDisk {
 
 /// Loads the snapshot and replays the records after it, as a binary whose highest feature level is
 /// `program` would.
-pub(super) fn read(program: Level, recovered: &Recovered) -> Result<FoundOnDisk, NodeLogError> {
-    let mut found = FoundOnDisk::default();
+pub(super) fn read(program: Level, recovered: &Recovered) -> Result<RecoveredNodeState, NodeLogError> {
+    let mut found = RecoveredNodeState::default();
     if let Some(snapshot) = &recovered.snapshot {
         let held = snapshot::decode(program, &snapshot.chunks)?;
-        if held.life > LIFE_MAX || snapshot.upto.0 > COUNTER_MAX {
+        if held.life > BOOT_EPOCH_MAX || snapshot.upto.0 > COUNTER_MAX {
             return Err(NodeLogError::SnapshotMalformed);
         }
         (found.life, found.replicas) = (held.life, held.replicas);
@@ -57,7 +57,7 @@ pub(super) fn read(program: Level, recovered: &Recovered) -> Result<FoundOnDisk,
     let mut pieces: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
     for record in &recovered.records {
         match Body::decode(program, record)? {
-            Body::Life(life) if life > LIFE_MAX => return Err(NodeLogError::Malformed(record.lsn)),
+            Body::Life(life) if life > BOOT_EPOCH_MAX => return Err(NodeLogError::Malformed(record.lsn)),
             Body::Life(life) => found.life = life,
             Body::Machine { group, piece } => pieces.entry(group).or_default().push(piece),
             Body::Base { group, base, pieces: count } => {
@@ -107,7 +107,7 @@ pub(super) fn read(program: Level, recovered: &Recovered) -> Result<FoundOnDisk,
         found.log_bytes += record.body.len() as u64;
     }
     for replica in found.replicas.values_mut() {
-        bound_commit(replica);
+        clamp_commit_index(replica);
     }
     Ok(found)
 }
@@ -115,7 +115,7 @@ pub(super) fn read(program: Level, recovered: &Recovered) -> Result<FoundOnDisk,
 /// Clamps the commit index to the recovered log. A large append spans several records, the first of
 /// which holds the commit index, and a power loss can drop the later ones. No message that depends
 /// on them has been sent.
-fn bound_commit(replica: &mut Replica) {
+fn clamp_commit_index(replica: &mut Replica) {
     let bounds: (Index, Index) = (replica.base.index, replica.last());
     replica.hard.commit = replica.hard.commit.clamp(bounds.0, bounds.1);
 }

@@ -1,7 +1,7 @@
 //! The snapshot format of a node: a header chunk, then for each group the unmodified chunks of its
 //! state machine snapshot, followed by its log entries.
 
-use super::past::Contents7;
+use super::legacy::SnapshotHeaderV7;
 use super::record::{NodeLogError, VERSIONS};
 use crate::base::format::{self, UNMARKED};
 use crate::base::ids::{Lsn, NodeId, ShardId};
@@ -14,9 +14,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The header chunk, after a version byte. Clusters at feature level 1 use [`Contents7`] instead.
+/// The header chunk, after a version byte. Clusters at feature level 1 use [`SnapshotHeaderV7`] instead.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Contents {
+pub(super) struct SnapshotHeader {
     pub(super) life: u64,
     /// The cluster directory, encoded by [`Directory::encode`].
     pub(super) directory: Option<Bytes>,
@@ -95,10 +95,10 @@ pub(super) fn encode(held: NodeRecord) -> Vec<Bytes> {
     }
     let version = VERSIONS.of(level);
     chunks[0] = if level == Level::FIRST {
-        format::encode(version, &Contents7 { life, directory, given_up, folder, met, groups })
+        format::encode(version, &SnapshotHeaderV7 { life, directory, given_up, folder, met, groups })
     } else {
         let directory = directory.as_ref().map(Directory::encode);
-        format::encode(version, &Contents { life, directory, given_up, folder, met, groups, clocks })
+        format::encode(version, &SnapshotHeader { life, directory, given_up, folder, met, groups, clocks })
     };
     chunks
 }
@@ -106,17 +106,17 @@ pub(super) fn encode(held: NodeRecord) -> Vec<Bytes> {
 /// Decodes a node snapshot, as a binary whose highest feature level is `program` would.
 pub(super) fn decode(program: Level, chunks: &[Bytes]) -> Result<NodeRecord, NodeLogError> {
     let (first, rest) = chunks.split_first().ok_or(NodeLogError::SnapshotMalformed)?;
-    let contents: Option<Contents> = match first.split_first() {
-        Some((&version, _)) if !VERSIONS.are_read_by(program, version) => {
+    let contents: Option<SnapshotHeader> = match first.split_first() {
+        Some((&version, _)) if !VERSIONS.is_readable_by(program, version) => {
             return Err(NodeLogError::SnapshotVersion(version));
         }
         Some((&version, contents)) if version == VERSIONS.of(Level::FIRST) => {
-            format::exactly(contents).map(Contents7::into_contents)
+            format::exactly(contents).map(SnapshotHeaderV7::into_header)
         }
         Some((_, contents)) => format::exactly(contents),
         None => None,
     };
-    let Contents { life, directory, given_up, folder, met, groups, clocks } =
+    let SnapshotHeader { life, directory, given_up, folder, met, groups, clocks } =
         contents.ok_or(NodeLogError::SnapshotMalformed)?;
     let directory =
         directory.as_deref().map(Directory::decode).transpose().map_err(NodeLogError::Directory)?;

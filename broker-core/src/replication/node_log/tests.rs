@@ -4,7 +4,7 @@ use super::{
     Base, HardState, Index, Introduction, LogEntry, Lsn, NodeLog, NodeLogError, Opened, Record, Recovered,
     Replica, ShardId, Stranger,
 };
-use crate::base::format::tests::{hold, hold_bytes, hold_part};
+use crate::base::format::tests::{check_golden_bytes, check_golden_nested, hold};
 use crate::base::ids::{NodeId, Term};
 use crate::base::level::Level;
 use crate::base::time::{ClockOffset, Instant, WallTime};
@@ -56,7 +56,7 @@ impl Written {
 }
 
 #[test]
-fn what_groups_recorded_is_found_again() {
+fn group_records_are_recovered() {
     let mut written = Written::new();
     written.log.begin_life();
     written.log.base(GROUP, &base(), &[]);
@@ -79,7 +79,7 @@ fn what_groups_recorded_is_found_again() {
 }
 
 #[test]
-fn only_what_was_synced_counts_as_on_disk() {
+fn only_synced_records_are_durable() {
     let mut written = Written::new();
     let (first, _) = (written.log.base(GROUP, &base(), &[]), written.log.base(ShardId(1), &base(), &[]));
     let write = written.log.take_write(Instant::from_millis(5)).expect("two records");
@@ -95,7 +95,7 @@ fn only_what_was_synced_counts_as_on_disk() {
 }
 
 #[test]
-fn a_snapshot_of_the_node_takes_the_place_of_its_records() {
+fn node_snapshot_replaces_earlier_records() {
     let mut written = Written::new();
     written.log.begin_life();
     written.log.base(GROUP, &base(), &[]);
@@ -120,7 +120,7 @@ fn a_snapshot_of_the_node_takes_the_place_of_its_records() {
 }
 
 #[test]
-fn a_large_turn_is_several_records_and_may_be_torn() {
+fn large_append_spans_records_and_may_be_torn() {
     let mut written = Written::new();
     written.log.base(GROUP, &base(), &[]);
     let large = LogEntry { term: Term(2), kind: EntryKind::Machine, data: Bytes::from(vec![7; 400_000]) };
@@ -135,7 +135,7 @@ fn a_large_turn_is_several_records_and_may_be_torn() {
 }
 
 #[test]
-fn a_machine_that_did_not_come_whole_is_no_machine() {
+fn incomplete_snapshot_is_ignored_on_recovery() {
     let mut written = Written::new();
     written.log.base(GROUP, &base(), &[]);
     let later = Base { index: Index(9), term: Term(4), ..base() };
@@ -153,7 +153,7 @@ fn a_machine_that_did_not_come_whole_is_no_machine() {
 }
 
 #[test]
-fn what_cannot_be_read_is_refused_with_the_reason() {
+fn unreadable_log_is_rejected_with_specific_error() {
     let mut written = Written::new();
     written.log.base(GROUP, &base(), &[]);
     written.log.turn(GROUP, None, Index(2), &[entry(2, "a")]);
@@ -183,7 +183,7 @@ fn what_cannot_be_read_is_refused_with_the_reason() {
 }
 
 #[test]
-fn who_was_met_is_known_again_and_a_stranger_too() {
+fn peer_identities_are_recovered_and_mismatches_rejected() {
     let mut written = Written::new();
     let folder = written.log.folder(77);
     assert_eq!((folder, written.log.folder(78)), (77, 77));
@@ -210,7 +210,7 @@ fn who_was_met_is_known_again_and_a_stranger_too() {
 }
 
 #[test]
-fn a_replica_that_was_given_up_leaves_what_it_had_promised() {
+fn removed_replica_keeps_its_hard_state() {
     let mut written = Written::new();
     let directory = Directory::unknown(4, 3);
     written.log.directory(&directory);
@@ -237,7 +237,7 @@ fn a_replica_that_was_given_up_leaves_what_it_had_promised() {
 }
 
 #[test]
-fn how_far_the_clock_is_from_each_shard_is_known_again() {
+fn clock_offsets_are_recovered() {
     let mut written = Written::new();
     written.log.directory(&raised());
     written.log.set_clocks(BTreeMap::from([(GROUP, ClockOffset::default())]));
@@ -251,7 +251,7 @@ fn how_far_the_clock_is_from_each_shard_is_known_again() {
 }
 
 #[test]
-fn it_is_idle_when_all_is_on_disk() {
+fn log_is_idle_once_synced() {
     let mut log = Written::new().log;
     assert_eq!((log.life(), log.log_bytes(), log.is_idle()), (0, 0, true));
     log.begin_life();
@@ -280,17 +280,17 @@ fn clocks() -> BTreeMap<ShardId, ClockOffset> {
 }
 
 #[test]
-fn records_keep_their_form() {
+fn record_encoding_is_stable() {
     let read = |body: &Bytes| Body::decode(Level::NEWEST, &Record { lsn: Lsn(1), body: body.clone() }).ok();
     let new = [("Cluster", Body::Cluster(raised().encode())), ("Clocks", Body::Clocks(clocks()))];
-    hold_bytes("Body", read, Body::encode, &new);
-    hold_part::<HardState>("HardState", &[]);
-    hold_part::<Base>("Base", &[]);
-    hold_part::<LogEntry>("LogEntry", &[]);
+    check_golden_bytes("Body", read, Body::encode, &new);
+    check_golden_nested::<HardState>("HardState", &[]);
+    check_golden_nested::<Base>("Base", &[]);
+    check_golden_nested::<LogEntry>("LogEntry", &[]);
 }
 
 #[test]
-fn snapshots_keep_their_form_and_know_the_level_again() {
+fn snapshot_encoding_is_stable_and_preserves_feature_level() {
     let read = |chunks: &[Bytes]| snapshot::decode(Level::NEWEST, chunks).ok();
     let write = |held: &NodeRecord| snapshot::encode(held.clone());
     let held = NodeRecord {
@@ -304,7 +304,7 @@ fn snapshots_keep_their_form_and_know_the_level_again() {
 }
 
 #[test]
-fn an_older_program_does_not_open_the_log_of_a_cluster_that_has_risen() {
+fn older_binary_rejects_log_of_upgraded_cluster() {
     let mut written = Written::new();
     written.log.directory(&raised());
     written.store();
@@ -315,7 +315,7 @@ fn an_older_program_does_not_open_the_log_of_a_cluster_that_has_risen() {
 }
 
 #[test]
-fn a_life_that_no_other_can_follow_is_refused() {
+fn boot_epoch_near_overflow_is_rejected() {
     let held = |life| snapshot::encode(NodeRecord { life, ..NodeRecord::default() });
     let open = |snapshot, records| {
         let snapshot = Option::map(snapshot, |chunks| Snapshot { upto: Lsn(0), chunks });
@@ -331,7 +331,7 @@ fn a_life_that_no_other_can_follow_is_refused() {
 }
 
 #[test]
-fn a_replica_that_begins_where_no_entry_can_follow_is_refused() {
+fn snapshot_index_near_overflow_is_rejected() {
     let read = |index| {
         let mut written = Written::new();
         written.log.base(GROUP, &Base { index: Index(index), ..base() }, &[]);

@@ -1,8 +1,8 @@
 //! Support for followers whose disks are full: the space that a Raft message needs, and a way for
 //! the leader to send a snapshot in place of entries.
 
+use super::convert::raft_id;
 use super::group::RaftGroup;
-use super::ids::raft_id;
 use super::wire::Wire;
 use crate::base::ids::{Index, NodeId};
 use crate::replication::replica::LogEntry;

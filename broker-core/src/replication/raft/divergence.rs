@@ -8,9 +8,9 @@
 //!   them has *diverged*. It may hold the only copy of acknowledged messages, so it is quarantined
 //!   instead of overwritten.
 
-use super::check::term_of;
+use super::convert::raft_id;
 use super::group::RaftGroup;
-use super::ids::raft_id;
+use super::validate::term_of;
 use super::wire::{LogPlace, Wire};
 use crate::base::ids::{Index, NodeId};
 use raft::{INVALID_ID, ProgressState, StateRole};

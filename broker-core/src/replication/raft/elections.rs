@@ -1,7 +1,7 @@
 //! Tick-driven behaviour: heartbeats and election timing.
 
+use super::convert::{hard_state_of, node_of, raft_id};
 use super::group::RaftGroup;
-use super::ids::{hard_state_of, node_of, raft_id};
 use super::setup::{ELECTION_TICKS, ELECTION_TICKS_END, GroupSetup, HEARTBEAT_TICKS, Role};
 use super::wire::Wire;
 use crate::base::ids::{NodeId, Term};
@@ -10,13 +10,13 @@ use raft::{SnapshotStatus, StateRole};
 
 /// Ticks (4 s) for which a replica that is low on disk space delays its campaign, so that another
 /// replica can win. Long enough for two elections.
-const RELUCTANT_TICKS: usize = 40;
+const CAMPAIGN_DELAY_TICKS: usize = 40;
 
 /// Minimum ticks between losing the link to the leader and the first campaign. Long enough for the
 /// other replicas to notice the loss too.
-const ORPHANED_TICKS: usize = 1;
+const LEADER_LOST_TICKS: usize = 1;
 /// Ticks between the staggered campaigns of successive replicas. Long enough for one election.
-const TURN_TICKS: usize = 3;
+const CAMPAIGN_STAGGER_TICKS: usize = 3;
 
 impl RaftGroup {
     /// Advances the Raft timers by one [`TICK`](super::TICK).
@@ -25,13 +25,13 @@ impl RaftGroup {
             self.raw.report_snapshot(raft_id(to), SnapshotStatus::Failure);
         }
         let needed = !self.sending.is_empty();
-        self.raw.mut_store().age_offer(needed);
+        self.raw.mut_store().age_prepared_snapshot(needed);
         // Do not campaign while installing a snapshot, because the log position to advertise is not
         // synced yet.
         if self.is_installing() || self.is_quarantined {
             return;
         }
-        if self.holds_back() {
+        if self.delays_campaign() {
             return;
         }
         self.is_orphaned &= self.raw.raft.election_elapsed >= ELECTION_TICKS;
@@ -136,14 +136,14 @@ impl RaftGroup {
 
     /// Whether a replica that avoids leadership should skip this tick, so that others campaign
     /// first. Its leader lease has expired by then, so it still votes for them.
-    pub(super) fn holds_back(&mut self) -> bool {
+    pub(super) fn delays_campaign(&mut self) -> bool {
         let raft = &self.raw.raft;
         if !self.reluctant || self.is_leader() || raft.election_elapsed <= ELECTION_TICKS {
             self.held_back_ticks = 0;
             return false;
         }
         self.held_back_ticks += 1;
-        self.held_back_ticks <= RELUCTANT_TICKS
+        self.held_back_ticks <= CAMPAIGN_DELAY_TICKS
     }
 
     /// Speeds up the election if `peer`, whose link is down, is the leader. Its process has
@@ -160,7 +160,7 @@ impl RaftGroup {
         // Rotate the order per group, so that the failed node's leaderships spread over the other
         // nodes.
         let turn = (place + usize::from(self.setup.group.0)) % count;
-        let wait = ORPHANED_TICKS + turn * TURN_TICKS;
+        let wait = LEADER_LOST_TICKS + turn * CAMPAIGN_STAGGER_TICKS;
         let elapsed = (ELECTION_TICKS_END - 2).saturating_sub(wait).max(ELECTION_TICKS);
         self.raw.raft.election_elapsed = elapsed;
         self.is_orphaned = true;

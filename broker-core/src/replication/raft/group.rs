@@ -9,12 +9,12 @@
 //!        └─► a leader's appends, at once   └────► apply entries that are committed and synced here
 //! ```
 
-use super::check::{self, StepError};
-use super::gathered::Gathered;
-use super::ids::{hard_state_of, node_of, raft_id};
+use super::convert::{hard_state_of, node_of, raft_id};
+use super::log_storage::{GroupLog, PreparedSnapshot};
+use super::proposal_batch::ProposalBatch;
 use super::setup::{Commit, GroupSetup, Reader, Role, SnapshotValidator, config};
-use super::tail::{GroupLog, Offer};
-use super::transfer::{Arrived, Receiving, Sending};
+use super::snapshot_transfer::{Arrived, Sending, SnapshotReceiver};
+use super::validate::{self, StepError};
 use super::wire::{Wire, commits_configuration, entry_of_raft};
 use crate::base::ids::{Index, Lsn, NodeId, Term};
 use crate::replication::node_log::NodeLog;
@@ -62,7 +62,7 @@ pub struct RaftGroup {
     appended: Vec<(Index, Index)>,
     applied: Index,
     pub(super) sending: Sending,
-    pub(super) receiving: Option<Receiving>,
+    pub(super) receiving: Option<SnapshotReceiver>,
     /// A fully received snapshot, to be installed with the next `Ready`.
     pub(super) received: Option<(Base, Vec<Bytes>)>,
     /// The node that sent the most recent snapshot.
@@ -77,7 +77,7 @@ pub struct RaftGroup {
     pub(super) reluctant: bool,
     pub(super) held_back_ticks: usize,
     /// The proposals of the current event-loop turn.
-    pub(super) gathered: Gathered,
+    pub(super) gathered: ProposalBatch,
     /// Whether this node has too little disk space to accept new requests.
     is_full: bool,
     /// The term and last index at this leader's last full heartbeat, if all followers were
@@ -157,7 +157,7 @@ impl RaftGroup {
             is_quarantined: false,
             reluctant: false,
             held_back_ticks: 0,
-            gathered: Gathered::default(),
+            gathered: ProposalBatch::default(),
             is_full: false,
             told: None,
             is_orphaned: false,
@@ -232,7 +232,7 @@ impl RaftGroup {
         }
         let wire = Wire::decode(message)
             .map_err(|version| version.map_or(StepError::Malformed, StepError::Version))?;
-        check::check(&wire, &self.raw)?;
+        validate::check(&wire, &self.raw)?;
         if let Some(conflict) = self.find_conflict(&wire) {
             return if conflict.is_committed {
                 Err(StepError::Diverged { index: conflict.index })
@@ -307,7 +307,7 @@ impl RaftGroup {
         }
         if !self.is_leader() {
             self.sending.clear();
-            self.raw.mut_store().set_offer(None);
+            self.raw.mut_store().set_prepared_snapshot(None);
         }
         // Discard a partially received snapshot if the log has caught up through entries instead.
         let committed = Index(self.raw.raft.raft_log.committed);
@@ -328,10 +328,10 @@ impl RaftGroup {
     /// Whether [`RaftGroup::advance`] must be called again in this event-loop turn, because the
     /// membership has changed or there are new proposals.
     pub fn is_unsaid(&self) -> bool {
-        self.unsaid || self.has_gathered()
+        self.unsaid || self.has_buffered_proposals()
     }
 
-    pub(super) fn note_unsaid(&mut self) {
+    pub(super) fn mark_needs_advance(&mut self) {
         self.unsaid = true;
     }
 
@@ -370,7 +370,7 @@ impl RaftGroup {
     /// Whether a follower needs a snapshot, which the caller supplies through
     /// [`RaftGroup::offer_machine`].
     pub fn wants_machine(&self) -> bool {
-        self.is_leader() && self.raw.store().wants_offer()
+        self.is_leader() && self.raw.store().needs_snapshot()
     }
 
     /// Supplies a snapshot for lagging followers, taken at the current applied index.
@@ -382,7 +382,7 @@ impl RaftGroup {
     /// Begins a snapshot at the current applied index and returns its base, to be passed to
     /// [`RaftGroup::offer_machine_at`]. Until then, later entries are not compacted.
     pub fn begin_offer(&mut self) -> Base {
-        self.raw.mut_store().hold_from(self.applied);
+        self.raw.mut_store().retain_entries_after(self.applied);
         self.raw.store().base_at(self.applied)
     }
 
@@ -392,7 +392,11 @@ impl RaftGroup {
         if !self.is_leader() {
             return;
         }
-        self.raw.mut_store().set_offer(Some(Offer::cut(base, chunks, self.setup.limits.piece_bytes_max)));
+        self.raw.mut_store().set_prepared_snapshot(Some(PreparedSnapshot::cut(
+            base,
+            chunks,
+            self.setup.limits.piece_bytes_max,
+        )));
     }
 
     /// The persistent state of this replica, for the node's snapshot. `machine` must encode the
@@ -430,7 +434,7 @@ impl RaftGroup {
         let machine = if ready.snapshot().is_empty() { None } else { self.install(log) };
         let reconfigures = commits_configuration(&ready);
         self.record(&mut ready, machine.is_some() || reconfigures, log);
-        self.send_at_once(ready.take_messages(), out);
+        self.send_before_fsync(ready.take_messages(), out);
         self.commits.extend(ready.take_committed_entries().into_iter().map(Handed::Entry));
         self.unsynced.push_back(Unsynced {
             ready: ready.number(),

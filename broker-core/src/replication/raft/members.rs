@@ -1,7 +1,7 @@
 //! Membership changes and leadership transfer.
 
+use super::convert::{change_to_raft, members_of, node_of, raft_id};
 use super::group::RaftGroup;
-use super::ids::{change_to_raft, members_of, node_of, raft_id};
 use crate::base::ids::{NodeId, Term};
 use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
 use raft::INVALID_ID;
@@ -183,6 +183,6 @@ impl RaftGroup {
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, INVALID_ID);
         }
-        self.note_unsaid();
+        self.mark_needs_advance();
     }
 }

@@ -16,27 +16,27 @@
 //! - No entry is applied before it is synced to the local disk.
 //! - raft-rs panics on messages that contradict its state, so messages are validated first.
 
-mod check;
+mod compaction;
+mod convert;
 mod disk_demand;
 mod divergence;
 mod elections;
-mod gathered;
 mod group;
-mod ids;
-mod install;
-mod keep;
+mod log_storage;
 mod members;
 mod outgoing;
+mod proposal_batch;
 mod propose;
 mod setup;
-mod tail;
+mod snapshot_install;
+mod snapshot_transfer;
 #[cfg(test)]
 mod tests;
-mod transfer;
+mod validate;
 mod wire;
 
-pub use check::StepError;
 pub(crate) use disk_demand::DiskDemand;
 pub use group::RaftGroup;
 pub use setup::{Commit, GroupSetup, ProposeError, Reader, Role, TICK};
+pub use validate::StepError;
 pub(crate) use wire::{may_wait, told};

@@ -1,7 +1,7 @@
 //! Encodes the outgoing messages of raft-rs.
 
+use super::convert::node_of;
 use super::group::RaftGroup;
-use super::ids::node_of;
 use super::wire::Wire;
 use crate::base::ids::{NodeId, Term};
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use raft::eraftpb::{Message, MessageType};
 impl RaftGroup {
     /// Sends the messages that need not wait for fsync. Most are identical appends to each
     /// follower, which are encoded only once.
-    pub(super) fn send_at_once(&mut self, messages: Vec<Message>, out: &mut Vec<(NodeId, Bytes)>) {
+    pub(super) fn send_before_fsync(&mut self, messages: Vec<Message>, out: &mut Vec<(NodeId, Bytes)>) {
         let mut last = None;
         for message in messages {
             if message.get_msg_type() != MessageType::MsgAppend {

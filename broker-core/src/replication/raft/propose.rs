@@ -3,8 +3,8 @@
 //! Proposals are buffered until the end of the event-loop turn and then submitted to raft-rs as a
 //! batch, so that each follower receives one append and responds once.
 
+use super::convert::node_of;
 use super::group::RaftGroup;
-use super::ids::node_of;
 use super::setup::ProposeError;
 use crate::base::ids::Term;
 use bytes::Bytes;
@@ -43,7 +43,7 @@ impl RaftGroup {
     }
 
     /// Whether there are buffered proposals not yet submitted to raft-rs.
-    pub(super) fn has_gathered(&self) -> bool {
+    pub(super) fn has_buffered_proposals(&self) -> bool {
         !self.gathered.is_empty()
     }
 
@@ -54,12 +54,12 @@ impl RaftGroup {
         let term = Term(self.raw.raft.term);
         for run in self.gathered.take(term, self.setup.limits.append_bytes_max) {
             if self.is_leader() {
-                self.submit_run(run);
+                self.submit_batch(run);
             }
         }
     }
 
-    fn submit_run(&mut self, run: Vec<Entry>) {
+    fn submit_batch(&mut self, run: Vec<Entry>) {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
         message.set_entries(run.into());

@@ -1,7 +1,7 @@
 //! The settings of a replica, the raft-rs configuration derived from them, and the group's output
 //! types.
 
-use super::ids::raft_id;
+use super::convert::raft_id;
 use crate::base::format::Unreadable;
 use crate::base::ids::{Index, NodeId, ShardId, Term};
 use crate::base::level::Level;

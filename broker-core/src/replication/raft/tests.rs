@@ -1,5 +1,5 @@
+mod compaction;
 mod heartbeats;
-mod keep;
 mod members;
 mod proposals;
 
@@ -96,7 +96,7 @@ fn append(term: u64, previous: LogPlace, commit: u64, data: &'static [u8]) -> Wi
 }
 
 #[test]
-fn a_follower_says_nothing_of_an_entry_before_it_is_on_disk() {
+fn follower_does_not_acknowledge_entry_before_fsync() {
     let mut one = One::new(1);
     one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
     one.turn(false);
@@ -116,7 +116,7 @@ fn a_follower_says_nothing_of_an_entry_before_it_is_on_disk() {
 }
 
 #[test]
-fn a_replica_that_is_given_up_leaves_its_vote() {
+fn removed_replica_keeps_its_vote() {
     let mut one = One::new(1);
     one.hear(2, &append(2, place(1, 1), 1, b"a")).expect("a leader's entry");
     one.turn(true);
@@ -126,7 +126,7 @@ fn a_replica_that_is_given_up_leaves_its_vote() {
 }
 
 #[test]
-fn there_is_room_until_half_of_what_may_wait_to_be_committed() {
+fn backpressure_starts_at_half_of_uncommitted_limit() {
     let mut one = One::new(1);
     let term = lead(&mut one);
     one.group.propose(Bytes::from(vec![1; 1_000])).expect("it leads");
@@ -141,7 +141,7 @@ fn there_is_room_until_half_of_what_may_wait_to_be_committed() {
 }
 
 #[test]
-fn a_vote_is_on_disk_before_it_is_given() {
+fn vote_is_synced_before_it_is_sent() {
     let mut one = One::new(1);
     let campaign = Wire::Campaign {
         pre: false,
@@ -167,7 +167,7 @@ fn a_vote_is_on_disk_before_it_is_given() {
 }
 
 #[test]
-fn nobody_grants_a_vote_that_was_not_asked_for() {
+fn unsolicited_vote_is_rejected() {
     let mut one = One::new(1);
     let vote = |pre| Wire::Vote { pre, term: Term(2), granted: true, committed: place(1, 1) };
     while !matches!(one.group.role(), Role::Candidate { .. }) {
@@ -183,7 +183,7 @@ fn nobody_grants_a_vote_that_was_not_asked_for() {
 }
 
 #[test]
-fn who_joins_has_no_vote_before_it_has_something() {
+fn joining_replica_does_not_vote_before_first_snapshot() {
     let mut one = One::new(4);
     one.group = RaftGroup::join(setup(4), &mut one.log);
     let (last, committed) = (place(9, 2), place(9, 2));
@@ -194,7 +194,7 @@ fn who_joins_has_no_vote_before_it_has_something() {
 }
 
 #[test]
-fn a_group_is_settled_when_nothing_but_the_disk_can_change_it() {
+fn group_is_settled_while_only_waiting_for_fsync() {
     let mut one = One::new(1);
     assert!(one.group.is_settled(&one.log));
     one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
@@ -209,7 +209,7 @@ fn a_group_is_settled_when_nothing_but_the_disk_can_change_it() {
 }
 
 #[test]
-fn what_was_on_a_lost_link_is_sent_again() {
+fn entries_in_flight_on_lost_link_are_resent() {
     let mut one = One::new(1);
     let term = lead(&mut one);
     let taken = Wire::Appended { term, index: Index(2), commit: Index(1), refused: None };
@@ -238,7 +238,7 @@ fn what_was_on_a_lost_link_is_sent_again() {
 }
 
 #[test]
-fn a_hand_over_ends_when_it_is_declined_or_its_link_is_lost() {
+fn leadership_transfer_aborts_on_decline_or_link_loss() {
     let mut one = One::new(1);
     let term = lead(&mut one);
     for from in [2, 3] {
@@ -263,7 +263,7 @@ fn a_hand_over_ends_when_it_is_declined_or_its_link_is_lost() {
 }
 
 #[test]
-fn who_is_asked_to_lead_campaigns_or_says_that_it_does_not() {
+fn transfer_target_campaigns_or_declines() {
     for declines in [false, true] {
         let mut one = One::new(1);
         one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
@@ -307,7 +307,7 @@ fn sent_entries(said: &[(NodeId, Wire)], to: NodeId) -> Vec<(Index, usize)> {
 }
 
 #[test]
-fn a_machine_takes_the_place_of_what_was_not_applied_when_it_is_on_disk() {
+fn synced_snapshot_supersedes_unapplied_entries() {
     let mut one = One::new(1);
     one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
     let write = |one: &mut One| {
@@ -333,7 +333,7 @@ fn a_machine_takes_the_place_of_what_was_not_applied_when_it_is_on_disk() {
 }
 
 #[test]
-fn a_machine_of_an_earlier_leader_is_not_taken() {
+fn snapshot_from_stale_leader_is_ignored() {
     let mut one = One::new(1);
     let base = Base { index: Index(9), term: Term(2), members: Configuration::of(&members()) };
     let piece = Wire::Piece { term: Term(3), base, number: 0, count: 2, piece: Bytes::from_static(b"half") };
@@ -349,7 +349,7 @@ fn a_machine_of_an_earlier_leader_is_not_taken() {
 }
 
 #[test]
-fn what_cannot_be_true_is_refused() {
+fn inconsistent_messages_are_rejected() {
     let mut one = One::new(1);
     let heartbeat = |commit| Wire::Heartbeat { term: Term(2), commit: Index(commit) };
     let lost = StepError::LostEntries { last: Index(1), had: Index(7) };
@@ -372,7 +372,7 @@ fn what_cannot_be_true_is_refused() {
 }
 
 #[test]
-fn only_the_leader_who_sent_entries_knows_that_nobody_has_more() {
+fn only_current_leader_rejects_acknowledgement_beyond_its_log() {
     let taken = |term, index, refused: Option<u64>| Wire::Appended {
         term,
         index: Index(index),
@@ -392,7 +392,7 @@ fn only_the_leader_who_sent_entries_knows_that_nobody_has_more() {
 
 /// No sequence of messages from members may make a replica panic, even if it stops making progress.
 #[test]
-fn no_message_ends_a_node() {
+fn arbitrary_messages_never_panic() {
     let (mut installs, mut refused) = (0, 0);
     for seed in 0..300 {
         let mut rng = Rng::from_seed(seed);

@@ -3,7 +3,7 @@
 //! raft-rs uses protobuf for its own messages, but bytes from the network never reach a protobuf
 //! decoder.
 
-use super::ids::{base_to_raft, raft_id};
+use super::convert::{base_to_raft, raft_id};
 use crate::base::format::{self, Versions};
 use crate::base::ids::{Index, NodeId, Term};
 use crate::base::level::Level;
@@ -88,7 +88,7 @@ impl Wire {
     /// `None` if the bytes are malformed or have trailing data.
     pub(super) fn decode(bytes: &[u8]) -> Result<Wire, Option<u8>> {
         match bytes.split_first() {
-            Some((&version, body)) if VERSIONS.are_read_by(Level::NEWEST, version) => {
+            Some((&version, body)) if VERSIONS.is_readable_by(Level::NEWEST, version) => {
                 format::exactly(body).ok_or(None)
             }
             Some((&version, _)) => Err(Some(version)),
@@ -223,7 +223,7 @@ pub(super) fn entry_to_raft(index: Index, entry: LogEntry) -> Entry {
 #[cfg(test)]
 mod tests {
     use super::{Base, Bytes, EntryKind, Index, LogEntry, LogPlace, NodeId, Term, Wire};
-    use crate::base::format::tests::hold_bytes;
+    use crate::base::format::tests::check_golden_bytes;
     use crate::base::rng::Rng;
     use crate::replication::configuration::Configuration;
 
@@ -261,12 +261,12 @@ mod tests {
     }
 
     #[test]
-    fn messages_keep_their_form() {
-        hold_bytes("Wire", |bytes| Wire::decode(bytes).ok(), Wire::encode, &[]);
+    fn message_encoding_is_stable() {
+        check_golden_bytes("Wire", |bytes| Wire::decode(bytes).ok(), Wire::encode, &[]);
     }
 
     #[test]
-    fn every_message_comes_through_as_it_was() {
+    fn every_message_round_trips() {
         for wire in one_of_each() {
             assert_eq!(Wire::decode(&wire.encode()), Ok(wire.clone()));
             let ours = matches!(wire, Wire::Piece { .. } | Wire::Taken { .. } | Wire::Declined { .. });
@@ -278,14 +278,14 @@ mod tests {
     }
 
     #[test]
-    fn only_the_answer_to_a_heartbeat_may_wait() {
+    fn only_heartbeat_responses_may_be_delayed() {
         for wire in one_of_each() {
             assert_eq!(super::may_wait(&wire.encode()), matches!(wire, Wire::Heard { .. }), "{wire:?}");
         }
     }
 
     #[test]
-    fn bytes_that_are_no_message_are_refused() {
+    fn malformed_messages_are_rejected() {
         assert_eq!(Wire::decode(&[]), Err(None));
         assert_eq!(Wire::decode(&[9, 0, 0]), Err(Some(9)));
         let mut rng = Rng::from_seed(1);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_matters_to_a_reader_is_told() {
+    fn only_notable_messages_are_described() {
         let told: Vec<String> = one_of_each().iter().filter_map(|wire| super::told(&wire.encode())).collect();
         assert_eq!(told[..3], ["Append 3 entries", "Appended up to 7", "Campaign in term 4"]);
         assert_eq!(told[3..5], ["Vote in term 4: false", "Campaign in term 4"]);

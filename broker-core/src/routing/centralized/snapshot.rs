@@ -4,7 +4,7 @@ use super::{Centralized, SHARD};
 use crate::base::time::Instant;
 use crate::event::Event;
 use crate::face::{Output, Snapshot};
-use crate::routing::encoding::Encoding;
+use crate::routing::snapshot_encoder::SnapshotEncoder;
 use crate::session::Gateway;
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ impl Centralized {
     pub(super) fn begin_snapshot(&mut self, now: Instant, gateway: &mut Gateway) {
         let state_bytes = self.machine.size();
         self.snapshots.begin(state_bytes);
-        self.encoding = Some(Encoding::new([(SHARD, self.machine.freeze())], state_bytes, now));
+        self.encoding = Some(SnapshotEncoder::new([(SHARD, self.machine.freeze())], state_bytes, now));
         self.group.reset_log_bytes();
         self.snapshot_upto = self.group.applied();
         gateway.event(Event::Snapshot { upto: self.snapshot_upto });
@@ -21,7 +21,7 @@ impl Centralized {
 
     /// Encodes the next slice of the snapshot if one is due, and passes the finished snapshot to
     /// the driver.
-    pub(super) fn go_on_with_snapshot(&mut self, now: Instant, gateway: &mut Gateway) {
+    pub(super) fn continue_snapshot(&mut self, now: Instant, gateway: &mut Gateway) {
         if let Some(encoding) = self.encoding.take_if(|encoding| encoding.go_on(now)) {
             let chunks: Vec<Bytes> =
                 encoding.into_encoded().into_iter().flat_map(|(_, chunks)| chunks).collect();

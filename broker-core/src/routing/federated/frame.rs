@@ -1,7 +1,7 @@
 //! The wire format between federated nodes: a version byte, a postcard-encoded [`Frame`], and for
 //! [`Frame::Packets`] the MQTT bytes that follow.
 
-use super::moves::{MoveAnswer, MoveQuestion, Piece};
+use super::migration_state::{MigrationRequest, MigrationResponse, Piece};
 use super::tree::View;
 use crate::base::format;
 use crate::base::ids::NodeId;
@@ -31,9 +31,9 @@ pub(super) enum Frame {
     /// The hash of the sender's view of the topology.
     Picture(u64),
     /// Requests the session of a client that has connected to the sender.
-    Asks(MoveQuestion),
+    Asks(MigrationRequest),
     /// Responds to migration request `number` without sending session state.
-    Answers { number: u64, client_id: ByteString, answer: MoveAnswer },
+    Answers { number: u64, client_id: ByteString, answer: MigrationResponse },
     /// A chunk of the requested session.
     Gives { number: u64, client_id: ByteString, piece: Piece },
     /// Acknowledges that the latest chunk is persisted.
@@ -94,7 +94,7 @@ pub fn told(bytes: &[u8]) -> Option<(String, &[u8])> {
     let text = match &frame {
         Frame::Picture(_) => return None,
         Frame::Packets { .. } if packets.is_empty() => return None,
-        Frame::Asks(MoveQuestion { client_id, .. }) => format!("Asks for '{client_id}'"),
+        Frame::Asks(MigrationRequest { client_id, .. }) => format!("Asks for '{client_id}'"),
         Frame::Gives { client_id, .. } => format!("Gives '{client_id}'"),
         Frame::Answers { answer, .. } => format!("Answers {answer:?}"),
         other => {
@@ -112,7 +112,7 @@ pub(super) fn tell(peer: NodeId, frame: &Frame, gateway: &mut Gateway) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Bytes, Frame, Hello, MoveAnswer, MoveQuestion, NodeId, Piece, View, told};
+    use super::{Bytes, Frame, Hello, MigrationRequest, MigrationResponse, NodeId, Piece, View, told};
     use crate::base::time::WallTime;
     use crate::shard::{Claim, Moved, Owner};
 
@@ -123,7 +123,7 @@ mod tests {
         let view = View { number: 9, links: [NodeId(2)].into() };
         let listens = Frame::Listens { all: true, begun: vec!["a/#".into()], ended: Vec::new() };
         let claim = Claim { user: Owner::Anonymous, takes_anonymous: true };
-        let question = MoveQuestion { number: 1, client_id: "c".into(), claim, clean: false, late: true };
+        let question = MigrationRequest { number: 1, client_id: "c".into(), claim, clean: false, late: true };
         let piece = Piece { expiry_s: 2, at: WallTime::default(), moved: Moved::default(), is_whole: true };
         let cases: [(Frame, &[u8], &[u8]); 13] = [
             (Frame::Hello(HELLO), b"", &[32, 0, 0xAC, 2, 64, 0x80, 0x80, 0x40, 1]),
@@ -134,7 +134,7 @@ mod tests {
             (Frame::Picture(5), b"", &[32, 4, 5]),
             (Frame::Asks(question), b"", &[32, 5, 1, 1, b'c', 0, 1, 0, 1]),
             (
-                Frame::Answers { number: 1, client_id: "c".into(), answer: MoveAnswer::Stays },
+                Frame::Answers { number: 1, client_id: "c".into(), answer: MigrationResponse::Stays },
                 b"",
                 &[32, 6, 1, 1, b'c', 2],
             ),
@@ -156,16 +156,16 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_told_in_words_but_for_what_is_always_said() {
+    fn frames_are_described_except_routine_ones() {
         let packets = Frame::Packets { to: 7, taken: 0 };
         assert_eq!(told(&packets.encode(b"\xC0\x00")), Some(("Packets".into(), &b"\xC0\x00"[..])));
         assert_eq!(told(&packets.encode(b"")), None);
-        let answer = Frame::Answers { number: 1, client_id: "c".into(), answer: MoveAnswer::Nothing };
+        let answer = Frame::Answers { number: 1, client_id: "c".into(), answer: MigrationResponse::Nothing };
         assert_eq!(told(&answer.encode(b"")), Some(("Answers Nothing".into(), &b""[..])));
     }
 
     #[test]
-    fn what_is_no_frame_is_refused() {
+    fn malformed_frames_are_rejected() {
         for bytes in [&b""[..], &[31, 1, 7, 5], &[32, 12], &[32, 1, 7], &[32, 0, 1, 64, 9, 1, 7]] {
             assert_eq!(Frame::decode(&Bytes::copy_from_slice(bytes)), None, "{bytes:?}");
         }

@@ -8,18 +8,18 @@
 //! Like an MQTT bridge, each node has a session on every peer. Peers thus reuse the client code for
 //! queueing while unreachable, for deduplication of retransmissions, and for backpressure.
 
-mod apart;
-mod arriving;
-mod branches;
+mod architecture_impl;
 mod frame;
-mod leaving;
-mod listened;
-mod moves;
-mod moving;
-mod road;
+mod local_subscriptions;
+mod migration;
+mod migration_inbound;
+mod migration_outbound;
+mod migration_state;
+mod partition_policy;
+mod peer_link;
 mod routes;
 mod tree;
-mod verbs;
+mod tree_forwarding;
 
 use super::centralized::Centralized;
 use crate::base::ids::{ConnId, NodeId, PacketId};
@@ -35,16 +35,16 @@ use crate::face::{Federation, Forward, Output, Policy, TimerKind};
 use crate::message::{is_node, name_of_edge, name_of_node};
 use crate::session::Gateway;
 use crate::shard::session::NEVER_S;
-use branches::Branches;
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 pub use frame::told;
 use frame::{Frame, Hello};
-use listened::Listened;
-use moves::Moving;
-use road::{Road, RoadStage};
+use local_subscriptions::LocalSubscriptions;
+use migration_state::Moving;
+use peer_link::{LinkStage, PeerLink};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU16, NonZeroU32};
+use tree_forwarding::TreeForwarding;
 
 /// The first identifier of internal connections. The driver's connections use lower identifiers.
 const FIRST_CONN: u64 = 1 << 63;
@@ -60,17 +60,17 @@ const REQUEST_ID: PacketId = PacketId::new(1).expect("1 is one");
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// Consumed bytes are reported to the peer at this threshold, with the next packets, or after
-/// [`TELL_TAKEN`]. The timeout is needed because the peer may wait for the last bytes before
+/// [`FLOW_REPORT_DELAY`]. The timeout is needed because the peer may wait for the last bytes before
 /// sending a large message.
-const TAKEN_BYTES: u64 = 4 << 10;
-const TELL_TAKEN: Duration = Duration::from_secs(1);
+const FLOW_REPORT_BYTES: u64 = 4 << 10;
+const FLOW_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// The routing layer of a federated node.
 pub struct Federated {
     own: NodeId,
     home: Centralized,
     federation: Federation,
-    roads: BTreeMap<NodeId, Road>,
+    roads: BTreeMap<NodeId, PeerLink>,
     last_conn: ConnId,
     /// The boot epoch, which increases at each start on the same data.
     life: u64,
@@ -78,9 +78,9 @@ pub struct Federated {
     packet_bytes_max: u32,
     is_stopping: bool,
     /// The local clients' topic filters, if the policy advertises them to peers.
-    listened: Option<Listened>,
+    listened: Option<LocalSubscriptions>,
     /// The spanning tree state, if the policy uses a tree.
-    branches: Option<Branches>,
+    branches: Option<TreeForwarding>,
     moving: Moving,
     /// When link maintenance is next due.
     looks_at: Option<Instant>,
@@ -108,19 +108,19 @@ impl Federated {
             life,
             home,
             federation,
-            roads: peers.into_iter().map(|peer| (peer, Road::new())).collect(),
+            roads: peers.into_iter().map(|peer| (peer, PeerLink::new())).collect(),
             last_conn: ConnId(FIRST_CONN),
             receive_max: limits.receive_max,
             packet_bytes_max: limits.packet_bytes_max,
             is_stopping: false,
             listened: None,
-            branches: is_tree.then(|| Branches::new(own, life)),
+            branches: is_tree.then(|| TreeForwarding::new(own, life)),
             moving: Moving::default(),
             looks_at: None,
         };
-        federated.forget_former(gateway);
+        federated.remove_former_members(gateway);
         if federation.policy == Policy::Routes {
-            federated.listened = Some(federated.held_subscriptions());
+            federated.listened = Some(federated.recovered_subscriptions());
         }
         if federation.forward == Forward::Durable {
             federated.home.keep_forwarding_headroom();
@@ -137,7 +137,7 @@ impl Federated {
 
     /// Ends the sessions of nodes that are no longer members, because their queues would never
     /// drain.
-    fn forget_former(&mut self, gateway: &mut Gateway) {
+    fn remove_former_members(&mut self, gateway: &mut Gateway) {
         let names: BTreeSet<ByteString> = self.roads.keys().map(|peer| self.name_of(*peer)).collect();
         let held = self.home.machine().sessions().map(|session| session.client_id.clone());
         let former: Vec<ByteString> =
@@ -157,8 +157,8 @@ impl Federated {
         }
     }
 
-    fn road(&mut self, peer: NodeId) -> &mut Road {
-        self.roads.entry(peer).or_insert_with(Road::new)
+    fn road(&mut self, peer: NodeId) -> &mut PeerLink {
+        self.roads.entry(peer).or_insert_with(PeerLink::new)
     }
 
     /// Whether a peer has no session with subscriptions on this node.
@@ -174,14 +174,14 @@ impl Federated {
         let road = self.road(peer);
         road.own += 1;
         let hello = Hello { end: road.own, receive_max, packet_bytes_max, is_new };
-        road.leave(RoadStage::Greeting).into_iter().for_each(|conn| gateway.lost(conn));
+        road.leave(LinkStage::Greeting).into_iter().for_each(|conn| gateway.lost(conn));
         gateway.output(Output::SendPeer { peer, frame: Frame::Hello(hello).encode(&[]) });
     }
 
     /// Handles a peer's `Hello`: replies unless this node has already sent its own, and opens the
     /// peer's connection.
     fn on_hello(&mut self, peer: NodeId, hello: Hello, gateway: &mut Gateway) {
-        if self.road(peer).stage != RoadStage::Greeting {
+        if self.road(peer).stage != LinkStage::Greeting {
             self.greet(peer, gateway);
         }
         let conn = self.open(peer, hello.receive_max, hello.packet_bytes_max, gateway);
@@ -194,10 +194,10 @@ impl Federated {
             self.listen(conn, retained, gateway);
         }
         let road = self.road(peer);
-        (road.stage, road.enlisting, road.was_met) = (RoadStage::Met { theirs: hello.end, conn }, None, true);
+        (road.stage, road.enlisting, road.was_met) = (LinkStage::Met { theirs: hello.end, conn }, None, true);
         road.is_new = hello.is_new;
-        self.tell_all_listened(peer, gateway);
-        self.tell_settled_again(peer, gateway);
+        self.advertise_all_filters(peer, gateway);
+        self.resend_settled(peer, gateway);
     }
 
     /// Opens a peer's internal connection, with the peer's Receive Maximum and Maximum Packet Size.
@@ -242,20 +242,22 @@ impl Federated {
                 self.branches.iter_mut().for_each(|branches| branches.on_views(views.clone(), now));
             }
             Frame::Picture(picture) => {
-                self.branches.iter_mut().for_each(|branches| branches.on_picture(peer, picture));
+                self.branches.iter_mut().for_each(|branches| branches.on_topology_hash(peer, picture));
             }
-            Frame::Asks(question) => self.on_question(peer, question, gateway),
+            Frame::Asks(question) => self.on_migration_request(peer, question, gateway),
             Frame::Answers { number, client_id, answer } => self.on_answer(peer, number, client_id, answer),
             Frame::Gives { number, client_id, piece } => {
                 self.on_piece(peer, number, client_id, piece, gateway);
             }
             Frame::Declines { number } => self.on_declined(peer, number, gateway),
-            Frame::Has { number } => self.on_has(peer, number, gateway),
+            Frame::Has { number } => self.on_chunk_ack(peer, number, gateway),
             Frame::Settled { asker, holder, number } => {
                 self.on_settled(peer, asker, holder, number);
             }
             Frame::Moved { number } => self.on_moved(peer, number),
-            Frame::Listens { all, begun, ended } => self.on_listens(peer, all, &begun, ended, gateway),
+            Frame::Listens { all, begun, ended } => {
+                self.on_filter_advertisement(peer, all, &begun, ended, gateway);
+            }
             // Ignore packets for an earlier link generation.
             Frame::Packets { to, .. } if to != road.own => {}
             Frame::Packets { taken, .. } => {
@@ -284,8 +286,8 @@ impl Federated {
 
     /// Closes each temporary connection that creates a peer's session, once its subscription is
     /// committed.
-    fn end_enlisting(&mut self, gateway: &mut Gateway) {
-        let done = |(peer, road): (&NodeId, &Road)| {
+    fn close_bootstrap_connections(&mut self, gateway: &mut Gateway) {
+        let done = |(peer, road): (&NodeId, &PeerLink)| {
             let conn = road.enlisting?;
             let session = self.home.machine().session_of(&self.name_of(*peer));
             session.is_some_and(|session| !session.subscriptions.is_empty()).then_some((*peer, conn))
@@ -299,18 +301,18 @@ impl Federated {
 
     /// Reports consumed bytes to peers for flow control: any non-zero count if `all` is set,
     /// otherwise only counts that have reached the threshold.
-    fn tell_taken(&mut self, all: bool, gateway: &mut Gateway) {
+    fn report_consumed_bytes(&mut self, all: bool, gateway: &mut Gateway) {
         let mut waits = false;
         for (peer, road) in &mut self.roads {
-            let RoadStage::Met { theirs, .. } = road.stage else { continue };
-            if road.taken >= TAKEN_BYTES || (all && road.taken > 0) {
+            let LinkStage::Met { theirs, .. } = road.stage else { continue };
+            if road.taken >= FLOW_REPORT_BYTES || (all && road.taken > 0) {
                 let taken = Frame::Packets { to: theirs, taken: std::mem::take(&mut road.taken) };
                 gateway.output(Output::SendPeer { peer: *peer, frame: taken.encode(&[]) });
             }
             waits |= road.taken > 0;
         }
         if waits {
-            self.look_at(gateway.now() + TELL_TAKEN, gateway);
+            self.look_at(gateway.now() + FLOW_REPORT_DELAY, gateway);
         }
     }
 
@@ -339,14 +341,14 @@ impl Federated {
         let now = gateway.now();
         let road = self.road(peer);
         match (&*output, road.stage) {
-            (Output::SendClient { bytes, .. }, RoadStage::Met { theirs, .. }) => {
+            (Output::SendClient { bytes, .. }, LinkStage::Met { theirs, .. }) => {
                 let taken = std::mem::take(&mut road.taken);
                 let frame = Frame::Packets { to: theirs, taken }.encode(bytes);
                 *output = Output::SendPeer { peer, frame };
                 return true;
             }
             (Output::CloseClient { .. }, _) => {
-                road.leave(RoadStage::Apart);
+                road.leave(LinkStage::Apart);
                 self.look_at(now + AGAIN, gateway);
             }
             (Output::ReadClient { on, .. }, _) => {
@@ -370,14 +372,14 @@ impl Federated {
 
     /// Runs link maintenance if it is due: reports consumed bytes, restarts the handshake with
     /// peers whose connection this node has closed, and repeats migration requests.
-    fn look_after_roads(&mut self, now: Instant, gateway: &mut Gateway) {
+    fn maintain_links(&mut self, now: Instant, gateway: &mut Gateway) {
         if self.is_stopping || self.looks_at.is_none_or(|at| at > now) {
             return;
         }
         self.looks_at = None;
-        self.tell_taken(true, gateway);
-        let apart = |(peer, road): (&NodeId, &Road)| {
-            (road.is_linked && road.stage == RoadStage::Apart).then_some(*peer)
+        self.report_consumed_bytes(true, gateway);
+        let apart = |(peer, road): (&NodeId, &PeerLink)| {
+            (road.is_linked && road.stage == LinkStage::Apart).then_some(*peer)
         };
         let apart: Vec<NodeId> = self.roads.iter().filter_map(apart).collect();
         apart.into_iter().for_each(|peer| self.greet(peer, gateway));

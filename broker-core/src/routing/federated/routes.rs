@@ -2,8 +2,8 @@
 //! forward only matching publishes.
 
 use super::frame::Frame;
-use super::listened::{Changes, Listened};
-use super::road::RoadStage;
+use super::local_subscriptions::{Changes, LocalSubscriptions};
+use super::peer_link::LinkStage;
 use super::{EVERYTHING, Federated, REQUEST_ID, say, subscribe};
 use crate::base::ids::NodeId;
 use crate::codec::packet::{Packet, RetainHandling, Unsubscribe, UserProperties};
@@ -19,8 +19,8 @@ const FILTERS_AT_ONCE: usize = 512;
 
 impl Federated {
     /// Collects the filters of all client sessions recovered from disk.
-    pub(super) fn held_subscriptions(&self) -> Listened {
-        let mut listened = Listened::default();
+    pub(super) fn recovered_subscriptions(&self) -> LocalSubscriptions {
+        let mut listened = LocalSubscriptions::default();
         for session in self.home.machine().sessions().filter(|session| !is_node(&session.client_id)) {
             for filter in session.subscriptions.keys() {
                 listened.begin(&session.client_id, session.incarnation, filter);
@@ -50,7 +50,7 @@ impl Federated {
     }
 
     /// Advertises the changed filters to all peers, at the end of an event-loop turn.
-    pub(super) fn tell_listened(&mut self, out: &mut Vec<Output>) {
+    pub(super) fn advertise_filter_changes(&mut self, out: &mut Vec<Output>) {
         let Some(listened) = &mut self.listened else { return };
         for output in &*out {
             if let Output::Event(Event::SessionEnded { client_id, .. }) = output {
@@ -59,19 +59,19 @@ impl Federated {
         }
         let Some(Changes { begun, ended }) = listened.changes() else { return };
         let frame = Frame::Listens { all: false, begun, ended }.encode(&[]);
-        let met = self.roads.iter().filter(|(_, road)| matches!(road.stage, RoadStage::Met { .. }));
+        let met = self.roads.iter().filter(|(_, road)| matches!(road.stage, LinkStage::Met { .. }));
         out.extend(met.map(|(peer, _)| Output::SendPeer { peer: *peer, frame: frame.clone() }));
     }
 
     /// Sends a peer the complete list of local filters.
-    pub(super) fn tell_all_listened(&self, peer: NodeId, gateway: &mut Gateway) {
+    pub(super) fn advertise_all_filters(&self, peer: NodeId, gateway: &mut Gateway) {
         let Some(listened) = &self.listened else { return };
         let frame = Frame::Listens { all: true, begun: listened.told(), ended: Vec::new() };
         gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
     }
 
     /// Applies a peer's advertised filters to its session on this node.
-    pub(super) fn on_listens(
+    pub(super) fn on_filter_advertisement(
         &mut self,
         peer: NodeId,
         all: bool,

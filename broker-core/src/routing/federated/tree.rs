@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_is_nothing_new() {
+    fn stale_advertisement_is_ignored() {
         let mut tree = Tree::new(NodeId(1), 0);
         let view = |number| View { number, links: BTreeSet::from([NodeId(1)]) };
         assert!(

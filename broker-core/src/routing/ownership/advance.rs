@@ -1,9 +1,9 @@
 //! Processes the work that inputs have triggered, and ends the event-loop turn.
 
 use super::Ownership;
-use super::copies::size_of;
-use super::frame::{Addressed, Frame};
-use super::lead::Surroundings;
+use super::frame::{Frame, OutgoingFrame};
+use super::leader::LeaderContext;
+use super::snapshot_encoding::size_of;
 use crate::base::level::Level;
 use crate::base::time::Instant;
 use crate::cluster::{Directory, META};
@@ -18,7 +18,7 @@ impl Ownership {
     /// message per peer.
     pub(super) fn pass_on(&mut self, gateway: &mut Gateway) {
         while self.edge.has_requests() || !self.own.is_empty() {
-            let mut out = self.take_room();
+            let mut out = self.take_frame_buffer();
             self.edge.send_all_requests(gateway.wall(), &mut out);
             self.send(out, gateway);
             while let Some(frame) = self.own.pop_front() {
@@ -31,15 +31,15 @@ impl Ownership {
     pub fn advance(&mut self, gateway: &mut Gateway) {
         self.edge.alive = self.log.durable() >= self.life_record;
         while !self.is_at_rest() {
-            let mut out = self.take_room();
-            let around = Surroundings { leaders: &self.leaders, linked: &self.linked };
+            let mut out = self.take_frame_buffer();
+            let around = LeaderContext { leaders: &self.leaders, linked: &self.linked };
             let mut unsaid = self.replicas.advance(&mut self.log, gateway, &around, &mut out);
-            self.tell_found(gateway);
+            self.emit_recovered(gateway);
             unsaid |= self.advance_meta(gateway, &mut out);
             self.introduce(gateway);
             self.edge.send_all_requests(gateway.wall(), &mut out);
-            self.edge.send_passages(gateway.wall(), &mut out);
-            self.edge.tell_yielded(gateway, &mut out);
+            self.edge.send_unlogged_publishes(gateway.wall(), &mut out);
+            self.edge.send_yielded(gateway, &mut out);
             let idle = out.is_empty() && self.own.is_empty() && !unsaid;
             self.send(out, gateway);
             while let Some(frame) = self.own.pop_front() {
@@ -54,16 +54,16 @@ impl Ownership {
     /// Whether [`Ownership::advance`] would find nothing to do.
     fn is_at_rest(&self) -> bool {
         self.own.is_empty()
-            && !self.replicas.are_stirred()
+            && !self.replicas.any_dirty()
             && !self.meta_stirred
             && self.found.is_none()
             && self.edge.is_at_rest()
-            && !self.is_to_introduce_itself()
+            && !self.has_pending_introductions()
     }
 
     /// Emits the recovery event once. Its session and message counts reflect the snapshot: later
     /// entries count as committed only once a leader confirms them.
-    fn tell_found(&mut self, gateway: &mut Gateway) {
+    fn emit_recovered(&mut self, gateway: &mut Gateway) {
         let Some((entries, last)) = self.found.take() else { return };
         let counts = self.machines().map(Machine::counts);
         let (sessions, messages) = counts.fold((0, 0), |sum, each| (sum.0 + each.0, sum.1 + each.1));
@@ -80,14 +80,14 @@ impl Ownership {
 
     /// Advances the meta group, as [`Ownership::advance`] does for shards. Returns true if it needs
     /// another pass in this event-loop turn.
-    fn advance_meta(&mut self, gateway: &mut Gateway, out: &mut Vec<Addressed>) -> bool {
+    fn advance_meta(&mut self, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) -> bool {
         let stirred = std::mem::take(&mut self.meta_stirred);
         let Some(meta) = self.meta.as_mut().filter(|_| stirred) else { return false };
         let mut said = Vec::new();
         meta.group.advance(&mut self.log, &mut said);
         out.extend(said.into_iter().map(|(to, message)| {
             let frame = Frame::Raft { shard: META, message };
-            Addressed { to, frame }
+            OutgoingFrame { to, frame }
         }));
         let (program, node, programs) = (self.program, self.node, &self.programs);
         let able = |directory: &Directory| Ownership::able(program, node, programs, directory);
@@ -107,7 +107,7 @@ impl Ownership {
     /// Ends the event-loop turn: emits the pending WAL write, starts a snapshot if the log has
     /// grown enough or continues encoding one, and sets the next timer deadline.
     pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
-        self.give_away(now);
+        self.shed_leadership(now);
         self.advance(gateway);
         self.share_disk_status(gateway);
         if self.snapshots.needs_record(self.log.log_bytes(), &self.allowance, now) {

@@ -44,7 +44,7 @@ mod tests {
     use super::{Arrivals, Index, Instant};
 
     #[test]
-    fn an_entry_is_as_old_as_its_last_arrival() {
+    fn overwritten_entry_takes_latest_arrival_time() {
         let at = |ms: u64| Instant::from_nanos(ms * 1_000_000);
         let mut arrivals = Arrivals::new(Index(3));
         arrivals.came((Index(4), Index(6)), Some(at(10)));

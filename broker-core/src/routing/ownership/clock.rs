@@ -20,9 +20,9 @@ impl Ownership {
         self.next_look = now + TICK;
         let recorded = self.log.clocks();
         let mut stepped = false;
-        let clocks = self.replicas.look_after().map(|(shard, replica)| {
+        let clocks = self.replicas.iter_mut_untracked().map(|(shard, replica)| {
             let before = recorded.get(&shard).copied().unwrap_or_default();
-            let offset = replica.look_at_wall(now, wall, before);
+            let offset = replica.wall_clock_offset(now, wall, before);
             stepped |= offset.is_step_from(before);
             (shard, offset)
         });
@@ -120,7 +120,7 @@ pub(super) fn moved(message: Rc<Message>, from: WallTime, to: WallTime) -> Rc<Me
 }
 
 /// Converts the expiry time of a pushed item to this gateway's clock.
-pub(super) fn moved_item(item: Pushed, from: WallTime, to: WallTime) -> Pushed {
+pub(super) fn convert_item_expiry(item: Pushed, from: WallTime, to: WallTime) -> Pushed {
     match item {
         Pushed::Message { queued, message } => Pushed::Message { queued, message: moved(message, from, to) },
         other => other,
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_busy_shard_passes_as_any_other() {
+    fn busy_shard_clock_does_not_drift() {
         let (mut clock, mut applied) = (ShardClock::default(), WallTime::default());
         clock.lead(applied, at_us(0), WALL);
         for number in 1..=10_000 {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_was_behind_counts_on_from_the_entry_that_was_ahead() {
+    fn leader_clock_advances_to_later_entry_timestamp() {
         let mut clock = ShardClock::default();
         clock.lead(WallTime::default(), at_us(0), WALL);
         let ahead = WallTime::from_millis(1_005_000);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_start_the_wall_clock_has_to_do() {
+    fn shard_time_falls_back_to_wall_clock_after_restart() {
         let (behind, ahead) = (WallTime::from_millis(5), WallTime::from_millis(2_000_000));
         let mut clock = ShardClock::default();
         assert_eq!(clock.time(behind, at_us(0), WALL), WALL);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_that_was_set_does_not_change_shard_time_at_the_next_start() {
+    fn wall_clock_step_does_not_change_shard_time_after_restart() {
         let month = std::time::Duration::from_secs(30 * 86_400);
         let mut clock = ShardClock::default();
         let mut offset = clock.look(WALL, at_us(0), WALL, ClockOffset::default());

@@ -1,10 +1,10 @@
 //! Sends frames to peers, and dispatches incoming frames to their handlers.
 
-use super::clock::{moved, moved_item};
-use super::frame::{Addressed, Frame, HubItem, Passed, Provided};
-use super::lead::Question;
+use super::clock::{convert_item_expiry, moved};
+use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, Passed};
+use super::leader::SessionQuery;
 use super::validate::is_valid_directory;
-use super::{Ownership, room};
+use super::{Ownership, disk_space};
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::cluster::{Directory, META};
@@ -16,7 +16,7 @@ use crate::shard::Passage;
 use bytes::Bytes;
 
 /// The frame buffer is reused only while its capacity is at most this many frames.
-const ROOM_MAX: usize = 64;
+const FRAME_BUFFER_CAPACITY_MAX: usize = 64;
 
 impl Ownership {
     /// Handles a frame from a peer. An undecodable or invalid frame is logged and changes nothing.
@@ -38,27 +38,27 @@ impl Ownership {
     }
 
     /// Takes the reusable buffer for outgoing frames.
-    pub(super) fn take_room(&mut self) -> Vec<Addressed> {
+    pub(super) fn take_frame_buffer(&mut self) -> Vec<OutgoingFrame> {
         std::mem::take(&mut self.room)
     }
 
     /// Sends `frames`, and keeps the emptied buffer for reuse.
     #[inline]
-    pub(super) fn send(&mut self, mut frames: Vec<Addressed>, gateway: &mut Gateway) {
+    pub(super) fn send(&mut self, mut frames: Vec<OutgoingFrame>, gateway: &mut Gateway) {
         // Most calls have nothing to send.
         if !frames.is_empty() {
             self.send_each(&mut frames, gateway);
         }
-        if (self.room.capacity()..=ROOM_MAX).contains(&frames.capacity()) {
+        if (self.room.capacity()..=FRAME_BUFFER_CAPACITY_MAX).contains(&frames.capacity()) {
             self.room = frames;
         }
     }
 
     /// Encodes frames for peers in place, because they are costly to move, and queues loopback
     /// frames.
-    fn send_each(&mut self, frames: &mut Vec<Addressed>, gateway: &mut Gateway) {
+    fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
         let mut has_own = false;
-        for Addressed { to, frame } in &*frames {
+        for OutgoingFrame { to, frame } in &*frames {
             if *to == self.node {
                 has_own = true;
             } else if self.up.contains(to) {
@@ -72,10 +72,10 @@ impl Ownership {
     }
 
     pub(super) fn on_frame(&mut self, from: NodeId, frame: Frame, gateway: &mut Gateway) {
-        let mut out = self.take_room();
+        let mut out = self.take_frame_buffer();
         let (now, wall) = (gateway.now(), gateway.wall());
         match frame {
-            Frame::Raft { shard, message } if !self.can_keep(shard, &message) => {}
+            Frame::Raft { shard, message } if !self.admit_raft_message(shard, &message) => {}
             Frame::Disk(status) => self.on_disk_status(from, status, now),
             Frame::Raft { shard, message } => {
                 let taken = match shard {
@@ -97,7 +97,7 @@ impl Ownership {
             }
             Frame::FeedStart { shard, session, base, sent } => gateway.open_feed(session, shard, base, sent),
             Frame::Push { shard, session, wall: theirs, first, end, items } => {
-                let items = items.into_iter().map(|item| moved_item(item, theirs, wall)).collect();
+                let items = items.into_iter().map(|item| convert_item_expiry(item, theirs, wall)).collect();
                 gateway.push_feed(session, shard, first, end, items);
             }
             Frame::HubPush { shard, gateway: whose, wall: theirs, first, mut items } => {
@@ -114,14 +114,14 @@ impl Ownership {
                     let targets = self.edge.on_volatile(shard, &message, live, targets, gateway);
                     if !targets.is_empty() {
                         let frame = Frame::Returned { shard, place, wall, message, targets };
-                        out.push(Addressed { to: from, frame });
+                        out.push(OutgoingFrame { to: from, frame });
                     }
                 }
             }
             Frame::Passed { shard, gateway: whose, mut answers, provided } => {
                 let (hears, votes) = match provided {
                     None => (true, true),
-                    Some(Provided { term, votes: must_vote }) => {
+                    Some(AnswerCondition { term, votes: must_vote }) => {
                         let (hears, votes) = self.follows(shard, from, term);
                         (hears, votes || !must_vote)
                     }
@@ -131,21 +131,22 @@ impl Ownership {
                 }
                 // If the leader has changed, the publishes are retried with the new leader.
                 if hears {
-                    self.edge.on_passed(shard, whose, answers, gateway);
+                    self.edge.on_unlogged_answers(shard, whose, answers, gateway);
                 }
             }
             Frame::HubPushAgain { shard, gateway: whose, wall: theirs, position, message, passage } => {
-                let message = (!self.edge.has_passed(shard, passage)).then(|| moved(message, theirs, wall));
+                let message =
+                    (!self.edge.was_delivered_unlogged(shard, passage)).then(|| moved(message, theirs, wall));
                 self.edge.on_hub_push(shard, whose, position, vec![HubItem { message, tag: None }], gateway);
             }
             // Drop frames from a previous leader, which could arrive after those of the current
             // one.
             Frame::PassPush { shard, term, wall: theirs, from: gateways, messages } => {
                 if self.leader_of(shard) == (Some(from), term) {
-                    self.edge.forget_passed(shard, &gateways);
+                    self.edge.prune_unlogged_dedup(shard, &gateways);
                     for Passed { from, number, message } in messages {
                         let passage = Passage { gateway: gateways[usize::from(from)].0, number };
-                        if self.edge.on_passed_here(shard, passage) {
+                        if self.edge.record_unlogged_delivery(shard, passage) {
                             gateway.deliver_heard(shard, Way::Passing, &moved(message, theirs, wall), true);
                         }
                     }
@@ -155,7 +156,7 @@ impl Ownership {
                 let (hears, votes) = self.follows(shard, from, term);
                 if hears || votes {
                     let frame = Frame::Following { shard, term, upto, hears, votes };
-                    out.push(Addressed { to: from, frame });
+                    out.push(OutgoingFrame { to: from, frame });
                 }
             }
             Frame::Vouch { shard, term, upto, gateway: whose, numbers } => {
@@ -167,12 +168,12 @@ impl Ownership {
                     } else {
                         (from, Frame::NotVouched { shard, term, gateway: whose, numbers })
                     };
-                out.push(Addressed { to, frame });
+                out.push(OutgoingFrame { to, frame });
             }
             // Links are ordered, so all earlier messages for closed connections have already been
             // returned.
             Frame::Recall { shard, session } => {
-                out.push(Addressed { to: from, frame: Frame::Recalled { shard, session } });
+                out.push(OutgoingFrame { to: from, frame: Frame::Recalled { shard, session } });
             }
             Frame::SessionIs { client_id, last, .. } => {
                 self.edge.on_session_is(&client_id, None, last, gateway);
@@ -220,9 +221,9 @@ impl Ownership {
     }
 
     /// Sends leaders the deferred confirmations for the `Vouch` frames that this node has answered.
-    pub(super) fn tell_vouched(&mut self, out: &mut Vec<Addressed>) {
+    pub(super) fn flush_vouch_confirmations(&mut self, out: &mut Vec<OutgoingFrame>) {
         for ((to, shard), (term, upto)) in std::mem::take(&mut self.vouched) {
-            out.push(Addressed {
+            out.push(OutgoingFrame {
                 to,
                 frame: Frame::Following { shard, term, upto, hears: true, votes: true },
             });
@@ -235,12 +236,12 @@ impl Ownership {
         shard: ShardId,
         term: u64,
         gateway: &mut Gateway,
-        out: &mut Vec<Addressed>,
+        out: &mut Vec<OutgoingFrame>,
     ) {
         if shard == META {
             if self.meta_leader.1 <= term {
                 self.meta_leader = (Some(from), term);
-                self.ask_for_changes(out);
+                self.send_pending_changes(out);
             }
             return;
         }
@@ -263,10 +264,10 @@ impl Ownership {
         from: NodeId,
         frame: Frame,
         (now, wall): (Instant, WallTime),
-        out: &mut Vec<Addressed>,
+        out: &mut Vec<OutgoingFrame>,
     ) {
         let has_room = match &frame {
-            Frame::Request { op, .. } => self.take_disk_space(room::bytes_of(op)),
+            Frame::Request { op, .. } => self.take_disk_space(disk_space::bytes_of(op)),
             // Drop the session query for lack of disk space. The gateway retries it.
             Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. }
                 if !self.may_connect(*shard, client_id) =>
@@ -297,7 +298,14 @@ impl Ownership {
                 lead.on_volatile(session, message, theirs, (time, now), machine, out);
             }
             Frame::Pass { gateway, wall: theirs, answered, first, publishes, .. } => {
-                lead.on_pass(group, machine, gateway, (answered, first, publishes), theirs, (time, now));
+                lead.on_unlogged_publishes(
+                    group,
+                    machine,
+                    gateway,
+                    (answered, first, publishes),
+                    theirs,
+                    (time, now),
+                );
             }
             Frame::Following { term, upto, hears, votes, .. } => {
                 lead.on_following(from, (term, upto), (hears, votes));
@@ -308,11 +316,11 @@ impl Ownership {
             Frame::Holds { sessions, .. } => lead.on_holds(from, sessions, machine, out),
             Frame::Renew { gateway, at, .. } => lead.on_renew(gateway, at, machine, now, out),
             Frame::AskSession { client_id, .. } => {
-                let question = Question { client_id, claim: None };
+                let question = SessionQuery { client_id, claim: None };
                 lead.on_ask_session(from, question, machine, &self.linked, now, out);
             }
             Frame::AskSessionAs { client_id, claim, .. } => {
-                let question = Question { client_id, claim: Some(claim) };
+                let question = SessionQuery { client_id, claim: Some(claim) };
                 lead.on_ask_session(from, question, machine, &self.linked, now, out);
             }
             Frame::Confirmed { to, upto, .. } => lead.on_confirmed(to, upto, machine, now, out),

@@ -71,7 +71,7 @@ pub(super) enum Frame {
     /// matching clean sessions.
     VolatilePush {
         shard: ShardId,
-        place: Place,
+        place: Qos0Sequence,
         wall: WallTime,
         message: Rc<Message>,
         live: bool,
@@ -109,7 +109,7 @@ pub(super) enum Frame {
     /// closed.
     Returned {
         shard: ShardId,
-        place: Place,
+        place: Qos0Sequence,
         wall: WallTime,
         message: Rc<Message>,
         targets: Vec<VolatileTarget>,
@@ -154,7 +154,7 @@ pub(super) enum Frame {
         shard: ShardId,
         gateway: GatewayId,
         answers: Vec<(u64, Option<bool>)>,
-        provided: Option<Provided>,
+        provided: Option<AnswerCondition>,
     },
     /// Unlogged QoS 1 and 2 messages from the leader of `term` for the clean sessions of a gateway.
     /// They bypass its hub queue.
@@ -215,7 +215,7 @@ pub(super) struct Passed {
 /// A condition on a `Passed` frame: its answers are valid only if the receiver accepts the sender
 /// as the leader in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Provided {
+pub(super) struct AnswerCondition {
     pub(super) term: u64,
     /// Whether the receiver must also be a replica that has not seen a later term.
     pub(super) votes: bool,
@@ -231,7 +231,7 @@ pub(super) struct Passing {
 
 /// The sequence number of a QoS 0 message in a shard, ordered first by the leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct Qos0Sequence {
     pub(super) term: u64,
     pub(super) number: u64,
 }
@@ -258,7 +258,7 @@ pub(super) struct VolatileTarget {
 
 /// An outgoing frame and its destination.
 #[derive(Debug)]
-pub(super) struct Addressed {
+pub(super) struct OutgoingFrame {
     pub(super) to: NodeId,
     pub(super) frame: Frame,
 }
@@ -300,7 +300,7 @@ fn variant(value: &impl fmt::Debug) -> String {
 
 impl Frame {
     /// The frame that carries `directory`, in the format of the cluster's feature level.
-    pub(super) fn of_directory(directory: &Directory) -> Frame {
+    pub(super) fn for_directory(directory: &Directory) -> Frame {
         match directory.level() {
             Level::FIRST => Frame::Directory(Box::new(directory.clone())),
             _ => Frame::Cluster(directory.encode()),
@@ -369,7 +369,7 @@ impl Frame {
     /// Decodes `bytes` as a binary would whose highest feature level is `program`.
     pub(super) fn decode(program: Level, bytes: &[u8]) -> Result<Frame, BadFrame> {
         let (version, body) = bytes.split_first().ok_or(BadFrame)?;
-        if !VERSIONS.are_read_by(program, *version) {
+        if !VERSIONS.is_readable_by(program, *version) {
             return Err(BadFrame);
         }
         match postcard::take_from_bytes(body) {

@@ -6,7 +6,7 @@
 //! frame, and a node infers the same facts from its own links and replicas.
 
 use super::Ownership;
-use super::frame::{Addressed, Frame};
+use super::frame::{Frame, OutgoingFrame};
 use super::status::Status;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::level::Level;
@@ -37,7 +37,7 @@ impl Statuses {
 
 impl Ownership {
     /// Sends this node's status to all peers, if it has changed. Called with each heartbeat.
-    pub(super) fn share_status(&mut self, out: &mut Vec<Addressed>) {
+    pub(super) fn share_status(&mut self, out: &mut Vec<OutgoingFrame>) {
         if self.directory.level() < Level::THIRD {
             return;
         }
@@ -49,7 +49,7 @@ impl Ownership {
         let current = (status, terms);
         if self.statuses.sent.as_ref() != Some(&current) {
             out.extend(
-                self.up.iter().map(|to| Addressed { to: *to, frame: Frame::Status(current.0.clone()) }),
+                self.up.iter().map(|to| OutgoingFrame { to: *to, frame: Frame::Status(current.0.clone()) }),
             );
             self.statuses.sent = Some(current);
         }

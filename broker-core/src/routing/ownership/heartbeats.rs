@@ -2,7 +2,7 @@
 //! groups that it still leads.
 
 use super::Ownership;
-use super::frame::{Addressed, Frame};
+use super::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{NodeId, ShardId};
 use crate::cluster::META;
 use crate::replication::raft::RaftGroup;
@@ -26,7 +26,7 @@ impl<'a> Heartbeats<'a> {
 
     /// Adds a group to the coalesced heartbeats if it is an idle leader. Returns false if the group
     /// must be ticked individually.
-    pub(super) fn speak_for(&mut self, shard: ShardId, group: &mut RaftGroup) -> bool {
+    pub(super) fn coalesce(&mut self, shard: ShardId, group: &mut RaftGroup) -> bool {
         if !self.linked.is_some_and(|linked| group.leads_on(linked)) {
             return false;
         }
@@ -41,10 +41,10 @@ impl<'a> Heartbeats<'a> {
         true
     }
 
-    pub(super) fn into_frames(self) -> impl Iterator<Item = Addressed> {
+    pub(super) fn into_frames(self) -> impl Iterator<Item = OutgoingFrame> {
         self.led
             .into_iter()
-            .map(|(to, (shards, meta))| Addressed { to, frame: Frame::StillLeads { shards, meta } })
+            .map(|(to, (shards, meta))| OutgoingFrame { to, frame: Frame::StillLeads { shards, meta } })
     }
 }
 

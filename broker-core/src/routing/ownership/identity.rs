@@ -2,7 +2,7 @@
 //! new cluster beside the old one. The protocol: `docs/protocol/links.md`, "Cluster identity".
 
 use super::Ownership;
-use super::frame::{Addressed, Frame};
+use super::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{Index, NodeId};
 use crate::base::level::Level;
 use crate::base::time::{Duration, Instant};
@@ -97,13 +97,13 @@ impl Ownership {
     }
 
     /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
-    pub(super) fn adopt_identity(&mut self, id: ClusterId, out: &mut Vec<Addressed>) {
+    pub(super) fn adopt_identity(&mut self, id: ClusterId, out: &mut Vec<OutgoingFrame>) {
         if self.program < Level::THIRD || self.log.affiliation().is_some() {
             return;
         }
         self.log.set_affiliation(Affiliation::Member(id));
         let peers = self.up.iter().filter(|peer| self.exchanges_identity_with(**peer));
-        out.extend(peers.map(|to| Addressed { to: *to, frame: Frame::Identity(Some(id)) }));
+        out.extend(peers.map(|to| OutgoingFrame { to: *to, frame: Frame::Identity(Some(id)) }));
     }
 
     /// Handles a peer's cluster identity. The peer sends it during the handshake, and again once it

@@ -1,10 +1,10 @@
 //! Cluster membership on this node: applies the directory, which determines the replicas that the
 //! node holds and whether it serves clients.
 
-use super::frame::{Addressed, Frame};
+use super::frame::{Frame, OutgoingFrame};
 use super::meta::MetaReplica;
 use super::replica::ShardReplica;
-use super::{MemberOpenError, Ownership, levels};
+use super::{MemberOpenError, Ownership, feature_levels};
 use crate::base::ids::{NodeId, ShardId};
 use crate::cluster::{Change, Directory, META, Refusal, Standing};
 use crate::event::Event;
@@ -24,7 +24,7 @@ impl Ownership {
     }
 
     /// Creates and removes local replicas to match the assignments in the directory.
-    pub(super) fn follow_directory(&mut self, gateway: Option<&mut Gateway>) {
+    pub(super) fn reconcile_replicas(&mut self, gateway: Option<&mut Gateway>) {
         let mut changed = Vec::new();
         for (group, held) in self.directory.assignments().clone() {
             let (mine, has) = (held.replicas.contains(&self.node), self.holds(group));
@@ -58,7 +58,7 @@ impl Ownership {
     /// Reports the member list to the driver, and configures the gateway: its feature level, and
     /// whether it accepts clients.
     pub fn tell_driver(&mut self, gateway: &mut Gateway) {
-        self.follow_level(gateway);
+        self.apply_feature_level(gateway);
         let members = self.directory.members();
         let standing = members.get(&self.node).map(|member| member.standing);
         // A node that is not in the directory yet is about to join, so it accepts clients.
@@ -74,7 +74,7 @@ impl Ownership {
         &mut self,
         directory: Directory,
         gateway: &mut Gateway,
-        out: &mut Vec<Addressed>,
+        out: &mut Vec<OutgoingFrame>,
     ) {
         if directory.version() <= self.directory.version() {
             return;
@@ -86,9 +86,9 @@ impl Ownership {
         }
         self.log.directory(&directory);
         self.directory = directory;
-        self.follow_directory(Some(gateway));
-        let frame = Frame::of_directory(&self.directory);
-        out.extend(self.up.iter().map(|to| Addressed { to: *to, frame: frame.clone() }));
+        self.reconcile_replicas(Some(gateway));
+        let frame = Frame::for_directory(&self.directory);
+        out.extend(self.up.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
     }
 
     /// Handles an operator's request for a membership change.
@@ -99,14 +99,14 @@ impl Ownership {
         }
         self.changes.insert(request, (gateway.now(), change));
         let mut out = Vec::new();
-        self.ask_for_changes(&mut out);
+        self.send_pending_changes(&mut out);
         self.send(out, gateway);
     }
 
     /// Sends the unanswered membership changes to the meta group's leader, if it is known.
-    pub(super) fn ask_for_changes(&mut self, out: &mut Vec<Addressed>) {
+    pub(super) fn send_pending_changes(&mut self, out: &mut Vec<OutgoingFrame>) {
         let Some(to) = self.meta_leader.0 else { return };
-        out.extend(self.changes.iter().map(|(request, (_, change))| Addressed {
+        out.extend(self.changes.iter().map(|(request, (_, change))| OutgoingFrame {
             to,
             frame: Frame::Change { request: *request, change: change.clone() },
         }));
@@ -121,7 +121,7 @@ impl Ownership {
 
     /// Called each tick. Reconfigures the groups that this node leads towards their assignments,
     /// and reports those that have settled.
-    pub(super) fn steer_groups(&mut self, out: &mut Vec<Addressed>) {
+    pub(super) fn reconfigure_groups(&mut self, out: &mut Vec<OutgoingFrame>) {
         let mut settled = Vec::new();
         for (&shard, wanted) in self.directory.assignments() {
             let Some(replica) = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some())
@@ -145,7 +145,7 @@ impl Ownership {
         out.extend(
             settled
                 .into_iter()
-                .map(|(group, epoch)| Addressed { to, frame: Frame::Settled { group, epoch } }),
+                .map(|(group, epoch)| OutgoingFrame { to, frame: Frame::Settled { group, epoch } }),
         );
     }
 
@@ -154,7 +154,7 @@ impl Ownership {
     }
 
     fn hold(&mut self, group: ShardId, mut replica: RaftGroup) {
-        replica.take_only(levels::reader(self.program, group));
+        replica.take_only(feature_levels::reader(self.program, group));
         if group == META {
             let (shards, replicas) = self.directory.shape();
             self.meta_stirred = true;

@@ -1,7 +1,7 @@
 //! The meta group, which is the Raft group that replicates the cluster directory: this node's
 //! replica, if it has one, and the work of its leader.
 
-use super::frame::{Addressed, Frame};
+use super::frame::{Frame, OutgoingFrame};
 use super::identity::IdentityLog;
 use super::validate::is_valid_directory;
 use crate::base::format::{self, UNMARKED, Unreadable, Versions};
@@ -21,7 +21,7 @@ pub(super) struct MetaReplica {
     pub(super) group: RaftGroup,
     /// The directory as of the last applied entry.
     directory: Directory,
-    lead: Option<MetaLead>,
+    lead: Option<MetaLeader>,
     /// The target of the leadership transfer at the last check.
     handing_over_to: Option<NodeId>,
     pub(super) identity: IdentityLog,
@@ -29,7 +29,7 @@ pub(super) struct MetaReplica {
 
 /// The state of the meta group's leader.
 #[derive(Debug)]
-struct MetaLead {
+struct MetaLeader {
     term: Term,
     /// Whether the first entry of the term is proposed, and whether it is applied.
     proposed: bool,
@@ -60,7 +60,7 @@ impl MetaEntry {
 
     fn decode(program: Level, bytes: &[u8]) -> Result<Self, Unreadable> {
         let (version, value) = format::split_marked(bytes)?;
-        if !VERSIONS.are_read_by(program, version) {
+        if !VERSIONS.is_readable_by(program, version) {
             return Err(Unreadable::Version(version));
         }
         format::exactly(value).ok_or(Unreadable::Malformed)
@@ -138,7 +138,7 @@ impl MetaReplica {
         able: impl FnOnce(&Directory) -> Option<Level>,
         linked: &[NodeId],
         gateway: &mut Gateway,
-        out: &mut Vec<Addressed>,
+        out: &mut Vec<OutgoingFrame>,
     ) -> Option<Directory> {
         // Discard the appended ranges: the meta group does not track arrival times.
         self.group.take_appended();
@@ -168,7 +168,8 @@ impl MetaReplica {
             return;
         };
         if self.lead.as_ref().is_none_or(|lead| lead.term != term) {
-            self.lead = Some(MetaLead { term, proposed: false, serves: false, planned: None, raised: None });
+            self.lead =
+                Some(MetaLeader { term, proposed: false, serves: false, planned: None, raised: None });
         }
         if self.lead.as_ref().is_some_and(|lead| !lead.proposed) {
             let proposed = self.propose(MetaOp::Lead, None);
@@ -178,7 +179,7 @@ impl MetaReplica {
 
     /// Detects the start or the failure of a leadership transfer. After a failure, announces this
     /// leader again so that nodes resend the refused changes.
-    fn follow_hand_over(&mut self, linked: &[NodeId], gateway: &mut Gateway, out: &mut Vec<Addressed>) {
+    fn follow_hand_over(&mut self, linked: &[NodeId], gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
         let to = self.group.handing_over_to();
         let before = std::mem::replace(&mut self.handing_over_to, to);
         match (to, self.serving_since()) {
@@ -202,7 +203,7 @@ impl MetaReplica {
         data: &[u8],
         linked: &[NodeId],
         gateway: &mut Gateway,
-        out: &mut Vec<Addressed>,
+        out: &mut Vec<OutgoingFrame>,
     ) {
         // The entry was validated before it was stored.
         let MetaEntry { op, asked } =
@@ -217,14 +218,14 @@ impl MetaReplica {
             announce(term, linked, out);
         }
         if let Some((to, request)) = asked.filter(|(to, _)| *to != IDENTITY_SLOT) {
-            out.push(Addressed { to, frame: Frame::Changed { request, result } });
+            out.push(OutgoingFrame { to, frame: Frame::Changed { request, result } });
         }
     }
 
     /// Proposes the planner's next step, at most once per directory version.
     fn plan(&mut self, linked: &[NodeId]) {
         let version = self.directory.version();
-        let due = |lead: &&MetaLead| lead.serves && lead.planned != Some(version);
+        let due = |lead: &&MetaLeader| lead.serves && lead.planned != Some(version);
         if self.lead.as_ref().filter(due).is_none() {
             return;
         }
@@ -258,15 +259,15 @@ impl MetaReplica {
 }
 
 /// Announces this node as the meta group's leader.
-fn announce(term: Term, linked: &[NodeId], out: &mut Vec<Addressed>) {
+fn announce(term: Term, linked: &[NodeId], out: &mut Vec<OutgoingFrame>) {
     let frame = Frame::Leads { shard: META, term: term.0 };
-    out.extend(linked.iter().map(|to| Addressed { to: *to, frame: frame.clone() }));
+    out.extend(linked.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Change, Level, MetaEntry, MetaOp, NodeId};
-    use crate::base::format::tests::hold_bytes;
+    use crate::base::format::tests::check_golden_bytes;
 
     #[test]
     fn entries_keep_their_form() {
@@ -275,7 +276,7 @@ mod tests {
         let read = |bytes: &bytes::Bytes| MetaEntry::decode(Level::NEWEST, bytes).ok();
         let replicas = MetaEntry { op: MetaOp::Change(Change::Replicas(5)), asked: Some((NodeId(2), 7)) };
         assert!(MetaEntry::decode(Level::OWNED_SESSIONS, &replicas.encode()).is_err(), "it needs level 3");
-        hold_bytes("MetaEntry", read, MetaEntry::encode, &[("Raise", raise), ("Change", replicas)]);
+        check_golden_bytes("MetaEntry", read, MetaEntry::encode, &[("Raise", raise), ("Change", replicas)]);
         let raise = MetaEntry { op: MetaOp::Raise { version: 1, level: Level::OWNED_SESSIONS }, asked: None };
         assert!(
             MetaEntry::decode(Level::FIRST, &raise.encode()).is_err(),

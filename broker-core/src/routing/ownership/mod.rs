@@ -6,39 +6,39 @@
 //! that shard's replicas has it on disk. It then survives the loss of any minority, and a crash of
 //! all nodes at once. `docs/protocol` describes the protocol and its rationale.
 //!
-//! A PUBLISH passes through these modules in order: `edge/publish` and `edge/requests` on the
-//! publisher's gateway (the node that the client is connected to), `lead/request` on the shard's
-//! leader, `replica` on every node that applies the entry, `lead/answer` on the leader again, and
-//! `edge/answers` back on the gateway.
+//! A PUBLISH passes through these modules in order: `shard_client/publish` and
+//! `shard_client/requests` on the publisher's gateway (the node that the client is connected to),
+//! `leader/request` on the shard's leader, `replica` on every node that applies the entry,
+//! `leader/answer` on the leader again, and `shard_client/answers` back on the gateway.
 
 mod advance;
+mod architecture_impl;
 mod arrivals;
 mod clock;
-mod copies;
+mod dirty;
+mod disk_space;
 mod dispatch;
-mod edge;
+mod feature_levels;
 mod frame;
-mod handover;
+mod handshake;
 mod health;
 mod heartbeats;
 mod identity;
-mod lead;
-mod levels;
-mod marked;
-mod meeting;
+mod leader;
+mod leadership_transfer;
+mod local_replicas;
 mod members;
 mod meta;
 mod open;
+mod piggyback;
 mod replica;
-mod replicas;
 mod report;
-mod room;
-mod sound;
+mod shard_client;
+mod snapshot_encoding;
 mod status;
 mod ticks;
-mod unhurried;
 mod validate;
-mod verbs;
+mod validate_frame;
 
 use crate::base::ids::{Lsn, NodeId, ShardId, WriteId};
 use crate::base::level::Level;
@@ -46,37 +46,37 @@ use crate::base::time::{Duration, Instant};
 use crate::cluster::{Change, Directory, Introduction, META, Placement};
 use crate::limits::GroupLimits;
 use crate::replication::node_log::NodeLog;
-use crate::routing::allowance::Allowance;
-use crate::routing::snapshots::Snapshots;
+use crate::routing::disk_quota::DiskQuota;
+use crate::routing::snapshot_policy::SnapshotPolicy;
 use crate::session::{Gateway, Intent};
 use crate::shard::{Machine, QueueLimits};
-use copies::Copies;
-use edge::Edge;
 pub use frame::told;
-use frame::{Addressed, Frame};
-use handover::HandOvers;
+use frame::{Frame, OutgoingFrame};
+use handshake::PeerHandshake;
 use health::Statuses;
 use heartbeats::Heartbeats;
 use identity::FoundingGrace;
-use meeting::Meeting;
+use leadership_transfer::LeadershipTransfers;
+use local_replicas::Replicas;
 use meta::MetaReplica;
 #[expect(deprecated, reason = "released programs may use the former name")]
 pub use open::OpenError;
 pub use open::{MemberOpenError, MemberSetup};
-use replicas::Replicas;
+use piggyback::PiggybackQueue;
+use shard_client::ShardClient;
+use snapshot_encoding::SnapshotEncoders;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ticks::Ticks;
-use unhurried::Unhurried;
 
 /// Interval at which a gateway renews its lease with each shard.
-const RENEWAL: Duration = Duration::from_millis(1_500);
+const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_millis(1_500);
 
 /// Timeout after which an unanswered membership change is no longer retried. The operator may have
 /// requested a different change by then.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of clients that a drained node disconnects per tick.
-const SENT_AWAY_A_TICK: usize = 64;
+const DISCONNECTS_PER_TICK: usize = 64;
 
 /// One node of an `ownership` cluster: its gateway's shard client, its replicas and its peer state.
 pub struct Ownership {
@@ -90,7 +90,7 @@ pub struct Ownership {
     limits: QueueLimits,
     group_limits: GroupLimits,
     log: NodeLog,
-    edge: Edge,
+    edge: ShardClient,
     /// This node's copy of the cluster directory: the members and the replica assignments.
     directory: Directory,
     replicas: Replicas,
@@ -110,7 +110,7 @@ pub struct Ownership {
     /// the term and the last confirmed message.
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
     /// Low-priority frames that wait to be piggybacked on other frames.
-    unhurried: Unhurried,
+    unhurried: PiggybackQueue,
     /// The identity that this node sends in the peer handshake.
     introduction: Introduction,
     /// The number that this node proposes as the identity of its cluster.
@@ -119,14 +119,14 @@ pub struct Ownership {
     /// The peer that rejected this node and thereby fenced it. See [`Ownership::fence_if_empty`].
     fenced_by: Option<NodeId>,
     /// Links whose handshake is not complete.
-    meetings: BTreeMap<NodeId, Meeting>,
+    meetings: BTreeMap<NodeId, PeerHandshake>,
     /// Connected peers that have completed the handshake.
     up: BTreeSet<NodeId>,
     /// This node and the peers in `up`.
     linked: Vec<NodeId>,
-    hand_overs: HandOvers,
+    hand_overs: LeadershipTransfers,
     /// A reusable buffer for outgoing frames.
-    room: Vec<Addressed>,
+    room: Vec<OutgoingFrame>,
     /// Frames from this node to itself.
     own: VecDeque<Frame>,
     /// The WAL record of the current boot epoch. No request is sent to a shard before it is
@@ -136,10 +136,10 @@ pub struct Ownership {
     next_renewal: Instant,
     /// When the wall clock offsets are next checked.
     next_look: Instant,
-    snapshots: Snapshots,
-    copies: Copies,
-    allowance: Allowance,
-    disks: room::Disks,
+    snapshots: SnapshotPolicy,
+    copies: SnapshotEncoders,
+    allowance: DiskQuota,
+    disks: disk_space::Disks,
     /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
     /// recovery event has been emitted.
     found: Option<(u64, Lsn)>,
@@ -168,35 +168,35 @@ impl Ownership {
         {
             return gateway.give_up(receipt.conn(), identity::FENCED);
         }
-        let mut out = self.take_room();
+        let mut out = self.take_frame_buffer();
         self.edge.on_intent(intent, gateway, &mut out);
         self.send(out, gateway);
     }
 
     /// Starts the handshake on a new link to a node that claims to be the member `peer`.
     pub fn on_peer_up(&mut self, peer: NodeId) {
-        self.meetings.insert(peer, Meeting::default());
+        self.meetings.insert(peer, PeerHandshake::default());
     }
 
     /// Puts a link into service after its handshake. Sends the peer the cluster identity, the
     /// directory, and an announcement for each group that this node leads.
-    fn on_met(&mut self, peer: NodeId, gateway: &mut Gateway) {
+    fn on_handshake_complete(&mut self, peer: NodeId, gateway: &mut Gateway) {
         self.up.insert(peer);
-        self.note_links();
+        self.update_linked();
         self.hand_overs.on_peer_up(peer);
-        self.replicas.look_after().for_each(|(_, replica)| replica.on_peer_up(peer));
+        self.replicas.iter_mut_untracked().for_each(|(_, replica)| replica.on_peer_up(peer));
         let mut frames = Vec::new();
         if let Some(id) = self.cluster_id().filter(|_| self.exchanges_identity_with(peer)) {
             frames.push(Frame::Identity(Some(id)));
         }
         if self.directory.version() > 0 {
-            frames.push(Frame::of_directory(&self.directory));
+            frames.push(Frame::for_directory(&self.directory));
         }
         let meta = self.meta.as_ref().and_then(|meta| Some((META, meta.serving_since()?)));
         let leading =
             self.replicas.iter().filter_map(|(shard, replica)| Some((shard, replica.serving_since()?)));
         frames.extend(leading.chain(meta).map(|(shard, term)| Frame::Leads { shard, term: term.0 }));
-        let frames = frames.into_iter().map(|frame| Addressed { to: peer, frame }).collect();
+        let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
         self.send(frames, gateway);
     }
 
@@ -206,7 +206,7 @@ impl Ownership {
         self.meta.as_mut()
     }
 
-    fn note_links(&mut self) {
+    fn update_linked(&mut self) {
         self.meta_stirred = true;
         self.linked = self.up.iter().copied().chain([self.node]).collect();
     }
@@ -216,7 +216,7 @@ impl Ownership {
         self.meetings.remove(&peer);
         self.programs.remove(&peer);
         self.up.remove(&peer);
-        self.note_links();
+        self.update_linked();
         self.unhurried.on_peer_down(peer);
         self.statuses.on_peer_down(peer);
         self.hand_overs.on_peer_down(peer);
@@ -261,28 +261,28 @@ impl Ownership {
             let mut is_calm = self.replicas.on_tick(&self.log, elapsed, level, &mut heartbeats, gateway);
             self.meta_stirred = true;
             if let Some(meta) = &mut self.meta {
-                if !heartbeats.speak_for(META, &mut meta.group) {
+                if !heartbeats.coalesce(META, &mut meta.group) {
                     meta.group.tick_in_step(elapsed.ticks, elapsed.beats);
                 }
                 is_calm &= meta.group.is_calm();
             }
             out.extend(heartbeats.into_frames());
-            self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_PATIENCE);
+            self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
             if !self.is_stopping() {
-                self.steer_groups(&mut out);
+                self.reconfigure_groups(&mut out);
             }
             self.help_stalled_followers();
             self.balance(elapsed.ticks);
-            gateway.send_away(SENT_AWAY_A_TICK);
-            self.edge.look_after_leases(gateway);
-            self.edge.look_after_passages(now);
+            gateway.send_away(DISCONNECTS_PER_TICK);
+            self.edge.expire_leases(gateway);
+            self.edge.retry_timed_out_unlogged(now);
             // Send deferred and periodic frames together with the heartbeats.
             if elapsed.beats {
                 self.unhurried.send_all(gateway);
-                self.tell_vouched(&mut out);
+                self.flush_vouch_confirmations(&mut out);
                 self.share_status(&mut out);
                 if self.next_renewal <= now {
-                    self.next_renewal = now + RENEWAL;
+                    self.next_renewal = now + LEASE_RENEWAL_INTERVAL;
                     self.edge.renew(gateway, &mut out);
                 }
             }

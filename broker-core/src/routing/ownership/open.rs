@@ -1,14 +1,14 @@
 //! Opens a cluster member from the data recovered from its disk.
 
-use super::copies::Copies;
-use super::edge::Edge;
-use super::handover::HandOvers;
 use super::health::Statuses;
 use super::identity::FoundingGrace;
-use super::replicas::Replicas;
+use super::leadership_transfer::LeadershipTransfers;
+use super::local_replicas::Replicas;
+use super::piggyback::PiggybackQueue;
+use super::shard_client::ShardClient;
+use super::snapshot_encoding::SnapshotEncoders;
 use super::ticks::Ticks;
-use super::unhurried::Unhurried;
-use super::{Ownership, RENEWAL, levels, members, validate};
+use super::{LEASE_RENEWAL_INTERVAL, Ownership, feature_levels, members, validate};
 use crate::base::format::Unreadable;
 use crate::base::ids::{Lsn, NodeId, ShardId};
 use crate::base::level::Level;
@@ -18,8 +18,8 @@ use crate::cluster::identity::Affiliation;
 use crate::cluster::{Introduction, Placement};
 use crate::face::{ClusterSetup, Recovered};
 use crate::replication::node_log::{NodeLog, NodeLogError, Opened};
-use crate::routing::allowance::Allowance;
-use crate::routing::snapshots::Snapshots;
+use crate::routing::disk_quota::DiskQuota;
+use crate::routing::snapshot_policy::SnapshotPolicy;
 use crate::shard::QueueLimits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -132,7 +132,7 @@ impl Ownership {
         let last = last.or(recovered.snapshot.as_ref().map(|snapshot| snapshot.upto)).unwrap_or_default();
         let Opened { mut log, replicas: found, directory: recorded } =
             NodeLog::open_as(program, recovered, now).map_err(MemberOpenError::Log)?;
-        levels::check(program, recorded.as_ref(), &found)?;
+        feature_levels::check(program, recorded.as_ref(), &found)?;
         let begins = recorded.is_none();
         let directory = members::first_directory(node, &cluster, recorded)?;
         if !validate::is_valid_directory(&directory) {
@@ -147,7 +147,7 @@ impl Ownership {
             log.directory(&directory);
         }
         // The new boot epoch is recorded only below, after any new replicas, hence the `+ 1`.
-        let edge = Edge::new(node, log.life() + 1, placement, directory.level());
+        let edge = ShardClient::new(node, log.life() + 1, placement, directory.level());
         let mut ownership = Ownership {
             node,
             program,
@@ -166,7 +166,7 @@ impl Ownership {
             changes: BTreeMap::new(),
             statuses: Statuses::default(),
             vouched: BTreeMap::new(),
-            unhurried: Unhurried::default(),
+            unhurried: PiggybackQueue::default(),
             leaders: vec![(None, 0); usize::from(cluster.shards)],
             introduction: Introduction { folder: 0, life: 0, start: 0 },
             identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),
@@ -175,24 +175,24 @@ impl Ownership {
             meetings: BTreeMap::new(),
             up: BTreeSet::new(),
             linked: vec![node],
-            hand_overs: HandOvers::default(),
+            hand_overs: LeadershipTransfers::default(),
             room: Vec::new(),
             own: VecDeque::new(),
             life_record: Lsn(0),
             ticks: Ticks::new(now),
-            next_renewal: now + RENEWAL,
+            next_renewal: now + LEASE_RENEWAL_INTERVAL,
             next_look: now,
-            snapshots: Snapshots::new(snapshot_log_bytes, 0),
-            copies: Copies::default(),
-            allowance: Allowance::default(),
-            disks: super::room::Disks::default(),
+            snapshots: SnapshotPolicy::new(snapshot_log_bytes, 0),
+            copies: SnapshotEncoders::default(),
+            allowance: DiskQuota::default(),
+            disks: super::disk_space::Disks::default(),
             found: Some((recovered.records.len() as u64, last)),
         };
         ownership.open_replicas(found);
         for (shard, machine) in machines {
             ownership.replicas.get_mut(shard).expect("the replica was just opened").preload(machine);
         }
-        ownership.follow_directory(None);
+        ownership.reconcile_replicas(None);
         let mut numbers = Rng::from_seed(seed).fork("introduction");
         let folder = ownership.log.folder(numbers.next_u64());
         ownership.life_record = ownership.log.begin_life();

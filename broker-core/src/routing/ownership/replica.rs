@@ -3,10 +3,10 @@
 
 use super::arrivals::Arrivals;
 use super::clock::ShardClock;
-use super::frame::{Addressed, Frame};
+use super::dirty::Dirty;
+use super::frame::{Frame, OutgoingFrame};
 use super::heartbeats::Heartbeats;
-use super::lead::{Lead, Surroundings, propose};
-use super::marked::Marked;
+use super::leader::{Lead, LeaderContext, propose};
 use super::ticks::Elapsed;
 use super::validate;
 use crate::base::format::{self, Unreadable};
@@ -30,7 +30,7 @@ pub(super) struct ShardReplica {
     placement: Placement,
     /// The Raft node, with a dirty flag because most of a leader's event-loop turns do not change
     /// it.
-    group: Marked<RaftGroup>,
+    group: Dirty<RaftGroup>,
     pub(super) machine: Machine,
     /// The state from the snapshot on disk, decoded at startup. It is installed when the group
     /// delivers that snapshot.
@@ -63,7 +63,7 @@ impl ShardReplica {
         ShardReplica {
             shard,
             placement,
-            group: Marked::new(group),
+            group: Dirty::new(group),
             machine,
             preloaded: None,
             limits,
@@ -115,7 +115,7 @@ impl ShardReplica {
 
     /// Returns the current offset of the wall clock `wall` from shard time. `recorded` is the
     /// offset stored on disk.
-    pub(super) fn look_at_wall(
+    pub(super) fn wall_clock_offset(
         &mut self,
         now: Instant,
         wall: WallTime,
@@ -136,7 +136,7 @@ impl ShardReplica {
     }
 
     /// Whether a follower needs a snapshot.
-    pub(super) fn wants_copy(&self) -> bool {
+    pub(super) fn needs_follower_snapshot(&self) -> bool {
         self.group.wants_machine()
     }
 
@@ -191,12 +191,12 @@ impl ShardReplica {
     /// Whether [`ShardReplica::advance`] has nothing to do until the next input.
     pub(super) fn is_settled(&self, log: &NodeLog) -> bool {
         let is_settled = !self.group.is_marked() || self.group.is_settled(log);
-        is_settled && !self.lead.as_ref().is_some_and(Lead::is_to_propose)
+        is_settled && !self.lead.as_ref().is_some_and(Lead::needs_first_entry)
     }
 
     /// Clears the dirty flag, once [`ShardReplica::advance`] has nothing to do.
     pub(super) fn rest(&mut self) {
-        self.group.remove_mark();
+        self.group.clear_dirty();
     }
 
     /// Marks the replica dirty, because some of its WAL records have become durable.
@@ -210,8 +210,8 @@ impl ShardReplica {
         &mut self,
         log: &mut NodeLog,
         gateway: &mut Gateway,
-        around: &Surroundings<'_>,
-        out: &mut Vec<Addressed>,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
     ) {
         let has_moved = self.group.is_marked();
         if has_moved {
@@ -237,27 +237,27 @@ impl ShardReplica {
         &mut self,
         log: &mut NodeLog,
         gateway: &mut Gateway,
-        around: &Surroundings<'_>,
-        out: &mut Vec<Addressed>,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
     ) {
         let mut said = Vec::new();
         self.group.advance(log, &mut said);
         let shard = self.shard;
         out.extend(
-            said.into_iter().map(|(to, message)| Addressed { to, frame: Frame::Raft { shard, message } }),
+            said.into_iter().map(|(to, message)| OutgoingFrame { to, frame: Frame::Raft { shard, message } }),
         );
         for run in self.group.take_appended() {
             self.arrivals.came(run, gateway.arrival_time());
         }
-        self.follow_role(gateway);
-        self.follow_hand_over(gateway, around, out);
+        self.sync_leader_state(gateway);
+        self.track_leadership_transfer(gateway, around, out);
     }
 
     fn apply_committed(
         &mut self,
         gateway: &mut Gateway,
-        around: &Surroundings<'_>,
-        out: &mut Vec<Addressed>,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
     ) {
         while let Some(commit) = self.group.next_committed() {
             match commit {
@@ -280,7 +280,7 @@ impl ShardReplica {
         }
     }
 
-    fn follow_role(&mut self, gateway: &Gateway) {
+    fn sync_leader_state(&mut self, gateway: &Gateway) {
         let Role::Leader { term } = self.group.role() else {
             self.lead = None;
             self.clock.follow();
@@ -291,7 +291,7 @@ impl ShardReplica {
             self.led = Some(term);
             self.clock.lead(self.machine.time(), gateway.now(), gateway.wall());
         }
-        if self.lead.as_ref().is_some_and(Lead::is_to_propose) {
+        if self.lead.as_ref().is_some_and(Lead::needs_first_entry) {
             let at = self.time(gateway.now(), gateway.wall());
             let proposed = propose(&mut self.group, &Entry { at, stamp: None, op: Op::Lead(self.limits) });
             self.lead.as_mut().expect("just set").note_proposed(proposed);
@@ -300,11 +300,11 @@ impl ShardReplica {
 
     /// Detects the start or the failure of a leadership transfer. After a failure, gateways must
     /// resend the refused requests.
-    fn follow_hand_over(
+    fn track_leadership_transfer(
         &mut self,
         gateway: &mut Gateway,
-        around: &Surroundings<'_>,
-        out: &mut Vec<Addressed>,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
     ) {
         let to = self.group.handing_over_to();
         let before = std::mem::replace(&mut self.handing_over_to, to);
@@ -335,8 +335,8 @@ impl ShardReplica {
         term: Term,
         data: &[u8],
         gateway: &mut Gateway,
-        around: &Surroundings<'_>,
-        out: &mut Vec<Addressed>,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
     ) {
         // The entry was validated before it was stored.
         let entry = local::decode_entry(data).expect("an entry that is here can be read");
@@ -367,14 +367,14 @@ impl ShardReplica {
         heartbeats: &mut Heartbeats<'_>,
         gateway: &Gateway,
     ) -> bool {
-        let group = self.group.unmarked();
-        if !heartbeats.speak_for(self.shard, group) && !group.pass_quietly(elapsed.ticks) {
+        let group = self.group.get_mut_untracked();
+        if !heartbeats.coalesce(self.shard, group) && !group.pass_quietly(elapsed.ticks) {
             self.group.tick_in_step(elapsed.ticks, elapsed.beats);
         }
         // A leader's log compaction also depends on the progress of its followers.
         if self.group.applied() != self.given_back_at || self.lead.is_some() {
             self.given_back_at = self.group.applied();
-            self.group.unmarked().give_back(self.machine.size());
+            self.group.get_mut_untracked().give_back(self.machine.size());
         }
         let time = self.time(gateway.now(), gateway.wall());
         if let Some(lead) = self.lead.as_mut().filter(|lead| lead.serves()) {
@@ -385,7 +385,7 @@ impl ShardReplica {
 
     /// Handles a coalesced heartbeat from `leader`.
     pub(super) fn hear_again(&mut self, leader: NodeId) {
-        self.group.unmarked().hear_again(leader);
+        self.group.get_mut_untracked().hear_again(leader);
     }
 
     /// Whether the replica is idle enough to skip the next tick.

@@ -55,7 +55,7 @@ impl Ticks {
     }
 
     /// Reinstates the skipped tick, if its deadline has not passed yet.
-    pub(super) fn end_rest(&mut self, now: Instant) {
+    pub(super) fn restore_skipped_tick(&mut self, now: Instant) {
         if let Some(left_out) = self.left_out.take().filter(|left_out| *left_out > now) {
             (self.next, self.beats) = (left_out, false);
         }
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn every_other_tick_has_heartbeats_with_a_rest_or_without() {
+    fn heartbeat_interval_is_unchanged_by_skipped_ticks() {
         let mut ticks = Ticks::new(at(0));
         assert_eq!(ticks.pass(at(0)), None);
         assert_eq!(ticks.pass(at(1)), Some(WITH_HEARTBEATS));
@@ -88,12 +88,12 @@ mod tests {
     }
 
     #[test]
-    fn a_rest_can_end_before_and_after_the_tick_that_it_leaves_out() {
+    fn skipped_tick_is_restored_only_before_its_deadline() {
         for late in [false, true] {
             let mut ticks = Ticks::new(at(0));
             ticks.pass(at(1));
             ticks.rest();
-            ticks.end_rest(at(if late { 2 } else { 1 }));
+            ticks.restore_skipped_tick(at(if late { 2 } else { 1 }));
             assert_eq!(ticks.pass(at(2)), (!late).then_some(SINGLE));
             assert_eq!(ticks.pass(at(3)), Some(WITH_HEARTBEATS));
             assert_eq!(ticks.pass(at(4)), Some(SINGLE));

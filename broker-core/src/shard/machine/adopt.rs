@@ -4,19 +4,19 @@ use super::{Due, Machine};
 use crate::base::ids::{Incarnation, Position};
 use crate::base::seldom::Seldom;
 use crate::base::time::Duration;
-use crate::shard::moved::Moved;
+use crate::shard::migration::Moved;
 use crate::shard::owner::Owner;
 use crate::shard::queue::Slot;
 use crate::shard::verdict::{Effect, Verdict};
 use bytestring::ByteString;
 
 /// The grace period before the expiry timer starts, for a session whose client is still connecting.
-const UNDER_WAY: Duration = Duration::from_secs(10);
+const CONNECT_GRACE: Duration = Duration::from_secs(10);
 
 impl Machine {
     /// Creates a disconnected session for a client that is about to connect. The session limit is
     /// not checked here, only when clients attach.
-    pub(super) fn await_client(
+    pub(super) fn create_disconnected_session(
         &mut self,
         client_id: &ByteString,
         user: &Owner,
@@ -24,7 +24,7 @@ impl Machine {
     ) -> Incarnation {
         let session = self.create_session(client_id, expiry_s);
         self.added.owners.insert(session, Seldom::of(user.clone()));
-        let closed_at = self.time + UNDER_WAY;
+        let closed_at = self.time + CONNECT_GRACE;
         let record = self.sessions.get_mut(&session).expect("it was just created");
         record.detach(closed_at);
         self.due.extend(record.expires_at.map(|at| (at, Due::Session(session))));
@@ -46,7 +46,7 @@ impl Machine {
         }
         let Some(held) = self.participants.get_mut(&session) else { return Verdict::Fenced };
         held.inbound.extend(&moved.inbound);
-        let goes_on = held.queue.goes_on_at(moved.base);
+        let goes_on = held.queue.try_continue_at(moved.base);
         for slot in &moved.slots {
             match slot {
                 Slot::Waiting(queued) => {
@@ -56,7 +56,9 @@ impl Machine {
                     let queued = crate::shard::queue::Queued { offset, ..queued.clone() };
                     held.queue.push(queued, message.size());
                 }
-                Slot::Received | Slot::Done if goes_on => held.queue.push_bare(*slot == Slot::Received),
+                Slot::Received | Slot::Done if goes_on => {
+                    held.queue.push_without_message(*slot == Slot::Received);
+                }
                 Slot::Received | Slot::Done => {}
             }
         }

@@ -1,6 +1,6 @@
 //! The session lifecycle: creation, takeover, disconnect and removal.
 
-use super::due::ALIVE_INTERVAL;
+use super::deadlines::ALIVE_INTERVAL;
 use super::{Machine, PeerOp, SessionRecord};
 use crate::base::ids::{Epoch, Incarnation};
 use crate::base::seldom::Seldom;
@@ -9,8 +9,8 @@ use crate::event::SessionEnd;
 use crate::shard::entry::{Attach, Attachment, Detach, Expected, OldConnection};
 use crate::shard::owner::{Claim, Owner};
 use crate::shard::peer::Sent;
+use crate::shard::request_id::GatewayId;
 use crate::shard::shard_set::ShardSet;
-use crate::shard::stream::GatewayId;
 use crate::shard::verdict::{Effect, Verdict};
 use bytestring::ByteString;
 
@@ -29,12 +29,12 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) {
         self.close_all(last_entry_at, |gateway| gateway.is_covered_by(lost), effects);
-        self.forget_hubs(lost);
+        self.remove_hubs(lost);
         self.streams.drop_gateway(lost);
     }
 
     /// Drops the older gateways of a node when a newer one appears.
-    pub(super) fn lose_older(
+    pub(super) fn drop_older_gateways(
         &mut self,
         newer: GatewayId,
         last_entry_at: WallTime,
@@ -104,7 +104,7 @@ impl Machine {
         if let Some(claim) = claim {
             self.added.owners.insert(session, Seldom::of(claim.user.clone()));
         }
-        self.forget_due(session);
+        self.cancel_deadlines(session);
         let record = self.sessions.get_mut(&session).expect("resumed or created");
         record.epoch = record.epoch.next();
         record.gateway = Some(gateway);
@@ -248,7 +248,7 @@ impl Machine {
     /// Removes a session from this shard and from all shards that may hold state for it. Publishes
     /// its will if that is still pending. \[MQTT-3.1.3.2\]
     pub(super) fn end_session(&mut self, session: Incarnation, why: SessionEnd, effects: &mut Vec<Effect>) {
-        self.forget_due(session);
+        self.cancel_deadlines(session);
         self.send_will(session, effects);
         let Some(record) = self.sessions.remove(&session) else { return };
         self.store_read_rules(session, None);

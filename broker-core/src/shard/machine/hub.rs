@@ -4,7 +4,7 @@ use super::{Effect, GatewayId, Machine, Verdict};
 use crate::base::ids::{Offset, Position};
 use crate::event::DropReason;
 use crate::shard::hub::{HubEntry, HubQueue};
-use crate::shard::stream::Passage;
+use crate::shard::request_id::Passage;
 use crate::topic::{TopicFilter, TopicName};
 
 impl Machine {
@@ -53,7 +53,7 @@ impl Machine {
     }
 
     /// Removes the hub queues of this gateway and of older gateways of the same node.
-    pub(super) fn forget_hubs(&mut self, lost: GatewayId) {
+    pub(super) fn remove_hubs(&mut self, lost: GatewayId) {
         for (gateway, hub) in self.hubs.extract_if(.., |gateway, _| gateway.is_covered_by(lost)) {
             for filter in hub.filters() {
                 self.hub_routes.remove(filter, &gateway);

@@ -9,46 +9,46 @@
 
 mod adopt;
 mod attach;
-mod check;
-pub(crate) mod due;
+pub(crate) mod deadlines;
 mod hub;
-mod members;
-mod only_heard;
+mod invariants;
+mod lazy_commit;
 mod outbox;
-mod passing;
 mod peer;
+mod persistence;
 mod publish;
 pub mod read;
 mod retained;
-mod store;
+mod shared_subscriptions;
 mod subscribe;
+mod unlogged_publish;
 mod view;
 
-use super::authors::Authors;
 use super::by_session::BySession;
+use super::deduplication::{Streams, Turn};
 use super::entry::{Attachment, Entry, Op, Publish, QueueLimits, Step};
-use super::groups::Groups;
 use super::hub::HubQueue;
-use super::log::MessageLog;
+use super::message_store::MessageLog;
 use super::outbox::Outboxes;
 use super::participant::Participant;
 use super::peer::PeerOp;
+use super::publisher_fencing::Authors;
+use super::request_id::{GatewayId, Producer, Stamp};
 use super::session::{SessionRecord, Subscription};
 use super::shard_set::ShardSet;
+use super::shared_groups::Groups;
 use super::snapshot::Added;
-use super::stream::{GatewayId, Producer, Stamp};
-use super::streams::{Streams, Turn};
 use super::verdict::{Answered, Effect, Verdict};
-use crate::base::by_name::ByName;
 use crate::base::ids::{Incarnation, Offset, Position, ShardId};
 use crate::base::limits::Limits;
+use crate::base::name_index::NameIndex;
 use crate::base::shared_map::SharedMap;
 use crate::base::time::WallTime;
 use crate::cluster::Placement;
 use crate::topic::RetainedTopics;
 use crate::topic::TopicFilter;
 use crate::topic::trie::SubscriptionTrie;
-use due::Due;
+use deadlines::Due;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The deterministic state machine of one shard.
@@ -77,7 +77,7 @@ pub struct Machine {
     hubs: BTreeMap<GatewayId, HubQueue>,
     retained: RetainedTopics<Offset>,
     // Indexes and caches derived from the fields above.
-    clients: ByName,
+    clients: NameIndex,
     routes: SubscriptionTrie<Incarnation, Subscription>,
     group_routes: SubscriptionTrie<TopicFilter, ()>,
     hub_routes: SubscriptionTrie<GatewayId, ()>,
@@ -110,7 +110,7 @@ impl Machine {
             groups: Groups::default(),
             hubs: BTreeMap::new(),
             retained: RetainedTopics::new(),
-            clients: ByName::default(),
+            clients: NameIndex::default(),
             routes: SubscriptionTrie::new(),
             group_routes: SubscriptionTrie::new(),
             hub_routes: SubscriptionTrie::new(),
@@ -159,7 +159,7 @@ impl Machine {
             Op::GatewayLost(gateway) => self.lose_gateway(*gateway, before, effects),
             _ => {}
         }
-        self.carry_out_due(effects);
+        self.process_deadlines(effects);
         self.carry_out(None, op, effects)
     }
 
@@ -172,9 +172,9 @@ impl Machine {
     ) -> Verdict {
         let turn = self.streams.turn(stamp);
         if let Turn::First(gateway) = turn {
-            self.lose_older(gateway, before, effects);
+            self.drop_older_gateways(gateway, before, effects);
         }
-        self.carry_out_due(effects);
+        self.process_deadlines(effects);
         if let Turn::Past(verdict) = turn {
             return verdict;
         }
@@ -186,7 +186,7 @@ impl Machine {
 
     /// Executes an operation requested by `producer`; `None` is the proposer itself.
     fn carry_out(&mut self, producer: Option<Producer>, op: &Op, effects: &mut Vec<Effect>) -> Verdict {
-        if !may_ask(producer, op) {
+        if !may_request(producer, op) {
             return Verdict::UnknownProducer;
         }
         let gateway = producer.and_then(Producer::gateway).unwrap_or_default();
@@ -237,7 +237,8 @@ impl Machine {
             Op::Report(message) => self.report(message, effects),
             Op::Adopt { client_id, user, expiry_s, moved } => {
                 let held = self.incarnation_of(client_id);
-                let session = held.unwrap_or_else(|| self.await_client(client_id, user, *expiry_s));
+                let session =
+                    held.unwrap_or_else(|| self.create_disconnected_session(client_id, user, *expiry_s));
                 self.adopt(session, moved, effects)
             }
             Op::SetReadRules { session, rules, is_joining } => {
@@ -305,7 +306,7 @@ fn sole_placement() -> Placement {
 /// Whether `producer` may request `op`. A gateway acts for its clients, a shard for its sessions,
 /// and the proposer (`None`) for the shard itself. On a standalone node, the proposer also acts for
 /// the clients.
-fn may_ask(producer: Option<Producer>, op: &Op) -> bool {
+fn may_request(producer: Option<Producer>, op: &Op) -> bool {
     match op {
         Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::StreamConfirmed { .. } => producer.is_none(),
         Op::Tick | Op::Level(_) | Op::Clock(_) | Op::Adopt { .. } => producer.is_none(),

@@ -1,18 +1,18 @@
 //! Applies operations from a session's home shard on the shard of a topic.
 
-use super::due::RETIRED_KEPT;
+use super::deadlines::TOMBSTONE_TTL;
 use super::{Due, Machine, PeerOp};
 use crate::base::ids::Incarnation;
 use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::DropReason;
 use crate::message;
 use crate::shard::entry::Attachment;
-use crate::shard::groups::GroupMember;
 use crate::shard::participant::{Bound, Participant, send_span};
 use crate::shard::peer::Sent;
 use crate::shard::queue::Queued;
+use crate::shard::request_id::GatewayId;
 use crate::shard::session::Subscription;
-use crate::shard::stream::GatewayId;
+use crate::shard::shared_groups::GroupMember;
 use crate::shard::verdict::Effect;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
@@ -151,7 +151,7 @@ impl Machine {
     /// members where possible, and the rest are dropped with a recorded reason.
     fn retire(&mut self, session: Incarnation, effects: &mut Vec<Effect>) {
         if session.shard() != self.shard {
-            let until = self.time + RETIRED_KEPT;
+            let until = self.time + TOMBSTONE_TTL;
             self.retired.insert(session, until);
             self.due.insert((until, Due::Forget(session)));
         }

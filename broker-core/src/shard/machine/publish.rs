@@ -1,17 +1,17 @@
 //! Applies publishes: matches subscriptions and queues the message for each recipient.
 
-use super::due::RETIRED_KEPT;
+use super::deadlines::TOMBSTONE_TTL;
 use super::{Machine, Publish};
 use crate::base::ids::{Incarnation, Offset};
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::message::{self, Message};
 use crate::shard::entry::Attachment;
-use crate::shard::groups::GroupMember;
 use crate::shard::participant::Participant;
 use crate::shard::queue::Queued;
+use crate::shard::request_id::Passage;
 use crate::shard::session::Subscription;
-use crate::shard::stream::Passage;
+use crate::shard::shared_groups::GroupMember;
 use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
@@ -108,7 +108,7 @@ impl Machine {
         // fencing.
         let elsewhere = session.incarnation.shard() != self.shard;
         let publisher = &publish.message.publisher;
-        if elsewhere && !self.authors.admit(publisher, session, self.time, RETIRED_KEPT) {
+        if elsewhere && !self.authors.admit(publisher, session, self.time, TOMBSTONE_TTL) {
             return Some(Verdict::Fenced);
         }
         let id = publish.inbound?;

@@ -146,18 +146,22 @@ impl Machine {
     /// Whether a message on this topic may need to be queued: a durable session subscribes with QoS
     /// 1 or 2, or a shared subscription matches.
     pub fn wants(&self, topic: &TopicName) -> bool {
-        self.has_taker(topic, |_, _| true)
+        self.has_queueing_subscriber(topic, |_, _| true)
     }
 
     /// Like `wants` for the message's topic, but ignores subscriptions that exclude this message,
     /// such as by No Local.
     pub fn wants_message(&self, message: &Message) -> bool {
-        self.has_taker(&message.topic, |session, subscription| {
+        self.has_queueing_subscriber(&message.topic, |session, subscription| {
             !self.leaves_out(session, subscription, message)
         })
     }
 
-    fn has_taker(&self, topic: &TopicName, concerns: impl Fn(Incarnation, &Subscription) -> bool) -> bool {
+    fn has_queueing_subscriber(
+        &self,
+        topic: &TopicName,
+        concerns: impl Fn(Incarnation, &Subscription) -> bool,
+    ) -> bool {
         let mut wanted = false;
         if self.routes.is_empty() && self.group_routes.is_empty() {
             return false;

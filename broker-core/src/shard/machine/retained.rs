@@ -12,14 +12,14 @@ impl Machine {
     /// Stores the retained message of a topic, or deletes it if the payload is empty.
     /// \[MQTT-3.3.1-5, -6, -7\]
     pub(super) fn retain(&mut self, message: &Rc<Message>) {
-        self.forget_retained(&message.topic);
+        self.remove_retained(&message.topic);
         if !message.payload.is_empty() {
             let offset = self.log.append(message.clone());
             self.index_retained(message.topic.clone(), offset);
         }
     }
 
-    pub(super) fn forget_retained(&mut self, topic: &TopicName) {
+    pub(super) fn remove_retained(&mut self, topic: &TopicName) {
         let Some(offset) = self.retained.remove(topic) else { return };
         let message = self.log.get(offset);
         self.retained_bytes -= message.size();

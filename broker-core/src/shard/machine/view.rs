@@ -18,7 +18,7 @@ impl Machine {
     /// knows it.
     pub fn view(&self) -> ShardHeld {
         let (mut sessions, mut away, mut subscriptions) = (0, 0, 0);
-        for record in self.of_clients() {
+        for record in self.client_sessions() {
             sessions += 1;
             away += u64::from(record.gateway.is_none());
             subscriptions += record.subscriptions.len() as u64;
@@ -30,7 +30,7 @@ impl Machine {
             sessions,
             away,
             subscriptions,
-            retained: self.retained_of_clients() as u64,
+            retained: self.client_retained_count() as u64,
             messages: self.log.len() as u64,
             queued_messages,
             queued_bytes,
@@ -40,7 +40,7 @@ impl Machine {
     }
 
     /// The number of retained messages outside `$SYS`.
-    pub(crate) fn retained_of_clients(&self) -> usize {
+    pub(crate) fn client_retained_count(&self) -> usize {
         let mut system = 0;
         self.retained.for_each_match(&system_topics(), |_, _| system += 1);
         self.retained.len() - system
@@ -70,7 +70,7 @@ impl Machine {
     /// The sessions whose home is this shard, and other sessions with messages queued here,
     /// filtered by `wanted`.
     pub fn sessions_view<'m>(&'m self, wanted: &'m Wanted) -> impl Iterator<Item = SessionView> + 'm {
-        let own = self.of_clients().filter(|record| wanted.includes([&*record.client_id]));
+        let own = self.client_sessions().filter(|record| wanted.includes([&*record.client_id]));
         let own = own.map(|record| {
             let held = self.participants.get(&record.incarnation);
             let (messages, bytes) = held.map_or((0, 0), |held| held.queue.backlog());
@@ -107,12 +107,12 @@ impl Machine {
 
     /// The filters of the shard's own sessions, one for each subscription.
     pub fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
-        self.of_clients().flat_map(|record| record.subscriptions.keys())
+        self.client_sessions().flat_map(|record| record.subscriptions.keys())
     }
 
     /// The client sessions whose home is this shard. Excludes the sessions that other nodes hold on
     /// behalf of their clients.
-    fn of_clients(&self) -> impl Iterator<Item = &SessionRecord> {
+    fn client_sessions(&self) -> impl Iterator<Item = &SessionRecord> {
         self.sessions.values().filter(|record| !is_node(&record.client_id))
     }
 

@@ -11,8 +11,8 @@
 //! It becomes a segment when no other segment can be created.
 
 use super::{Space, Spare};
+use crate::storage::capacity::Room;
 use crate::storage::disk::{Disk, DiskError};
-use crate::storage::room::Room;
 use crate::storage::segment::DATA_START;
 
 /// The reserve file is at least this large, or four segments if that is less.

@@ -16,7 +16,7 @@ const FREE_PER_FALLBACK: u64 = 4;
 impl<D: Disk> Wal<D> {
     /// Frees space for a snapshot of `bytes` up to record `upto`. A snapshot that cannot fit is
     /// refused before it is written, because it would take the last space from appends.
-    pub(super) fn make_room_for_snapshot(&mut self, upto: Lsn, bytes: u64) -> Result<(), DiskError> {
+    pub(super) fn free_space_for_snapshot(&mut self, upto: Lsn, bytes: u64) -> Result<(), DiskError> {
         snapshot::discard(&mut self.disk)?;
         self.space.temporary_bytes = 0;
         // Once the reserve file is deleted, another program may take its space. Accept that risk
@@ -35,7 +35,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Renames a fully written snapshot into place, and releases the files that it makes obsolete.
-    pub(super) fn keep_snapshot(&mut self, job: &SnapshotJob) -> Result<(), DiskError> {
+    pub(super) fn finalize_snapshot(&mut self, job: &SnapshotJob) -> Result<(), DiskError> {
         let upto = job.upto();
         self.space.temporary_bytes = 0;
         if self.snapshots.last().is_some_and(|newest| *newest >= upto) {
@@ -78,7 +78,7 @@ impl<D: Disk> Wal<D> {
         self.space.allocate_reserve(&mut self.disk)?;
         // Seal the segment early: only sealed segments can be released, and a node with a full disk
         // writes too little to fill one.
-        if self.space.is_low() && self.end - DATA_START > self.rest() && !self.space.takes_nothing() {
+        if self.space.is_low() && self.end - DATA_START > self.rest() && !self.space.is_write_refused() {
             self.sync_frames()?;
             self.begin_segment(self.last.next(), 0)?;
             self.release_fallback()?;

@@ -7,7 +7,7 @@ use crate::storage::data::{Recovered, RecoveryReport};
 use crate::storage::disk::{Disk, DiskError};
 use crate::storage::error::WalError;
 use crate::storage::header::Identity;
-use crate::storage::recovery::{self, Files, Survey};
+use crate::storage::recovery::{self, Files, RecoveryScan};
 use crate::storage::segment::{DATA_START, SECTOR, Segment};
 use crate::storage::snapshot;
 use crate::storage::space::{self, Space, Spare};
@@ -34,7 +34,7 @@ enum Content {
     /// No log yet, but possibly files left by an interrupted first start.
     Nothing(Files),
     /// An existing log.
-    Log(Box<Survey>),
+    Log(Box<RecoveryScan>),
 }
 
 impl<D: Disk> Found<D> {
@@ -91,7 +91,7 @@ fn begin<D: Disk>(mut disk: D, options: WalOptions, files: Files) -> Result<Wal<
     })
 }
 
-fn resume<D: Disk>(mut disk: D, options: WalOptions, survey: Survey) -> Result<Wal<D>, WalError> {
+fn resume<D: Disk>(mut disk: D, options: WalOptions, survey: RecoveryScan) -> Result<Wal<D>, WalError> {
     let identity = Identity { data: survey.data, node: options.node };
     let mut space = clean(&mut disk, identity, options.segment_bytes, survey.files)?;
     space.segments.extend(survey.segments);

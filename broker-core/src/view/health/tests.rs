@@ -100,7 +100,7 @@ fn a_missing_link_between_reachable_members_is_found() {
 }
 
 #[test]
-fn a_node_knows_best_whether_it_leads() {
+fn leaders_own_report_overrides_peers() {
     let merged = Health::merge(&[observed(1, 3, &[2, 3], Some(2)), observed(2, 3, &[1, 3], None)]);
     assert_eq!(merged.groups[0].state, GroupState::NoLeader);
 }

@@ -142,7 +142,7 @@ impl World {
                 self.gateways[conn.gateway].ask(home, Op::Detach(detach), None);
             }
             if !self.clients[client].durable {
-                self.unhear_all(client, conn.gateway);
+                self.unsubscribe_all_at_gateway(client, conn.gateway);
             }
         }
         if !self.clients[client].durable {
@@ -150,7 +150,7 @@ impl World {
         }
     }
 
-    fn unhear_all(&mut self, client: usize, gateway: usize) {
+    fn unsubscribe_all_at_gateway(&mut self, client: usize, gateway: usize) {
         let moment = self.moment;
         let of_conn = |subscribed: &&mut Subscribed| {
             subscribed.client == client && subscribed.answered.is_some() && subscribed.end_asked.is_none()
@@ -202,7 +202,7 @@ impl World {
         if let Some(client) = found {
             let gateway = self.clients[client].conn.as_ref().expect("just seen").gateway;
             if !self.clients[client].durable && self.gateways[gateway].alive {
-                self.unhear_all(client, gateway);
+                self.unsubscribe_all_at_gateway(client, gateway);
             }
             self.disconnected(client);
         }
@@ -348,7 +348,7 @@ impl World {
             (_, Verdict::Fenced) => {
                 let gateway = this.gateway().expect("it heard an answer");
                 if !this.durable && self.gateways[gateway].alive {
-                    self.unhear_all(client, gateway);
+                    self.unsubscribe_all_at_gateway(client, gateway);
                 }
                 self.disconnected(client);
             }
@@ -365,7 +365,7 @@ impl World {
                 self.done(client);
                 let gateway = self.clients[client].conn.as_ref().expect("it heard an answer").gateway;
                 if !self.clients[client].durable {
-                    self.unhear_all(client, gateway);
+                    self.unsubscribe_all_at_gateway(client, gateway);
                 }
                 self.disconnected(client);
             }

@@ -44,10 +44,10 @@ impl World {
             assert_eq!(machine.outbox_shards().count(), 0, "everything is confirmed");
         }
         self.history.judge(&self.shards.seen, &self.shards.placement);
-        self.judge_gateways();
-        self.judge_inbound();
-        self.judge_wills();
-        self.judge_own();
+        self.check_gateways();
+        self.check_inbound_ids();
+        self.check_wills();
+        self.check_own_topics();
         // Advance the clock, so that temporary state expires.
         self.shards.clock = self.shards.clock + Duration::from_secs(100);
         let all: Vec<ShardId> = self.shards.all().collect();
@@ -58,7 +58,7 @@ impl World {
     }
 
     /// Checks that no shard keeps state for a crashed gateway.
-    fn judge_gateways(&self) {
+    fn check_gateways(&self) {
         let alive = |id| self.gateways.iter().any(|gateway| gateway.id == id && gateway.alive);
         for machine in &self.shards.machines {
             let attached = machine.sessions().filter(|record| record.client_id != "watcher");
@@ -73,7 +73,7 @@ impl World {
 
     /// Checks that no QoS 2 packet identifier is leaked, which would make the next message that
     /// uses it look like a duplicate.
-    fn judge_inbound(&self) {
+    fn check_inbound_ids(&self) {
         for machine in &self.shards.machines {
             for (_, held) in machine.participants() {
                 assert!(
@@ -90,7 +90,7 @@ impl World {
     /// Checks that each will was published exactly once, or never if it was discarded or its
     /// connection is still open. Also checks that an older will never overwrites a client's
     /// retained "online" message.
-    fn judge_wills(&self) {
+    fn check_wills(&self) {
         let seen = &self.shards.seen;
         let watcher = self.clients[WATCHER].conn.as_ref().expect("it watches").attachment.incarnation;
         for (attachment, will) in &seen.wills {
@@ -114,7 +114,7 @@ impl World {
     }
 
     /// Checks that each durable client's own topic retains the last message published to it.
-    fn judge_own(&self) {
+    fn check_own_topics(&self) {
         for client in &self.clients[..DURABLE] {
             let topic = format!("own/{}", client.name);
             let published = self.history.published.iter().rfind(|message| message.topic.as_str() == topic);

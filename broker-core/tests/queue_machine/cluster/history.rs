@@ -54,18 +54,18 @@ impl History {
     pub(super) fn judge(&self, seen: &Seen, placement: &Placement) {
         for message in &self.published {
             for subscribed in &self.subscribed {
-                self.judge_delivery(message, subscribed, seen, placement.topic_shard(&message.topic));
+                self.check_delivery(message, subscribed, seen, placement.topic_shard(&message.topic));
             }
             if message.exactly_once {
-                judge_once(message, seen);
+                check_exactly_once(message, seen);
             }
         }
         for subscribed in &self.subscribed {
-            self.judge_retained(subscribed, seen, placement);
+            self.check_retained(subscribed, seen, placement);
         }
     }
 
-    fn judge_delivery(&self, message: &Published, subscribed: &Subscribed, seen: &Seen, shard: ShardId) {
+    fn check_delivery(&self, message: &Published, subscribed: &Subscribed, seen: &Seen, shard: ShardId) {
         let (Some(sent), Some(answered)) = (message.sent, subscribed.answered) else { return };
         if !subscribed.filter.matches(&message.topic) {
             return;
@@ -100,7 +100,7 @@ impl History {
 
     /// Checks that a subscription received each retained message that was current throughout its
     /// SUBSCRIBE.
-    fn judge_retained(&self, subscribed: &Subscribed, seen: &Seen, placement: &Placement) {
+    fn check_retained(&self, subscribed: &Subscribed, seen: &Seen, placement: &Placement) {
         let Some(answered) = subscribed.answered.filter(|_| subscribed.with_retained) else { return };
         let mut topics: BTreeMap<&TopicName, Vec<&Published>> = BTreeMap::new();
         for message in self.published.iter().filter(|message| message.retain && message.sent.is_some()) {
@@ -135,7 +135,7 @@ impl History {
 
 /// Checks that a QoS 2 message is in no queue twice, even if it was retransmitted through another
 /// gateway.
-fn judge_once(message: &Published, seen: &Seen) {
+fn check_exactly_once(message: &Published, seen: &Seen) {
     let sessions =
         seen.queued.values().map(|queue| queue.iter().filter(|number| **number == message.number).count());
     let hubs =

@@ -49,7 +49,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 250, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_was_acknowledged_holds_whatever_becomes_of_the_streams((scripts, seed) in run()) {
+    fn acknowledged_operations_survive_stream_faults((scripts, seed) in run()) {
         let one = World::run(&scripts, 1, seed);
         let four = World::run(&scripts, 4, seed);
         prop_assert_eq!(one.ending(), four.ending());

@@ -17,10 +17,10 @@ use bytestring::ByteString;
 use std::collections::BTreeMap;
 
 /// The step at which fault injection stops. After it, only steps that make progress are chosen.
-const TROUBLE_UNTIL: u64 = 900;
+const FAULTS_UNTIL_STEP: u64 = 900;
 
 /// The maximum number of steps. A longer run counts as stuck.
-const MOMENTS_MAX: u64 = 60_000;
+const STEPS_MAX: u64 = 60_000;
 
 /// The size of each client's range of message numbers. Its wills use the upper half.
 pub(super) const NUMBERS: u64 = 1_000_000;
@@ -35,7 +35,7 @@ enum Move {
     Act(usize),
     Notice(usize),
     Lose(usize),
-    // Faults and background activity, chosen only before `TROUBLE_UNTIL`.
+    // Faults and background activity, chosen only before `FAULTS_UNTIL_STEP`.
     SendAgain(usize, ShardId),
     ChangeLeader(ShardId),
     Crash(usize),
@@ -104,7 +104,7 @@ impl World {
         world.watch_wills();
         while let Some(next) = world.choose() {
             world.moment += 1;
-            assert!(world.moment < MOMENTS_MAX, "nothing comes to an end: {:?}", world.clients);
+            assert!(world.moment < STEPS_MAX, "nothing comes to an end: {:?}", world.clients);
             world.carry_out(next);
         }
         world.judge();
@@ -164,7 +164,7 @@ impl World {
         if moves.is_empty() {
             return None;
         }
-        if self.moment < TROUBLE_UNTIL {
+        if self.moment < FAULTS_UNTIL_STEP {
             moves.push(Move::Read(self.draw(DURABLE)));
             let trouble = (self.draw(GATEWAYS), all[self.draw(all.len())]);
             match self.rng.below(8) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The delays between attempts, in seconds. When they are exhausted, the delivery is dropped.
-const PAUSES_S: [u64; 7] = [1, 5, 15, 60, 300, 900, 1_800];
+const RETRY_DELAYS_S: [u64; 7] = [1, 5, 15, 60, 300, 900, 1_800];
 /// Upper bound on the `Retry-After` delay that a server can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1_800);
 /// Maximum number of queued deliveries. Further deliveries are rejected.
@@ -67,7 +67,7 @@ impl Queue {
     ) -> Option<Duration> {
         let waiting = self.0.iter_mut().find(|waiting| waiting.key == delivery.key)?;
         let pause =
-            Duration::from_secs(*PAUSES_S.get(waiting.failures)?).max(retry_after.min(RETRY_AFTER_MAX));
+            Duration::from_secs(*RETRY_DELAYS_S.get(waiting.failures)?).max(retry_after.min(RETRY_AFTER_MAX));
         waiting.failures += 1;
         waiting.due = now + pause;
         Some(pause)
@@ -76,7 +76,7 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Instant, PAUSES_S, Queue, RETRY_AFTER_MAX, WAITING_MAX};
+    use super::{Duration, Instant, Queue, RETRY_AFTER_MAX, RETRY_DELAYS_S, WAITING_MAX};
 
     #[test]
     fn a_failing_alert_delays_only_its_own_later_notices() {
@@ -92,7 +92,7 @@ mod tests {
             }
             attempts.push(delivery.body);
         }
-        let retries = ["disk active"; PAUSES_S.len()];
+        let retries = ["disk active"; RETRY_DELAYS_S.len()];
         assert_eq!(attempts, [&["disk active", "node active"][..], &retries, &["disk over"]].concat());
     }
 

@@ -2,7 +2,7 @@
 
 use super::client::{PostError, post};
 use super::{Notice, Webhook, WebhookUrl};
-use crate::alerts::ledger::State;
+use crate::alerts::tracker::State;
 use crate::tasks::run;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
@@ -110,7 +110,7 @@ fn a_redirect_repeats_the_post_and_keeps_credentials_from_other_origins() {
 }
 
 #[test]
-fn a_redirect_loop_is_given_up() {
+fn redirect_loop_is_a_permanent_failure() {
     let (address, requests) = server(&["307 Again\r\nLocation: /"; 6]);
     let posted = post_to(&format!("http://{address}/"), None);
     assert!(matches!(posted, Err(PostError::Permanent(_))), "{posted:?}");

@@ -88,25 +88,25 @@ impl Misuse {
                 // The beginning of a ClientHello.
                 Misuse::SlowHandshakes => Ok(drip(tls, &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xFC, 3, 3], end).await),
                 Misuse::Connects => {
-                    Ok(again_and_again(end, move |_| say(plain, connect("c", |_| {}), false)).await)
+                    Ok(repeat_until(end, move |_| say(plain, connect("c", |_| {}), false)).await)
                 }
                 Misuse::Wills => {
                     let will = connect("w", |connect| connect.will = Some(large_will()));
-                    Ok(again_and_again(end, move |_| say(plain, will.clone(), false)).await)
+                    Ok(repeat_until(end, move |_| say(plain, will.clone(), false)).await)
                 }
                 Misuse::Subscriptions => {
-                    Ok(again_and_again(end, move |number| say(plain, subscribing(number), true)).await)
+                    Ok(repeat_until(end, move |number| say(plain, subscribing(number), true)).await)
                 }
                 Misuse::FanOut => fan_out(plain, end).await,
                 Misuse::Abandoned => {
                     let durable =
                         |number| connect(&format!("a{number}"), |connect| connect.clean_start = false);
-                    Ok(again_and_again(end, move |number| say(plain, durable(number), true)).await)
+                    Ok(repeat_until(end, move |number| say(plain, durable(number), true)).await)
                 }
                 Misuse::Malformed => {
                     let mut bytes = connect("m", |_| {});
                     bytes.extend([0x3F, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]);
-                    Ok(again_and_again(end, move |_| say(plain, bytes.clone(), true)).await)
+                    Ok(repeat_until(end, move |_| say(plain, bytes.clone(), true)).await)
                 }
                 Misuse::WrongPasswords => {
                     let guess = |number: u64| {
@@ -115,7 +115,7 @@ impl Misuse {
                             connect.password = Some(Password::new(number.to_string()));
                         })
                     };
-                    Ok(again_and_again(end, move |number| say(plain, guess(number), true)).await)
+                    Ok(repeat_until(end, move |number| say(plain, guess(number), true)).await)
                 }
                 Misuse::Large => {
                     let mut bytes = connect("l", |_| {});
@@ -123,7 +123,7 @@ impl Misuse {
                     bytes.extend([0x30, 0x80, 0x80, 0x80, 0x05, 0, 1, b't']);
                     bytes.resize(bytes.len() + (10 << 20), b'x');
                     let bytes = Bytes::from(bytes);
-                    Ok(again_and_again(end, move |_| say(plain, bytes.clone(), true)).await)
+                    Ok(repeat_until(end, move |_| say(plain, bytes.clone(), true)).await)
                 }
             }
         })
@@ -226,7 +226,7 @@ async fn drip(address: SocketAddr, bytes: &[u8], end: Instant) -> u64 {
 }
 
 /// Repeats `misbehave` until `end` with several concurrent clients. Returns the number of attempts.
-async fn again_and_again<F>(end: Instant, misbehave: impl Fn(u64) -> F + Clone + 'static) -> u64
+async fn repeat_until<F>(end: Instant, misbehave: impl Fn(u64) -> F + Clone + 'static) -> u64
 where
     F: Future<Output = io::Result<()>> + 'static,
 {

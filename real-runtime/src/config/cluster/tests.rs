@@ -46,7 +46,7 @@ fn the_architecture_decides_how_many_shards_there_are() {
 const JOINS: &str = "joins = true\nmembers = [{ node = 2, address = \"127.0.0.1:7002\" }]\n";
 
 #[test]
-fn a_node_that_joins_founds_nothing_and_names_members_to_ask() {
+fn joining_node_has_no_founders_and_lists_members_to_contact() {
     let config = config(&[CLUSTER, JOINS].concat());
     assert_eq!(check(&config), Ok(()));
     let cluster = config.cluster.expect("it is configured");
@@ -55,7 +55,7 @@ fn a_node_that_joins_founds_nothing_and_names_members_to_ask() {
 }
 
 #[test]
-fn a_node_that_joins_is_not_one_of_those_to_ask() {
+fn invalid_join_settings_are_rejected() {
     let text = [CLUSTER, JOINS].concat();
     let refusal = |text: String| {
         let complaint = check(&config(&text)).expect_err("to be refused");
@@ -76,7 +76,7 @@ fn a_node_that_joins_is_not_one_of_those_to_ask() {
 }
 
 #[test]
-fn three_members_and_three_replicas_are_nothing_to_warn_of() {
+fn three_members_and_three_replicas_give_no_warning() {
     let third = "7002\" }, { node = 3, address = \"127.0.0.1:7003\" }";
     let text = [CLUSTER, MEMBERS].concat().replace("7002\" }", third);
     assert_eq!(config(&text).cluster.expect("it is configured").warning(), None);
@@ -85,7 +85,7 @@ fn three_members_and_three_replicas_are_nothing_to_warn_of() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_what_to_do() {
+fn invalid_settings_are_rejected_with_a_remedy() {
     let cases = [
         ("\"lab\"", "\"\"", "cluster.name", "`cluster.name` cannot be \"\"; take 1 to 64 letters"),
         ("\"lab\"", "\"a b\"", "cluster.name", "cannot be \"a b\""),
@@ -127,7 +127,7 @@ fn what_makes_no_sense_is_refused_with_what_to_do() {
 }
 
 #[test]
-fn without_a_secret_members_meet_on_loopback_only() {
+fn without_a_secret_peer_addresses_must_be_loopback() {
     let (key, sentence) = refusal("listen = \"127.0.0.1", "listen = \"0.0.0.0");
     assert!(key == "cluster.listen" && sentence.contains("set `cluster.secret_file`"), "{sentence}");
     let (key, sentence) = refusal("127.0.0.1:7002", "192.0.2.1:7002");
@@ -140,7 +140,7 @@ fn without_a_secret_members_meet_on_loopback_only() {
 }
 
 #[test]
-fn a_member_without_a_number_is_refused() {
+fn member_without_a_node_id_is_rejected() {
     let text = [CLUSTER, "members = [{ address = \"127.0.0.1:7001\" }]\n"].concat();
     let refused = toml::from_str::<Config>(&text).expect_err("a number is missing").to_string();
     assert!(refused.contains("node"), "{refused}");

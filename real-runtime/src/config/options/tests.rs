@@ -65,14 +65,14 @@ fn the_commented_examples_work_too() {
 }
 
 #[test]
-fn sections_are_told_once() {
+fn sections_are_unique_and_cover_all_options() {
     let sections: BTreeSet<_> = SECTIONS.iter().map(|(name, _)| *name).collect();
     assert_eq!(sections.len(), SECTIONS.len());
     assert!(OPTIONS.iter().all(|option| sections.contains(option.section)));
 }
 
 #[test]
-fn the_page_in_the_documentation_is_the_one_printed_here() {
+fn configuration_page_is_up_to_date() {
     let page = include_str!("../../../../docs/configuration.md");
     assert!(
         page == markdown(),

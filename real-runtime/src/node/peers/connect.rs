@@ -22,9 +22,9 @@ use tokio::time::sleep;
 
 /// Limit on inbound handshakes and admin connections combined. Further connections are closed
 /// immediately.
-const GREETINGS_MAX: usize = 64;
+const INBOUND_UNLINKED_MAX: usize = 64;
 /// Backoff after an accept fails with an operating system error.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A node's configuration as a cluster member.
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ impl<S: Stream> Node<S> {
             waits_for_leaders,
             ..Peers::configured(Links::new(identity, seed), addresses, shards)
         };
-        spawn_local(let_in(listener, shared.clone()));
+        spawn_local(accept_peers(listener, shared.clone()));
         spawn_local(start_dials(net.clone(), shared.clone()));
     }
 
@@ -93,7 +93,7 @@ impl<S: Stream> Node<S> {
     /// instead.
     fn accept_peer(&mut self, stream: S, from: SocketAddr) -> Option<ConnectionId> {
         // Dropping is safe: legitimate members redial.
-        if self.peers.links.inbound_handshakes() + self.peers.released_inbound >= GREETINGS_MAX {
+        if self.peers.links.inbound_handshakes() + self.peers.released_inbound >= INBOUND_UNLINKED_MAX {
             return None;
         }
         let nonce = member_nonce().map_err(|error| self.turned_away(from, &error.into())).ok()?;
@@ -145,7 +145,7 @@ async fn dial<N: Net>(net: &N, node: &SharedNode<N::Stream>, id: ConnectionId, a
 }
 
 /// Accepts connections on the cluster port. Never returns.
-async fn let_in<L>(mut listener: L, node: SharedNode<L::Stream>)
+async fn accept_peers<L>(mut listener: L, node: SharedNode<L::Stream>)
 where
     L: Listener,
     L::Stream: Stream,
@@ -162,7 +162,7 @@ where
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 if node.borrow_mut().not_accepted("members", error) {
-                    sleep(ACCEPT_AGAIN).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }

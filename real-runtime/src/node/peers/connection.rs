@@ -2,9 +2,9 @@
 
 use crate::alarm::Alarm;
 use crate::net::Stream;
-use crate::node::operators::answer_operator;
+use crate::node::admin::serve_admin;
 use crate::node::outbox::Outbox;
-use crate::node::portion::Portion;
+use crate::node::read_budget::ReadBudget;
 use crate::node::{Node, SharedNode};
 use crate::peers::frames::{KEEP_ALIVE, put_header, take_all};
 use crate::peers::handshake::{READ_BYTES_MAX, in_time};
@@ -150,7 +150,7 @@ pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
     // A refusal has already been logged locally, so a failure to deliver it is ignored.
     if let (Release::Operator(who), Some(from)) = (how, from) {
         match flushed {
-            Ok(()) => answer_operator(stream, from, who, node.clone()).await,
+            Ok(()) => serve_admin(stream, from, who, node.clone()).await,
             Err(error) => node.borrow_mut().turned_away(from, &error),
         }
     }
@@ -208,7 +208,7 @@ impl<S: Stream> Node<S> {
             }
             Interest::Handshake(bytes_max) => ready!(poll_read_at_most(stream, bytes_max, context)),
             Interest::Frames | Interest::Liveness => {
-                ready!(self.scratch.poll_read(stream, Portion::FULL, context)).map(|read| read.bytes)
+                ready!(self.scratch.poll_read(stream, ReadBudget::FULL, context)).map(|read| read.bytes)
             }
         };
         self.drive_links(|links, now| match read {

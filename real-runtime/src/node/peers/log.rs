@@ -11,9 +11,9 @@ use std::net::SocketAddr;
 use tracing::{info, warn};
 
 /// Minimum interval between log lines about the same connection failure.
-const REFUSAL_EVERY: Duration = Duration::from_secs(10);
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between log lines about a flapping link.
-const CHANGE_EVERY: Duration = Duration::from_secs(1);
+const CHANGE_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct PeerLog {
@@ -23,7 +23,7 @@ pub(super) struct PeerLog {
 
 impl Default for PeerLog {
     fn default() -> Self {
-        PeerLog { refusals: Seldom::every(REFUSAL_EVERY), changes: Seldom::every(CHANGE_EVERY) }
+        PeerLog { refusals: Seldom::every(REFUSAL_LOG_INTERVAL), changes: Seldom::every(CHANGE_LOG_INTERVAL) }
     }
 }
 

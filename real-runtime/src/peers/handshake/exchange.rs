@@ -1,7 +1,9 @@
 //! One side of a handshake as a sans-IO state machine: bytes in, replies and an outcome out. It has
 //! no timeout; the caller owns the time.
 
-use super::{ANYBODY, HandshakeError, INVITED, Identity, Met, Nonce, OPERATOR, Peer, TALKS_BACK};
+use super::{
+    ANYBODY, DUPLEX_MARKER, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Peer,
+};
 use crate::peers::hello::{BODY_BYTES_MAX, Challenge, HEADER_BYTES, Header, Hello, Message};
 use crate::peers::refusal::Refusal;
 use crate::peers::secret::{PROOF_BYTES, Secret};
@@ -30,9 +32,9 @@ pub(crate) struct Exchange {
 #[derive(Debug)]
 enum State {
     Challenge { wanted: NodeId, hello: Vec<u8> },
-    Welcome { met: Met },
+    Welcome { met: HandshakeOutcome },
     Hello { wall_s: u64 },
-    Proof { met: Met, secret: Secret, hello: Vec<u8>, challenge: Vec<u8> },
+    Proof { met: HandshakeOutcome, secret: Secret, hello: Vec<u8>, challenge: Vec<u8> },
 }
 
 /// The result of [`Exchange::receive`].
@@ -43,7 +45,7 @@ pub(crate) enum Step {
     /// Send this message and go on reading.
     Reply(Vec<u8>),
     /// The other side is authenticated. Send `reply` before any frame.
-    Done { met: Met, reply: Option<Vec<u8>> },
+    Done { met: HandshakeOutcome, reply: Option<Vec<u8>> },
     /// The handshake has failed. Send `reply`, then close the connection.
     Failed { error: HandshakeError, reply: Option<Vec<u8>> },
 }
@@ -119,7 +121,8 @@ impl Exchange {
                     return refuse(Some(*wanted), Refusal::OlderLife);
                 }
                 let peer = Peer { node: *wanted, life: challenge.life };
-                let met = Met { peer, talks_back: talk_back(&self.nonce, &challenge.nonce) };
+                let met =
+                    HandshakeOutcome { peer, talks_back: both_support_duplex(&self.nonce, &challenge.nonce) };
                 let proof = us.secret.prove(&[DIALLER, hello, &Message::Challenge(challenge).encode()]);
                 self.state = State::Welcome { met };
                 Step::Reply(Message::Proof(proof).encode())
@@ -144,14 +147,14 @@ impl Exchange {
     fn on_hello(&mut self, hello: Hello, us: &Identity, is_known: bool, wall_s: u64) -> Step {
         let peer = Peer { node: hello.from, life: hello.life };
         let is_invited = peer.node == INVITED && !is_known;
-        if let Some(why) = objection(us, &hello, peer.node == OPERATOR || is_invited || is_known) {
+        if let Some(why) = validate_hello(us, &hello, peer.node == OPERATOR || is_invited || is_known) {
             return refuse(Some(peer.node), why);
         }
         if is_invited && peer.life < wall_s {
             return refuse(Some(peer.node), Refusal::Expired);
         }
         let secret = if is_invited { us.secret.invitation(peer.life) } else { us.secret.clone() };
-        let met = Met { peer, talks_back: talk_back(&self.nonce, &hello.nonce) };
+        let met = HandshakeOutcome { peer, talks_back: both_support_duplex(&self.nonce, &hello.nonce) };
         // The encoding is canonical, so re-encoding reproduces the received bytes.
         let hello = Message::Hello(hello).encode();
         let mut challenge = Challenge { life: us.life, nonce: self.nonce, proof: [0; PROOF_BYTES] };
@@ -180,7 +183,7 @@ fn refuse(who: Option<NodeId>, why: Refusal) -> Step {
     Step::Failed { error: HandshakeError::Refused { who, why }, reply }
 }
 
-fn objection(us: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {
+fn validate_hello(us: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {
     if hello.cluster != us.cluster.as_bytes() {
         Some(Refusal::OtherCluster)
     } else if hello.to != us.node && !(hello.to == ANYBODY && [OPERATOR, INVITED].contains(&hello.from)) {
@@ -195,8 +198,8 @@ fn objection(us: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {
 }
 
 /// Whether both nonces advertise support for sending frames on an accepted connection.
-fn talk_back(one: &Nonce, other: &Nonce) -> bool {
-    one.ends_with(&TALKS_BACK) && other.ends_with(&TALKS_BACK)
+fn both_support_duplex(one: &Nonce, other: &Nonce) -> bool {
+    one.ends_with(&DUPLEX_MARKER) && other.ends_with(&DUPLEX_MARKER)
 }
 
 /// The part of the challenge that its proof covers: the message with a zeroed proof.

@@ -37,7 +37,7 @@ fn member(node: u32) -> Identity {
 
 /// Runs a handshake in which `one` dials `two`, expecting node `wanted`. Both have seen boot epoch
 /// `life_least` from every member.
-fn meet_as(one: &Identity, two: &Identity, wanted: u32, life_least: u64) -> (Outcome, Outcome) {
+fn handshake_as(one: &Identity, two: &Identity, wanted: u32, life_least: u64) -> (Outcome, Outcome) {
     let (mut near, mut far) = duplex(ROOM);
     run(async {
         both(
@@ -49,7 +49,7 @@ fn meet_as(one: &Identity, two: &Identity, wanted: u32, life_least: u64) -> (Out
 }
 
 fn meet(one: &Identity, two: &Identity) -> (Outcome, Outcome) {
-    meet_as(one, two, two.node.0, 0)
+    handshake_as(one, two, two.node.0, 0)
 }
 
 /// Which side refused, and why. Both sides must give the same reason. The dialler's outcome comes
@@ -69,7 +69,7 @@ fn refused(outcomes: (Outcome, Outcome)) -> (&'static str, Refusal) {
 }
 
 #[test]
-fn members_recognise_each_other() {
+fn members_authenticate_each_other() {
     let one = member(1);
     let two = Identity { life: 9, ..member(2) };
     let (to_one, to_two) = meet(&one, &two);
@@ -81,11 +81,11 @@ fn members_recognise_each_other() {
 }
 
 #[test]
-fn each_mistake_is_told_to_both_sides() {
+fn each_refusal_is_reported_to_both_sides() {
     let (one, two) = (member(1), member(2));
     let other_cluster = Identity { cluster: "laboratory".to_owned(), ..member(1) };
     assert_eq!(refused(meet(&other_cluster, &two)), ("the dialled", Refusal::OtherCluster));
-    assert_eq!(refused(meet_as(&one, &two, 3, 0)), ("the dialled", Refusal::OtherNode));
+    assert_eq!(refused(handshake_as(&one, &two, 3, 0)), ("the dialled", Refusal::OtherNode));
     assert_eq!(refused(meet(&member(2), &two)), ("the dialled", Refusal::SameNode));
     assert_eq!(refused(meet(&member(4), &two)), ("the dialled", Refusal::NotMember));
     let ignorant = Identity { secret: secret("another secret of some length"), ..member(1) };
@@ -95,9 +95,9 @@ fn each_mistake_is_told_to_both_sides() {
 }
 
 #[test]
-fn an_operator_is_let_in_if_it_knows_the_secret_and_no_life_is_asked_of_it() {
+fn admin_needs_the_secret_but_no_boot_epoch() {
     let operator = Identity { life: 0, ..member(OPERATOR.0) };
-    let (to_two, to_operator) = meet_as(&operator, &member(2), 2, 5);
+    let (to_two, to_operator) = handshake_as(&operator, &member(2), 2, 5);
     assert_eq!(to_two.expect("a member"), Peer { node: NodeId(2), life: 5 });
     assert_eq!(to_operator.expect("it knows the secret"), Peer { node: OPERATOR, life: 0 });
     let ignorant = Identity { secret: secret("another secret of some length"), ..operator };
@@ -105,7 +105,7 @@ fn an_operator_is_let_in_if_it_knows_the_secret_and_no_life_is_asked_of_it() {
 }
 
 #[test]
-fn a_machine_with_an_invitation_is_let_in_until_that_ends() {
+fn invitation_is_accepted_until_it_expires() {
     let invited = |until_s: u64| Identity {
         node: INVITED,
         life: until_s,
@@ -113,7 +113,7 @@ fn a_machine_with_an_invitation_is_let_in_until_that_ends() {
         ..member(1)
     };
     let never = u64::MAX;
-    let (to_two, to_invited) = meet_as(&invited(never), &member(2), ANYBODY.0, 0);
+    let (to_two, to_invited) = handshake_as(&invited(never), &member(2), ANYBODY.0, 0);
     assert_eq!(to_two.expect("a member").life, 5);
     assert_eq!(to_invited.expect("it was invited"), Peer { node: INVITED, life: never });
     assert_eq!(refused(meet(&invited(1_000), &member(2))), ("the dialled", Refusal::Expired));
@@ -124,18 +124,21 @@ fn a_machine_with_an_invitation_is_let_in_until_that_ends() {
 }
 
 #[test]
-fn only_who_is_no_member_may_want_anybody() {
+fn only_non_members_may_use_the_wildcard_target() {
     let operator = Identity { life: 0, ..member(OPERATOR.0) };
-    assert!(meet_as(&operator, &member(2), ANYBODY.0, 0).0.is_ok());
-    assert_eq!(refused(meet_as(&member(1), &member(2), ANYBODY.0, 0)), ("the dialled", Refusal::OtherNode));
+    assert!(handshake_as(&operator, &member(2), ANYBODY.0, 0).0.is_ok());
+    assert_eq!(
+        refused(handshake_as(&member(1), &member(2), ANYBODY.0, 0)),
+        ("the dialled", Refusal::OtherNode)
+    );
 }
 
 #[test]
-fn an_older_life_is_refused_by_whoever_has_seen_a_later_one() {
+fn stale_boot_epoch_is_refused_by_either_side() {
     let (one, two) = (Identity { life: 6, ..member(1) }, member(2));
-    assert_eq!(refused(meet_as(&one, &two, 2, 6)), ("the dialler", Refusal::OlderLife));
-    assert_eq!(refused(meet_as(&two, &one, 1, 6)), ("the dialled", Refusal::OlderLife));
-    let (to_one, to_two) = meet_as(&one, &Identity { life: 6, ..member(2) }, 2, 6);
+    assert_eq!(refused(handshake_as(&one, &two, 2, 6)), ("the dialler", Refusal::OlderLife));
+    assert_eq!(refused(handshake_as(&two, &one, 1, 6)), ("the dialled", Refusal::OlderLife));
+    let (to_one, to_two) = handshake_as(&one, &Identity { life: 6, ..member(2) }, 2, 6);
     assert!(to_one.is_ok() && to_two.is_ok(), "the same life again is a new connection");
 }
 
@@ -168,7 +171,7 @@ async fn next(stream: &mut DuplexStream) -> Message {
 }
 
 #[test]
-fn whoever_does_not_know_the_secret_cannot_prove_it() {
+fn guessed_and_reflected_proofs_are_refused() {
     run(async {
         // First a guessed proof, then the acceptor's own proof reflected back.
         let (told, outcome) = dial_with(|_| [0; 32]).await;
@@ -182,7 +185,7 @@ fn whoever_does_not_know_the_secret_cannot_prove_it() {
 /// Runs a successful handshake and returns all bytes that the dialler sent.
 async fn overheard(nonces: (Nonce, Nonce)) -> Vec<u8> {
     let (near, mut far) = duplex(ROOM);
-    let mut near = Overheard { inner: near, said: Vec::new() };
+    let mut near = RecordingStream { inner: near, said: Vec::new() };
     let (one, two) = (member(1), member(2));
     let outcomes =
         both(dial(&mut near, &one, NodeId(2), nonces.0, 0), answer(&mut far, &two, nonces.1, |_| Some(0)));
@@ -192,12 +195,12 @@ async fn overheard(nonces: (Nonce, Nonce)) -> Vec<u8> {
 }
 
 /// A stream that records everything written to it.
-struct Overheard {
+struct RecordingStream {
     inner: DuplexStream,
     said: Vec<u8>,
 }
 
-impl AsyncRead for Overheard {
+impl AsyncRead for RecordingStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -207,7 +210,7 @@ impl AsyncRead for Overheard {
     }
 }
 
-impl AsyncWrite for Overheard {
+impl AsyncWrite for RecordingStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -258,7 +261,7 @@ async fn replay(heard: &[u8], nonce: Nonce) -> Outcome {
 }
 
 #[test]
-fn what_was_overheard_is_good_for_no_other_connection() {
+fn replayed_handshake_is_refused() {
     run(async {
         let heard = overheard(([1; 32], [2; 32])).await;
         assert!(replay(&heard, [2; 32]).await.is_ok(), "the same random number twice: it was heard whole");
@@ -268,7 +271,7 @@ fn what_was_overheard_is_good_for_no_other_connection() {
 }
 
 #[test]
-fn an_impostor_that_was_dialled_is_found_out() {
+fn dialler_refuses_acceptor_without_the_secret() {
     let (mut near, mut far) = duplex(ROOM);
     let (one, outcome) = (member(1), async {
         let Message::Hello(_) = next(&mut far).await else { panic!("it introduces itself") };
@@ -282,7 +285,7 @@ fn an_impostor_that_was_dialled_is_found_out() {
 }
 
 #[test]
-fn a_life_that_is_changed_on_the_way_breaks_the_proof() {
+fn tampered_boot_epoch_invalidates_the_proof() {
     let outcome = run(async {
         let (mut near, mut far) = duplex(ROOM);
         let one = member(1);
@@ -301,7 +304,7 @@ fn a_life_that_is_changed_on_the_way_breaks_the_proof() {
 }
 
 #[test]
-fn an_unknown_version_is_answered_in_words_that_every_version_knows() {
+fn unknown_version_gets_a_version_independent_refusal() {
     run(async {
         let (mut near, mut far) = duplex(ROOM);
         let mut bytes = Message::Hello(hello(1)).encode();
@@ -317,7 +320,7 @@ fn an_unknown_version_is_answered_in_words_that_every_version_knows() {
 }
 
 #[test]
-fn bytes_of_other_programs_are_nonsense_and_get_no_answer() {
+fn malformed_input_is_rejected_without_a_reply() {
     let mqtt = b"\x10\x0f\x00\x04MQTT\x05\x02\x00\x3c\x00\x00\x02me....";
     let out_of_turn = Message::Welcome.encode();
     let mut oversized = Message::Proof([0; 32]).encode();
@@ -335,7 +338,7 @@ fn bytes_of_other_programs_are_nonsense_and_get_no_answer() {
 }
 
 #[test]
-fn a_handshake_that_ends_in_the_middle_is_lost() {
+fn truncated_handshake_is_reported_as_lost() {
     run(async {
         let heard = overheard(([1; 32], [2; 32])).await;
         for cut in 0..heard.len() {

@@ -6,7 +6,7 @@
 
 use super::api::{Ending, Interest};
 use crate::peers::frames::Splitter;
-use crate::peers::handshake::Met;
+use crate::peers::handshake::HandshakeOutcome;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use bytes::Bytes;
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// How often a keep-alive is sent on an outbound connection.
-const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long an outbound connection may stay unpaired, plus the time that dialling it took. The
 /// member may have paired it with a half-open connection, and its keep-alives would keep that link
@@ -56,18 +56,18 @@ struct EarlyFrames {
 
 impl Established {
     /// A connection that `own`, this node, began to dial at `dialled_at`.
-    pub(super) fn outbound(now: Instant, own: NodeId, met: Met, dialled_at: Instant) -> Self {
+    pub(super) fn outbound(now: Instant, own: NodeId, met: HandshakeOutcome, dialled_at: Instant) -> Self {
         let pair_by = now + PAIRING_TIMEOUT + now.saturating_since(dialled_at);
-        let direction = Direction::Outbound { keep_alive_at: now + KEEP_ALIVE_EVERY, pair_by };
+        let direction = Direction::Outbound { keep_alive_at: now + KEEP_ALIVE_INTERVAL, pair_by };
         Self::new(met, met.talks_back && own < met.peer.node, direction)
     }
 
     /// A connection that `own`, this node, has accepted.
-    pub(super) fn inbound(now: Instant, own: NodeId, met: Met) -> Self {
+    pub(super) fn inbound(now: Instant, own: NodeId, met: HandshakeOutcome) -> Self {
         Self::new(met, !met.talks_back || own > met.peer.node, Direction::Inbound { heard_at: now })
     }
 
-    fn new(met: Met, brings_frames: bool, direction: Direction) -> Self {
+    fn new(met: HandshakeOutcome, brings_frames: bool, direction: Direction) -> Self {
         Established {
             peer: met.peer.node,
             talks_back: met.talks_back,
@@ -142,7 +142,7 @@ impl Established {
                 Err(Ending::Unpaired)
             }
             Direction::Outbound { keep_alive_at, .. } => {
-                *keep_alive_at = now + KEEP_ALIVE_EVERY;
+                *keep_alive_at = now + KEEP_ALIVE_INTERVAL;
                 Ok(())
             }
         }

@@ -28,7 +28,7 @@ pub(crate) use api::{Action, ConnectionId, Ending, Interest, Release};
 pub(crate) use established::SILENCE_MAX;
 
 use super::handshake::{
-    Exchange, HANDSHAKE_TIMEOUT, HandshakeError, INVITED, Identity, Met, Nonce, OPERATOR, Step,
+    Exchange, HANDSHAKE_TIMEOUT, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Step,
 };
 use backoff::Backoff;
 use broker_core::ids::NodeId;
@@ -42,7 +42,7 @@ use std::io;
 
 /// How long the link with a removed member stays open, so that the member can learn of its removal.
 /// Shorter than the keep-alive timeout.
-const PARTING: Duration = Duration::from_secs(2);
+const REMOVAL_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// The links of one node.
 ///
@@ -127,11 +127,11 @@ impl Links {
         member.forget_at = None;
     }
 
-    /// Stops dialling `peer` and accepting its connections. Its link stays open for `PARTING`.
+    /// Stops dialling `peer` and accepting its connections. Its link stays open for `REMOVAL_GRACE_PERIOD`.
     pub(crate) fn remove_member(&mut self, now: Instant, peer: NodeId) {
         self.cancel_dial(now, peer);
         if let Some(member) = self.members.get_mut(&peer) {
-            member.forget_at.get_or_insert(now + PARTING);
+            member.forget_at.get_or_insert(now + REMOVAL_GRACE_PERIOD);
         }
     }
 
@@ -294,7 +294,13 @@ impl Links {
         }
     }
 
-    fn on_authenticated(&mut self, now: Instant, id: ConnectionId, dial: Option<Dial>, met: Met) {
+    fn on_authenticated(
+        &mut self,
+        now: Instant,
+        id: ConnectionId,
+        dial: Option<Dial>,
+        met: HandshakeOutcome,
+    ) {
         let (peer, life) = (met.peer.node, met.peer.life);
         let member = current(&self.members, peer);
         if dial.is_none() && (peer == OPERATOR || (peer == INVITED && member.is_none())) {

@@ -72,7 +72,7 @@ fn options() -> WalOptions {
 }
 
 #[test]
-fn everything_that_waits_is_synced_at_once() {
+fn queued_writes_share_one_sync() {
     let disk = Memory::default();
     let mut bench = Bench::new(disk.clone(), 1 << 20);
     disk.hold.set(true);
@@ -91,7 +91,7 @@ fn everything_that_waits_is_synced_at_once() {
 }
 
 #[test]
-fn a_write_that_nobody_waits_for_is_synced_in_time_or_with_the_next_urgent_one() {
+fn lazy_write_is_synced_by_its_deadline_or_with_an_urgent_write() {
     let mut bench = Bench::new(Memory::default(), 1 << 20);
     let begun = Instant::now();
     let lazy = bench.write(10, false);
@@ -107,7 +107,7 @@ fn a_write_that_nobody_waits_for_is_synced_in_time_or_with_the_next_urgent_one()
 }
 
 #[test]
-fn a_disk_that_is_behind_is_full_until_it_has_caught_up() {
+fn backpressure_lasts_until_the_queue_drains() {
     let disk = Memory::default();
     let mut bench = Bench::new(disk.clone(), 1_000);
     disk.hold.set(true);
@@ -123,7 +123,7 @@ fn a_disk_that_is_behind_is_full_until_it_has_caught_up() {
 }
 
 #[test]
-fn a_failed_sync_is_reported_and_nothing_after_it() {
+fn sync_failure_is_permanent() {
     let disk = Memory::default();
     let mut bench = Bench::new(disk.clone(), 1 << 20);
     disk.broken.store(true, Ordering::SeqCst);
@@ -135,7 +135,7 @@ fn a_failed_sync_is_reported_and_nothing_after_it() {
 }
 
 #[test]
-fn what_waits_at_the_close_is_found_again_with_its_snapshot() {
+fn queued_writes_and_snapshot_are_recovered_after_close() {
     let disk = Memory::default();
     let mut bench = Bench::new(disk.clone(), 1 << 20);
     for _ in 0..5 {
@@ -158,7 +158,7 @@ fn what_waits_at_the_close_is_found_again_with_its_snapshot() {
 }
 
 #[test]
-fn what_finds_no_room_waits_in_its_order_and_is_written_when_there_is_some() {
+fn writes_wait_in_order_until_disk_space_is_available() {
     let disk = Memory::default();
     let mut bench = Bench::new(disk.clone(), 1 << 20);
     disk.full.store(true, Ordering::SeqCst);

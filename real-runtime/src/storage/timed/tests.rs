@@ -2,7 +2,7 @@
 
 use super::{DiskBounds, Reports, Storage, StorageError, TimedStorage};
 use crate::storage::memory::Memory;
-use crate::tasks::run_in_leaps;
+use crate::tasks::run_in_virtual_time;
 use broker_core::face::{Record, Snapshot};
 use broker_core::ids::{Lsn, NodeId, WriteId};
 use broker_core::storage::{DataId, Wal, WalOptions};
@@ -55,8 +55,8 @@ fn elapsed(since: Instant) -> Duration {
 }
 
 #[test]
-fn a_sync_takes_time_and_the_next_one_is_of_all_that_came_meanwhile() {
-    run_in_leaps(async {
+fn writes_during_a_sync_are_batched_into_the_next() {
+    run_in_virtual_time(async {
         let disk = Memory::default();
         let mut bench = Bench::new(disk.clone(), 1 << 20);
         let (begun, before) = (Instant::now(), disk.syncs.load(Ordering::SeqCst));
@@ -73,7 +73,7 @@ fn a_sync_takes_time_and_the_next_one_is_of_all_that_came_meanwhile() {
 
 #[test]
 fn a_write_that_nobody_waits_for_is_synced_in_time_or_with_the_next_urgent_one() {
-    run_in_leaps(async {
+    run_in_virtual_time(async {
         let mut bench = Bench::new(Memory::default(), 1 << 20);
         let begun = Instant::now();
         bench.write(10, false);
@@ -85,8 +85,8 @@ fn a_write_that_nobody_waits_for_is_synced_in_time_or_with_the_next_urgent_one()
 }
 
 #[test]
-fn a_snapshot_is_of_records_that_are_on_disk() {
-    run_in_leaps(async {
+fn snapshot_waits_for_its_records_to_be_durable() {
+    run_in_virtual_time(async {
         let disk = Memory::default();
         let mut bench = Bench::new(disk.clone(), 1 << 20);
         bench.write(10, false);
@@ -100,7 +100,7 @@ fn a_snapshot_is_of_records_that_are_on_disk() {
 
 #[test]
 fn a_disk_that_is_behind_is_full_until_it_has_caught_up() {
-    run_in_leaps(async {
+    run_in_virtual_time(async {
         let mut bench = Bench::new(Memory::default(), 1_000);
         bench.write(10, true);
         assert!(!bench.storage.is_full());
@@ -112,7 +112,7 @@ fn a_disk_that_is_behind_is_full_until_it_has_caught_up() {
 
 #[test]
 fn a_failed_sync_is_reported_and_nothing_after_it() {
-    run_in_leaps(async {
+    run_in_virtual_time(async {
         let disk = Memory::default();
         let mut bench = Bench::new(disk.clone(), 1 << 20);
         disk.broken.store(true, Ordering::SeqCst);
@@ -125,7 +125,7 @@ fn a_failed_sync_is_reported_and_nothing_after_it() {
 
 #[test]
 fn what_finds_no_room_waits_in_its_order_and_is_written_when_there_is_some() {
-    run_in_leaps(async {
+    run_in_virtual_time(async {
         let disk = Memory::default();
         let mut bench = Bench::new(disk.clone(), 1 << 20);
         disk.full.store(true, Ordering::SeqCst);

@@ -1,5 +1,5 @@
 use super::{Change, Directory, Level, Refusal, ReplicaCountError};
-use crate::base::format::tests::{hold_bytes, hold_part};
+use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
 use crate::base::ids::NodeId;
 use crate::cluster::Member;
 use crate::cluster::directory::MetaOp;
@@ -148,9 +148,9 @@ fn the_encodings_are_stable() {
     set(&mut changed, 2).expect("there are enough members");
     assert_eq!(Directory::decode(&changed.encode()).as_ref(), Ok(&changed));
     let decode = |bytes: &bytes::Bytes| Directory::decode(bytes).ok();
-    hold_bytes("Directory", decode, Directory::encode, &[("replica count changed", changed)]);
-    hold_part("Change", &[("Replicas", Change::Replicas(5))]);
+    check_golden_bytes("Directory", decode, Directory::encode, &[("replica count changed", changed)]);
+    check_golden_nested("Change", &[("Replicas", Change::Replicas(5))]);
     let too_few = ReplicaCountError::TooFewMembers { replicas: 5, serving: 4 };
     let errors = [ReplicaCountError::NotUpgraded, ReplicaCountError::Zero, too_few];
-    hold_part("Refusal", &errors.map(|error| ("ReplicaCount", Refusal::ReplicaCount(error))));
+    check_golden_nested("Refusal", &errors.map(|error| ("ReplicaCount", Refusal::ReplicaCount(error))));
 }

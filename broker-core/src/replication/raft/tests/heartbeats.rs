@@ -32,7 +32,7 @@ fn catch_up(one: &mut One) {
 }
 
 #[test]
-fn a_leader_with_nothing_new_sends_every_fifth_heartbeat_itself() {
+fn idle_leader_coalesces_four_of_five_heartbeats() {
     let mut one = One::new(1);
     lead(&mut one);
     catch_up(&mut one);
@@ -44,7 +44,7 @@ fn a_leader_with_nothing_new_sends_every_fifth_heartbeat_itself() {
 }
 
 #[test]
-fn a_leader_speaks_for_itself_while_somebody_lacks_something() {
+fn heartbeats_are_not_coalesced_while_a_follower_lags() {
     let mut one = One::new(1);
     lead(&mut one);
     catch_up(&mut one);
@@ -64,7 +64,7 @@ fn a_leader_speaks_for_itself_while_somebody_lacks_something() {
 }
 
 #[test]
-fn a_follower_campaigns_unless_its_own_leader_goes_on() {
+fn only_current_leaders_coalesced_heartbeat_prevents_campaign() {
     for (speaks, campaigns) in [(2, false), (3, true)] {
         let mut one = One::new(1);
         one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");

@@ -1,7 +1,7 @@
 use super::{
     Configuration, GROUP, Index, MemberStep, NodeId, One, Reconfigure, Role, Term, Wire, append, lead, place,
 };
-use crate::replication::raft::ids::{members_of, members_to_raft};
+use crate::replication::raft::convert::{members_of, members_to_raft};
 use bytes::Bytes;
 
 const EPOCH: u64 = 1;
@@ -11,7 +11,7 @@ fn nodes<const N: usize>(numbers: [u32; N]) -> [NodeId; N] {
 }
 
 /// Makes the nodes in `from` acknowledge the leader's whole log, until it stops growing.
-fn all_take(one: &mut One, from: &[u32]) {
+fn acknowledge_all(one: &mut One, from: &[u32]) {
     let mut taken = Index(0);
     while taken < one.group.last() {
         taken = one.group.last();
@@ -34,12 +34,12 @@ fn steps(one: &mut One, wanted: &[NodeId]) -> bool {
 }
 
 #[test]
-fn a_replica_takes_the_place_of_another_one_in_three_steps() {
+fn replica_is_replaced_in_three_steps() {
     let mut one = One::new(1);
     let wanted = nodes([1, 2, 4]);
     assert!(!one.group.steer(&nodes([1, 2, 3]), EPOCH), "it does not lead");
     lead(&mut one);
-    all_take(&mut one, &[2, 3]);
+    acknowledge_all(&mut one, &[2, 3]);
 
     assert!(steps(&mut one, &wanted));
     let last = one.group.last();
@@ -54,15 +54,15 @@ fn a_replica_takes_the_place_of_another_one_in_three_steps() {
     assert_eq!(*one.group.members(), learning);
     assert!(!steps(&mut one, &wanted), "it has nothing yet");
 
-    all_take(&mut one, &[4]);
+    acknowledge_all(&mut one, &[4]);
     one.hear(4, &Wire::Appended { term: Term(2), index: last, commit: Index(1), refused: None })
         .expect("an answer");
     assert!(one.group.is_caught_up(NodeId(4)) && !one.group.can_hand_over_to(NodeId(4)), "it has no vote");
     assert!(steps(&mut one, &wanted));
-    all_take(&mut one, &[2, 3, 4]);
+    acknowledge_all(&mut one, &[2, 3, 4]);
     assert_eq!(one.group.members().outgoing, nodes([1, 2, 3]));
     assert!(steps(&mut one, &wanted));
-    all_take(&mut one, &[2, 4]);
+    acknowledge_all(&mut one, &[2, 4]);
     assert_eq!(*one.group.members(), Configuration { epoch: EPOCH, ..Configuration::of(&wanted) });
 
     let last = one.group.last();
@@ -75,10 +75,10 @@ fn a_replica_takes_the_place_of_another_one_in_three_steps() {
 fn a_voter_is_not_removed_if_the_others_would_lack_a_quorum() {
     let mut one = One::new(1);
     lead(&mut one);
-    all_take(&mut one, &[2]);
+    acknowledge_all(&mut one, &[2]);
     assert!(!steps(&mut one, &nodes([1, 3])), "node 3 does not answer");
     assert!(steps(&mut one, &nodes([1])));
-    all_take(&mut one, &[2]);
+    acknowledge_all(&mut one, &[2]);
     assert_eq!(one.group.members().voters, nodes([1, 2]), "the silent voter goes first");
 }
 
@@ -86,7 +86,7 @@ fn a_voter_is_not_removed_if_the_others_would_lack_a_quorum() {
 fn a_group_settles_only_when_its_configuration_is_durable() {
     let mut one = One::new(1);
     let term = lead(&mut one);
-    all_take(&mut one, &[2, 3]);
+    acknowledge_all(&mut one, &[2, 3]);
     let wanted = nodes([1, 2]);
     assert!(steps(&mut one, &wanted));
     let index = one.group.last();
@@ -98,13 +98,13 @@ fn a_group_settles_only_when_its_configuration_is_durable() {
 }
 
 #[test]
-fn a_leader_that_is_to_go_lets_one_lead_that_stays() {
+fn departing_leader_transfers_to_remaining_voter() {
     let mut one = One::new(1);
     lead(&mut one);
-    all_take(&mut one, &[2, 3]);
+    acknowledge_all(&mut one, &[2, 3]);
     let wanted = nodes([3, 4]);
     assert!(steps(&mut one, &wanted));
-    all_take(&mut one, &[2, 3, 4]);
+    acknowledge_all(&mut one, &[2, 3, 4]);
     let index = one.group.last();
     one.hear(4, &Wire::Appended { term: Term(2), index, commit: Index(1), refused: None })
         .expect("an answer");
@@ -113,29 +113,29 @@ fn a_leader_that_is_to_go_lets_one_lead_that_stays() {
 }
 
 #[test]
-fn a_newcomer_votes_beside_those_who_go_if_nobody_stays() {
+fn new_replica_is_added_as_extra_voter_if_no_voter_stays() {
     let mut one = One::new(1);
     lead(&mut one);
-    all_take(&mut one, &[2, 3]);
+    acknowledge_all(&mut one, &[2, 3]);
     let wanted = nodes([4, 5, 6]);
     assert!(steps(&mut one, &wanted));
-    all_take(&mut one, &[2, 3, 4]);
+    acknowledge_all(&mut one, &[2, 3, 4]);
     let index = one.group.last();
     one.hear(4, &Wire::Appended { term: Term(2), index, commit: Index(1), refused: None })
         .expect("an answer");
     assert!(steps(&mut one, &wanted));
-    all_take(&mut one, &[2, 3, 4]);
+    acknowledge_all(&mut one, &[2, 3, 4]);
     let beside = Configuration { epoch: EPOCH, ..Configuration::of(&nodes([1, 2, 3, 4])) };
     assert_eq!(*one.group.members(), beside);
 }
 
 #[test]
-fn a_leader_that_is_excluded_leads_until_the_others_are_on_their_own() {
+fn removed_leader_steps_down_after_leaving_joint_consensus() {
     let mut one = One::new(1);
     lead(&mut one);
     let steps = vec![MemberStep::Voter(NodeId(4)), MemberStep::Remove(NodeId(1))];
     one.group.reconfigure(&Reconfigure { epoch: EPOCH, steps });
-    all_take(&mut one, &[2, 3, 4]);
+    acknowledge_all(&mut one, &[2, 3, 4]);
     assert!(one.group.members().is_joint());
     assert_eq!(one.group.role(), Role::Leader { term: Term(2) });
     one.group.reconfigure(&Reconfigure { epoch: EPOCH, steps: Vec::new() });
@@ -159,12 +159,12 @@ fn pieces(one: &mut One) -> Vec<u32> {
 }
 
 #[test]
-fn a_machine_is_made_once_for_as_long_as_somebody_is_sent_it() {
+fn snapshot_is_cached_while_transfers_use_it() {
     let mut one = One::new(1);
     let term = lead(&mut one);
     for _ in 0..6 {
         one.group.propose(Bytes::from_static(b"a")).expect("it leads");
-        all_take(&mut one, &[2]);
+        acknowledge_all(&mut one, &[2]);
     }
     let heard = |one: &mut One, node| {
         one.hear(node, &Wire::Heard { term, commit: Index(1) }).expect("a member");
@@ -200,24 +200,24 @@ fn a_machine_is_made_once_for_as_long_as_somebody_is_sent_it() {
 }
 
 #[test]
-fn who_is_a_little_behind_keeps_up() {
+fn slightly_lagging_follower_counts_as_caught_up() {
     let mut one = One::new(1);
     lead(&mut one);
-    all_take(&mut one, &[2, 3]);
+    acknowledge_all(&mut one, &[2, 3]);
     for _ in 0..64 {
         one.group.propose(Bytes::from_static(b"a")).expect("it leads");
     }
-    all_take(&mut one, &[2]);
+    acknowledge_all(&mut one, &[2]);
     assert!(one.group.is_caught_up(NodeId(3)));
     one.group.propose(Bytes::from_static(b"a")).expect("it leads");
-    all_take(&mut one, &[2]);
+    acknowledge_all(&mut one, &[2]);
     assert!(!one.group.is_caught_up(NodeId(3)));
     let told = format!("{:?}", one.group);
     assert!(told.contains(&format!("{GROUP:?}")) && told.contains("Leader"), "{told}");
 }
 
 #[test]
-fn a_configuration_comes_through_the_crate_as_it_was() {
+fn configuration_round_trips_through_raft_rs() {
     let members = Configuration {
         outgoing: nodes([2, 3]).to_vec(),
         learners: nodes([7]).to_vec(),
@@ -228,7 +228,7 @@ fn a_configuration_comes_through_the_crate_as_it_was() {
 }
 
 /// Ticks the replica until it campaigns, and returns the number of ticks.
-fn ticks_until_it_campaigns(one: &mut One) -> usize {
+fn ticks_until_campaign(one: &mut One) -> usize {
     let campaigns = |one: &mut One| {
         one.group.tick();
         one.turn(true);
@@ -238,24 +238,24 @@ fn ticks_until_it_campaigns(one: &mut One) -> usize {
 }
 
 #[test]
-fn replicas_that_lose_their_leader_campaign_one_after_the_other() {
+fn campaigns_are_staggered_after_losing_leader_link() {
     let followers = [1, 3].map(|node| {
         let mut one = One::new(node);
         one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
         one.turn(true);
         one.group.unreachable(NodeId(2));
-        ticks_until_it_campaigns(&mut one)
+        ticks_until_campaign(&mut one)
     });
     assert_eq!(followers, [5, 2]);
 }
 
 #[test]
-fn a_leader_that_is_heard_again_is_given_its_time() {
+fn heartbeat_after_link_loss_restores_election_timeout() {
     let mut one = One::new(1);
     one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
     one.group.unreachable(NodeId(3));
     one.group.unreachable(NodeId(2));
     one.hear(2, &Wire::Heartbeat { term: Term(2), commit: Index(2) }).expect("the link is back");
     one.turn(true);
-    assert!(ticks_until_it_campaigns(&mut one) >= 10);
+    assert!(ticks_until_campaign(&mut one) >= 10);
 }

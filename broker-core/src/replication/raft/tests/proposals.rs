@@ -23,7 +23,7 @@ fn propose(one: &mut One, bytes: usize) {
 }
 
 #[test]
-fn each_follower_gets_one_message_for_a_turn() {
+fn proposals_of_one_turn_are_batched_into_one_append() {
     let mut one = leader();
     (0..10).for_each(|_| propose(&mut one, 8));
     assert!(one.group.is_unsaid() && one.group.last() == Index(2), "they wait for the end of the turn");
@@ -36,7 +36,7 @@ fn each_follower_gets_one_message_for_a_turn() {
 }
 
 #[test]
-fn a_message_is_no_larger_than_it_may_be() {
+fn append_respects_size_limit() {
     let mut one = leader();
     [600, 300, 300, 600].into_iter().for_each(|bytes| propose(&mut one, bytes));
     one.turn(true);
@@ -44,7 +44,7 @@ fn a_message_is_no_larger_than_it_may_be() {
 }
 
 #[test]
-fn what_was_proposed_before_a_hand_over_is_not_lost() {
+fn proposals_before_leadership_transfer_are_not_lost() {
     let mut one = leader();
     propose(&mut one, 8);
     one.group.transfer_leader(NodeId(2));
@@ -53,7 +53,7 @@ fn what_was_proposed_before_a_hand_over_is_not_lost() {
 }
 
 #[test]
-fn who_steps_down_has_proposed_in_vain() {
+fn buffered_proposals_are_dropped_on_step_down() {
     let mut one = leader();
     propose(&mut one, 8);
     one.hear(2, &append(3, place(2, 2), 2, b"theirs")).expect("a later leader");

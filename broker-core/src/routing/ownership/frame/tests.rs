@@ -1,8 +1,8 @@
 use super::{
-    Attachment, Bytes, Claim, DiskStatus, Frame, GatewayId, Introduction, Level, Levels, Message, NodeId, Op,
-    Owner, Passage, Passed, Passing, Position, Provided, Pushed, Rc, ShardId, Verdict,
+    AnswerCondition, Attachment, Bytes, Claim, DiskStatus, Frame, GatewayId, Introduction, Level, Levels,
+    Message, NodeId, Op, Owner, Passage, Passed, Passing, Position, Pushed, Rc, ShardId, Verdict,
 };
-use crate::base::format::tests::{hold_bytes, hold_part};
+use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
 use crate::base::ids::{Epoch, Incarnation};
 use crate::base::time::WallTime;
 use crate::cluster::{Change, Refusal, ReplicaCountError};
@@ -25,7 +25,7 @@ fn introduction(levels: Levels) -> Frame {
 }
 
 #[test]
-fn frames_keep_their_form() {
+fn frame_encodings_are_stable() {
     let user = Owner::User("alice".into());
     let answer = Verdict::NotOwner { owner: user.clone() };
     let claim = Claim { user: user.clone(), takes_anonymous: false };
@@ -44,7 +44,7 @@ fn frames_keep_their_form() {
     let passage = Passage { gateway: GATEWAY, number: 300 };
     let messages = vec![Passed { from: 0, number: 300, message: message.clone() }];
     let position = Position(7);
-    let provided = Some(Provided { term: 2, votes: true });
+    let provided = Some(AnswerCondition { term: 2, votes: true });
     let publishes = vec![Passing { session, message: message.clone() }];
     let voters = Configuration::of(&[NodeId(1), NodeId(2), NodeId(3)]);
     let new = [
@@ -88,12 +88,12 @@ fn frames_keep_their_form() {
             Frame::Status(Status { linked: vec![NodeId(1), NodeId(2)], led: [(SHARD, voters)].into() }),
         ),
     ];
-    hold_bytes("Frame", |bytes| Frame::decode(Level::NEWEST, bytes).ok(), Frame::encode, &new);
-    hold_part::<Pushed>("Pushed", &[]);
+    check_golden_bytes("Frame", |bytes| Frame::decode(Level::NEWEST, bytes).ok(), Frame::encode, &new);
+    check_golden_nested::<Pushed>("Pushed", &[]);
 }
 
 #[test]
-fn an_older_program_reads_who_somebody_is_and_nothing_newer() {
+fn older_binary_decodes_introduction_but_not_newer_frames() {
     let newer = introduction(Levels::of(Level::OWNED_SESSIONS, Level::FIRST));
     assert_eq!(Frame::decode(Level::NEWEST, &newer.encode()), Ok(newer.clone()));
     assert_eq!(Frame::decode(Level::FIRST, &newer.encode()), Ok(introduction(Levels::default())));

@@ -24,7 +24,7 @@ fn name(member: &Member<Line>, version: u64, members: &[(u32, u16)]) {
 }
 
 #[test]
-fn who_becomes_a_member_is_dialled_and_who_is_none_any_more_is_parted_from() {
+fn added_member_is_dialled_and_removed_member_is_disconnected() {
     run(async {
         let net = Memory::default();
         let one = Member::start(&net, 1, 1, &addresses(1)).await;
@@ -50,7 +50,7 @@ fn who_becomes_a_member_is_dialled_and_who_is_none_any_more_is_parted_from() {
 }
 
 #[test]
-fn a_node_that_has_left_lets_go_of_all_others() {
+fn removed_node_closes_all_links() {
     run(async {
         let net = Memory::default();
         let (one, two) = super::pair(&net).await;
@@ -62,7 +62,7 @@ fn a_node_that_has_left_lets_go_of_all_others() {
 }
 
 #[test]
-fn a_member_is_dialled_where_it_was_said_last_unless_the_configuration_says_where() {
+fn latest_address_is_dialled_unless_overridden_by_configuration() {
     run(async {
         let net = Memory::default();
         let one = Member::start(&net, 1, 1, &addresses(1)).await;
@@ -84,7 +84,7 @@ fn a_member_is_dialled_where_it_was_said_last_unless_the_configuration_says_wher
 }
 
 #[test]
-fn an_operator_is_answered_until_it_says_what_cannot_be_read() {
+fn admin_connection_is_served_until_a_malformed_request() {
     run(async {
         let net = Memory::default();
         let one = Member::start(&net, 1, 1, &addresses(1)).await;

@@ -15,7 +15,7 @@ use crate::peers::frames::{FRAME_BYTES_MAX, read_frame};
 use crate::peers::handshake::{Identity, answer, dial};
 use crate::peers::links::SILENCE_MAX;
 use crate::storage::{Reports, Storage, StorageError};
-use crate::tasks::{run, run_in_leaps};
+use crate::tasks::{run, run_in_virtual_time};
 use broker_core::event::Event;
 use broker_core::face::{Broker, Input, Output, Record, Snapshot, TimerKind};
 use broker_core::ids::{NodeId, ShardId, WriteId};
@@ -215,7 +215,7 @@ fn frames() -> Vec<Bytes> {
 }
 
 #[test]
-fn members_hear_each_other_s_frames_in_order() {
+fn frames_are_delivered_in_order_in_both_directions() {
     run(async {
         let (one, two) = pair(&Memory::default()).await;
         one.say(2, &frames());
@@ -230,7 +230,7 @@ fn members_hear_each_other_s_frames_in_order() {
 }
 
 #[test]
-fn members_meet_over_loopback_sockets_too() {
+fn members_link_over_loopback_sockets() {
     run(async {
         let listener = |_| TokioNet.bind((Ipv4Addr::LOCALHOST, 0).into());
         let (first, second) = (listener(1).await.expect("a port"), listener(2).await.expect("a port"));
@@ -247,7 +247,7 @@ fn members_meet_over_loopback_sockets_too() {
 }
 
 #[test]
-fn a_connection_that_breaks_ends_both_and_they_meet_again() {
+fn broken_connection_takes_the_link_down_and_members_reconnect() {
     run(async {
         let net = Memory::default();
         let (one, two) = pair(&net).await;
@@ -267,7 +267,7 @@ fn a_connection_that_breaks_ends_both_and_they_meet_again() {
 }
 
 #[test]
-fn a_silent_member_is_given_up_and_an_idle_one_is_not() {
+fn unresponsive_member_times_out_but_idle_member_does_not() {
     run(async {
         let net = Memory::default();
         let (one, two) = pair(&net).await;
@@ -282,7 +282,7 @@ fn a_silent_member_is_given_up_and_an_idle_one_is_not() {
 }
 
 #[test]
-fn a_member_that_takes_nothing_is_given_up_when_its_queue_is_full() {
+fn full_send_queue_closes_the_link() {
     run(async {
         let net = Memory::default();
         let (one, _two) = pair(&net).await;
@@ -300,7 +300,7 @@ fn a_member_that_takes_nothing_is_given_up_when_its_queue_is_full() {
 }
 
 #[test]
-fn a_frame_larger_than_the_queue_goes_alone() {
+fn frame_larger_than_the_queue_is_sent_if_the_queue_is_empty() {
     run(async {
         let (one, two) = pair(&Memory::default()).await;
         let frame = Bytes::from(vec![1; 3 * QUEUE_BYTES_MAX]);
@@ -310,7 +310,7 @@ fn a_frame_larger_than_the_queue_goes_alone() {
 }
 
 #[test]
-fn no_member_is_read_while_the_disk_is_behind_and_that_is_not_silence() {
+fn storage_backpressure_pauses_peer_reads_without_timeout() {
     run(async {
         let (one, two) = pair(&Memory::default()).await;
         two.disk.full.set(true);
@@ -325,9 +325,9 @@ fn no_member_is_read_while_the_disk_is_behind_and_that_is_not_silence() {
 }
 
 #[test]
-fn a_link_that_ends_is_noticed_at_once_while_the_disk_is_behind() {
+fn closed_link_is_detected_during_storage_backpressure() {
     for behind in [1, 2] {
-        run_in_leaps(async {
+        run_in_virtual_time(async {
             let net = Memory::default();
             let (one, two) = pair(&net).await;
             let behind = if behind == 1 { &one } else { &two };
@@ -344,7 +344,7 @@ fn a_link_that_ends_is_noticed_at_once_while_the_disk_is_behind() {
 }
 
 #[test]
-fn a_later_life_takes_the_place_of_an_earlier_and_not_the_other_way() {
+fn newer_boot_epoch_replaces_older_but_not_vice_versa() {
     run(async {
         let net = Memory::default();
         let (one, _two) = pair(&net).await;
@@ -364,7 +364,7 @@ fn a_later_life_takes_the_place_of_an_earlier_and_not_the_other_way() {
 const TALKBACK: [u8; 32] = *b"as random as any other. talkback";
 
 #[test]
-fn frames_of_both_go_over_the_connection_of_the_lower_number_if_both_can() {
+fn both_directions_share_the_lower_nodes_connection_if_supported() {
     for (tested, other) in [(1, 2), (2, 1)] {
         run(async {
             let net = Memory::default();
@@ -394,24 +394,24 @@ fn frames_of_both_go_over_the_connection_of_the_lower_number_if_both_can() {
 
 /// A protocol violation by a member. Takes the connection that the member dialled and the one that
 /// the node under test dialled.
-type Misdeed = fn(Line, Line) -> Pin<Box<dyn Future<Output = (Line, Option<Line>)>>>;
+type ProtocolViolation = fn(Line, Line) -> Pin<Box<dyn Future<Output = (Line, Option<Line>)>>>;
 
 #[test]
-fn a_member_that_does_not_keep_to_the_rules_is_given_up() {
-    let too_long: Misdeed = |mut dialled, other| {
+fn protocol_violation_closes_the_link() {
+    let too_long: ProtocolViolation = |mut dialled, other| {
         Box::pin(async {
             let claim = u32::try_from(FRAME_BYTES_MAX + 1).expect("32 bits").to_le_bytes();
             dialled.write_all(&claim).await.expect("room");
             (other, Some(dialled))
         })
     };
-    let speaks: Misdeed = |dialled, mut other| {
+    let speaks: ProtocolViolation = |dialled, mut other| {
         Box::pin(async {
             other.write_all(b"x").await.expect("room");
             (other, Some(dialled))
         })
     };
-    let half_a_frame: Misdeed = |mut dialled, other| {
+    let half_a_frame: ProtocolViolation = |mut dialled, other| {
         Box::pin(async {
             dialled.write_all(b"\x09\0\0\0half").await.expect("room");
             drop(dialled);
@@ -455,7 +455,7 @@ fn a_member_is_ready_when_it_knows_all_leaders() {
 }
 
 #[test]
-fn a_member_stops_although_the_others_never_fall_silent() {
+fn shutdown_completes_despite_continuous_peer_traffic() {
     run(async {
         let (one, two) = pair(&Memory::default()).await;
         [&one, &two].iter().for_each(|member| member.core.echoes.set(true));

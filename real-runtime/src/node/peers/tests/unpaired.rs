@@ -1,7 +1,7 @@
 //! Tests connections whose counterpart in the other direction is missing. The test plays member 2.
 
 use super::memory::{Line, Memory};
-use super::{LONG, Member, Told, addresses, identity, run_in_leaps};
+use super::{LONG, Member, Told, addresses, identity, run_in_virtual_time};
 use crate::net::{Listener, Net as _};
 use crate::peers::frames::read_frame;
 use crate::peers::handshake::{answer, dial};
@@ -33,7 +33,7 @@ async fn until_closed(line: &mut Line) {
 #[test]
 fn an_inbound_connection_that_has_ended_is_not_paired() {
     for last_bytes in [&b""[..], b"\x05\0\0\0stale", b"\x09\0\0\0half"] {
-        run_in_leaps(async {
+        run_in_virtual_time(async {
             let net = Memory::default();
             let one = Member::start(&net, 1, 1, &addresses(2)).await;
             let mut stale = dial_one(&net).await;
@@ -52,7 +52,7 @@ fn an_inbound_connection_that_has_ended_is_not_paired() {
 
 #[test]
 fn early_frames_are_held_up_to_a_bound_and_delivered_after_peer_up() {
-    run_in_leaps(async {
+    run_in_virtual_time(async {
         let net = Memory::default();
         let one = Member::start(&net, 1, 1, &addresses(2)).await;
         let mut inbound = dial_one(&net).await;
@@ -73,7 +73,7 @@ fn early_frames_are_held_up_to_a_bound_and_delivered_after_peer_up() {
 
 #[test]
 fn unpaired_connections_time_out() {
-    run_in_leaps(async {
+    run_in_virtual_time(async {
         let net = Memory::default();
         let one = Member::start(&net, 1, 1, &addresses(2)).await;
         until_closed(&mut dial_one(&net).await).await;
@@ -86,7 +86,7 @@ fn unpaired_connections_time_out() {
 
 #[test]
 fn a_member_whose_links_fail_at_once_is_dialled_with_backoff() {
-    run_in_leaps(async {
+    run_in_virtual_time(async {
         let net = Memory::default();
         let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
         let one = Member::start(&net, 1, 1, &addresses(2)).await;

@@ -8,7 +8,7 @@ use std::fmt;
 
 /// The most dials of one member within a second: the first one, five after the shortest delays, and
 /// one that skips its delay. Each restart of the member allows one more.
-const DIALS_A_SECOND_MAX: u64 = 7;
+const DIALS_PER_SECOND_MAX: u64 = 7;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Invariant {
@@ -78,7 +78,7 @@ impl Checker {
         let dials = self.dials.entry(link).or_default();
         dials.retain(|at| now.saturating_since(*at) < Duration::from_secs(1));
         dials.push_back(now);
-        let holds = dials.len() as u64 <= DIALS_A_SECOND_MAX + restarts_of_peer;
+        let holds = dials.len() as u64 <= DIALS_PER_SECOND_MAX + restarts_of_peer;
         Invariant::DialRate
             .require(holds, || format!("{link:?} was dialled {} times in a second", dials.len()))
     }

@@ -91,7 +91,7 @@ fn two_released_programs_reconnect_forever_after_some_faults() {
 }
 
 #[test]
-fn a_seed_repeats_its_run() {
+fn same_seed_gives_the_same_trace() {
     let trace = || World::new(1, scenario(&[Program::Current; 3])).trace();
     assert_eq!(trace(), trace());
 }

@@ -6,7 +6,7 @@
 
 use super::endpoint::Endpoint;
 use crate::peers::frames::Splitter;
-use crate::peers::handshake::{Exchange, Identity, Met, Nonce, Step};
+use crate::peers::handshake::{Exchange, HandshakeOutcome, Identity, Nonce, Step};
 use crate::peers::links::{Action, ConnectionId, Ending, Interest, Links, Release};
 use broker_core::ids::NodeId;
 use broker_core::rng::Rng;
@@ -45,7 +45,7 @@ struct Connection {
     /// The member that this node has dialled.
     dialled: Option<NodeId>,
     exchange: Option<Exchange>,
-    met: Option<Met>,
+    met: Option<HandshakeOutcome>,
     is_paired: bool,
     splitter: Splitter,
     deadline: Option<Instant>,
@@ -105,7 +105,7 @@ impl Released {
         }
     }
 
-    fn on_authenticated(&mut self, now: Instant, id: ConnectionId, met: Met) {
+    fn on_authenticated(&mut self, now: Instant, id: ConnectionId, met: HandshakeOutcome) {
         let peer = met.peer.node;
         let is_outbound = self.connection(id).dialled.is_some();
         let member = self.member(peer);
@@ -208,7 +208,7 @@ impl Endpoint for Released {
             }
             return;
         }
-        let Met { peer, talks_back } = connection.met.expect("the handshake is done");
+        let HandshakeOutcome { peer, talks_back } = connection.met.expect("the handshake is done");
         if connection.dialled.is_none() {
             connection.deadline = Some(now + TIMEOUT);
         } else {

@@ -1,0 +1,126 @@
+//! Tracks the topic filters of local clients, which are advertised to peers.
+
+use crate::base::ids::Incarnation;
+use crate::topic::TopicFilter;
+use bytestring::ByteString;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The reference-counted topic filters of all local sessions.
+#[derive(Debug, Default)]
+pub(super) struct LocalSubscriptions {
+    sessions: BTreeMap<Incarnation, BTreeSet<TopicFilter>>,
+    /// The sessions of each client. A new session may start before the end of the old one is
+    /// reported.
+    clients: BTreeMap<ByteString, BTreeSet<Incarnation>>,
+    /// The number of subscriptions for each filter, with any share name removed.
+    counts: BTreeMap<ByteString, usize>,
+    /// The filters advertised to peers. `touched` holds those that may have changed since.
+    told: BTreeSet<ByteString>,
+    touched: BTreeSet<ByteString>,
+}
+
+/// The filters added and removed since the last advertisement.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Changes {
+    pub(super) begun: Vec<ByteString>,
+    pub(super) ended: Vec<ByteString>,
+}
+
+impl LocalSubscriptions {
+    /// Records a subscription, which may not be committed yet.
+    pub(super) fn begin(&mut self, client_id: &ByteString, session: Incarnation, filter: &TopicFilter) {
+        self.clients.entry(client_id.clone()).or_default().insert(session);
+        if self.sessions.entry(session).or_default().insert(filter.clone()) {
+            let filter = ByteString::from(filter.as_str());
+            *self.counts.entry(filter.clone()).or_default() += 1;
+            self.touched.insert(filter);
+        }
+    }
+
+    /// Removes a subscription; the UNSUBSCRIBE may not be committed yet.
+    pub(super) fn end(&mut self, session: Incarnation, filter: &TopicFilter) {
+        if self.sessions.get_mut(&session).is_some_and(|filters| filters.remove(filter)) {
+            self.discount(filter);
+        }
+    }
+
+    /// Removes the subscriptions of a client's ended sessions, for which `held` returns false.
+    pub(super) fn end_sessions(&mut self, client_id: &str, held: impl Fn(Incarnation) -> bool) {
+        let Some(sessions) = self.clients.get_mut(client_id) else { return };
+        let ended: Vec<Incarnation> = sessions.iter().copied().filter(|session| !held(*session)).collect();
+        sessions.retain(|session| held(*session));
+        if sessions.is_empty() {
+            self.clients.remove(client_id);
+        }
+        for session in ended {
+            let filters = self.sessions.remove(&session).unwrap_or_default();
+            filters.iter().for_each(|filter| self.discount(filter));
+        }
+    }
+
+    fn discount(&mut self, filter: &TopicFilter) {
+        let filter = ByteString::from(filter.as_str());
+        if let Some(count) = self.counts.get_mut(&filter) {
+            *count -= 1;
+            if *count == 0 {
+                self.counts.remove(&filter);
+            }
+        }
+        self.touched.insert(filter);
+    }
+
+    /// Takes the changes to advertise, if there are any.
+    pub(super) fn changes(&mut self) -> Option<Changes> {
+        let mut changes = Changes { begun: Vec::new(), ended: Vec::new() };
+        for filter in std::mem::take(&mut self.touched) {
+            match self.counts.contains_key(&filter) {
+                true if self.told.insert(filter.clone()) => changes.begun.push(filter),
+                false if self.told.remove(&filter) => changes.ended.push(filter),
+                _ => {}
+            }
+        }
+        (!changes.begun.is_empty() || !changes.ended.is_empty()).then_some(changes)
+    }
+
+    /// Returns all filters that are currently advertised to peers.
+    pub(super) fn told(&self) -> Vec<ByteString> {
+        self.told.iter().cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ByteString, Changes, Incarnation, LocalSubscriptions, TopicFilter};
+
+    fn filter(text: &str) -> TopicFilter {
+        TopicFilter::parse(&ByteString::from(text)).expect("valid")
+    }
+
+    fn changes(begun: &[&str], ended: &[&str]) -> Option<Changes> {
+        let texts = |texts: &[&str]| texts.iter().map(|text| ByteString::from(*text)).collect();
+        Some(Changes { begun: texts(begun), ended: texts(ended) })
+    }
+
+    #[test]
+    fn filter_is_advertised_with_its_first_subscriber_and_withdrawn_with_its_last() {
+        let (mut listened, [one, two]) = (LocalSubscriptions::default(), [1, 2].map(Incarnation));
+        listened.begin(&"a".into(), one, &filter("t/#"));
+        listened.begin(&"b".into(), two, &filter("$share/g/t/#"));
+        assert_eq!(listened.changes(), changes(&["t/#"], &[]));
+        listened.end(one, &filter("t/#"));
+        assert_eq!(listened.changes(), None);
+        listened.end_sessions("b", |_| false);
+        assert_eq!(listened.changes(), changes(&[], &["t/#"]));
+        assert_eq!(listened.told(), Vec::<ByteString>::new());
+    }
+
+    #[test]
+    fn the_end_of_a_session_leaves_the_next_one_of_its_client_alone() {
+        let (mut listened, [old, new]) = (LocalSubscriptions::default(), [1, 2].map(Incarnation));
+        listened.begin(&"a".into(), old, &filter("x"));
+        listened.begin(&"a".into(), new, &filter("y"));
+        listened.end_sessions("a", |session| session == new);
+        assert_eq!(listened.changes(), changes(&["y"], &[]));
+        assert_eq!(listened.told(), ["y"]);
+    }
+}

@@ -1,0 +1,105 @@
+//! Answers that wait until other shards have confirmed a part of this shard's outbox.
+//!
+//! Each answer is indexed by one of its conditions. A confirmation therefore visits only the
+//! answers that it advances, however many are waiting.
+
+use crate::base::ids::ShardId;
+use crate::shard::GatewayId;
+use std::collections::BTreeMap;
+
+/// A shard, and the outbox sequence number that it must have confirmed.
+pub(super) type Condition = (ShardId, u64);
+
+/// A gateway, and the sequence number of its request.
+pub(super) type Request = (GatewayId, u64);
+
+/// The waiting answers of one leader.
+#[derive(Debug, Default)]
+pub(super) struct WaitingAnswers {
+    /// By shard: the answers that wait for it, with their remaining conditions.
+    by_shard: BTreeMap<ShardId, BTreeMap<(u64, Request), Vec<Condition>>>,
+}
+
+impl WaitingAnswers {
+    /// Holds the answer to `request` until all `conditions` are met. Returns false, and holds
+    /// nothing, if they are met already.
+    pub(super) fn hold(
+        &mut self,
+        request: Request,
+        mut conditions: Vec<Condition>,
+        is_met: &impl Fn(Condition) -> bool,
+    ) -> bool {
+        while let Some((shard, upto)) = conditions.pop() {
+            if !is_met((shard, upto)) {
+                self.by_shard.entry(shard).or_default().insert((upto, request), conditions);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Handles a new confirmation from `shard`. Returns the requests whose conditions are all met
+    /// now.
+    pub(super) fn release(&mut self, shard: ShardId, is_met: &impl Fn(Condition) -> bool) -> Vec<Request> {
+        let mut released = Vec::new();
+        while let Some(first) = self.by_shard.get_mut(&shard).and_then(BTreeMap::first_entry)
+            && is_met((shard, first.key().0))
+        {
+            let ((_, request), conditions) = first.remove_entry();
+            if !self.hold(request, conditions, is_met) {
+                released.push(request);
+            }
+        }
+        released
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Condition, GatewayId, ShardId, WaitingAnswers};
+    use std::cell::Cell;
+
+    const SHARDS: u16 = 15;
+
+    /// Holds `count` answers that each wait for all shards, and lets the shards confirm one number at
+    /// a time, in the given order. Returns how many conditions were evaluated.
+    fn checks_for_burst(count: u64, order: &[u16]) -> u64 {
+        let confirmed = vec![Cell::new(0); SHARDS.into()];
+        let checks = Cell::new(0);
+        let is_met = |(shard, upto): Condition| {
+            checks.set(checks.get() + 1);
+            confirmed[usize::from(shard.0)].get() >= upto
+        };
+        let (mut waiting, gateway) = (WaitingAnswers::default(), GatewayId::default());
+        for number in 1..=count {
+            let conditions = (0..SHARDS).map(|shard| (ShardId(shard), number)).collect();
+            assert!(waiting.hold((gateway, number), conditions, &is_met));
+        }
+        for number in 1..=count {
+            for shard in order {
+                confirmed[usize::from(*shard)].set(number);
+                let released = waiting.release(ShardId(*shard), &is_met);
+                let is_last = order.last() == Some(shard);
+                assert_eq!(released, Vec::from_iter(is_last.then_some((gateway, number))));
+            }
+        }
+        checks.get()
+    }
+
+    #[test]
+    fn work_per_answer_is_independent_of_backlog() {
+        let rising: Vec<u16> = (0..SHARDS).collect();
+        let falling: Vec<u16> = (0..SHARDS).rev().collect();
+        for (count, order) in [(10, &rising), (500, &rising), (10, &falling), (500, &falling)] {
+            let checks = checks_for_burst(count, order);
+            assert!(checks <= 3 * u64::from(SHARDS) * count, "{checks} checks for {count} answers");
+        }
+    }
+
+    #[test]
+    fn an_answer_whose_conditions_are_met_is_not_held() {
+        let (mut waiting, request) = (WaitingAnswers::default(), (GatewayId::default(), 1));
+        assert!(!waiting.hold(request, vec![(ShardId(1), 7)], &|_| true));
+        assert_eq!(waiting.release(ShardId(1), &|_| true), []);
+    }
+}

@@ -1,0 +1,96 @@
+//! Publisher fencing: prevents messages from a client's earlier connection from being applied after
+//! those from its current one.
+
+use super::entry::Attachment;
+use crate::base::shared_map::SharedMap;
+use crate::base::shared_queue::SharedQueue;
+use crate::base::time::{Duration, WallTime};
+use bytestring::ByteString;
+use serde::{Deserialize, Serialize};
+
+/// The latest connection of each recent publisher whose session is on another shard. An entry is
+/// kept for as long as publishes from an older connection may still arrive.
+///
+/// Two gateways may have publishes of the same client in flight to a shard: one for its current
+/// connection, and one for the previous. If the older publishes were applied last, the client's
+/// messages would be reordered, or a retained message that it has replaced would reappear.
+/// \[MQTT-4.6.0-6, MQTT-3.3.1-5\]
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Authors {
+    last: SharedMap<ByteString, Author>,
+    /// The time at which to check each client's entry for expiry.
+    watch: SharedQueue<(WallTime, ByteString)>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Author {
+    session: Attachment,
+    at: WallTime,
+}
+
+impl Authors {
+    /// Records a publish. Returns false if a newer connection of the client has already published
+    /// to this shard.
+    pub(crate) fn admit(
+        &mut self,
+        client_id: &ByteString,
+        session: Attachment,
+        now: WallTime,
+        kept: Duration,
+    ) -> bool {
+        self.forget(now, kept);
+        match self.last.get_mut(client_id) {
+            Some(author) if session < author.session => false,
+            Some(author) => {
+                *author = Author { session, at: now };
+                true
+            }
+            None => {
+                self.last.insert(client_id.clone(), Author { session, at: now });
+                self.watch.push_back((now + kept, client_id.clone()));
+                true
+            }
+        }
+    }
+
+    /// The fields, in snapshot order.
+    pub(super) fn parts(&self) -> (&SharedMap<ByteString, Author>, &SharedQueue<(WallTime, ByteString)>) {
+        (&self.last, &self.watch)
+    }
+
+    fn forget(&mut self, now: WallTime, kept: Duration) {
+        while let Some((_, client_id)) = self.watch.pop_front_if(|(due, _)| *due <= now) {
+            let Some(author) = self.last.get(&client_id) else { continue };
+            let end = author.at + kept;
+            if end <= now {
+                self.last.remove(&client_id);
+            } else {
+                self.watch.push_back((end, client_id));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Attachment, Authors, Duration, WallTime};
+    use crate::base::ids::{Epoch, Incarnation};
+
+    #[test]
+    fn older_connection_is_fenced_after_newer_one_publishes() {
+        let attachment =
+            |incarnation, epoch| Attachment { incarnation: Incarnation(incarnation), epoch: Epoch(epoch) };
+        let (mut authors, kept) = (Authors::default(), Duration::from_secs(60));
+        let at = |seconds| WallTime::default() + Duration::from_secs(seconds);
+        let mut admit = |session, seconds| authors.admit(&"a".into(), session, at(seconds), kept);
+        assert!(admit(attachment(7, 1), 0));
+        assert!(admit(attachment(7, 3), 1));
+        assert!(!admit(attachment(7, 2), 2), "an older connection");
+        assert!(admit(attachment(8, 1), 50), "a later session");
+        assert!(!admit(attachment(7, 4), 105), "an older session");
+        assert!(admit(attachment(7, 4), 110), "nothing that old can be on its way");
+        assert_eq!(authors.last.len(), 1);
+        assert!(authors.admit(&"b".into(), attachment(9, 1), at(300), kept));
+        assert_eq!((authors.last.len(), authors.watch.len()), (1, 1), "who is silent is forgotten");
+    }
+}

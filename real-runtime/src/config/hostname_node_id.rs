@@ -1,0 +1,100 @@
+//! Implements `node = "hostname"` in `[cluster]`: the node ID is taken from the numeric suffix of
+//! the host name, so that all members can share one configuration file.
+
+use super::Config;
+use super::host_names::Wrong;
+use std::{fs, io};
+use toml::Spanned;
+use toml::de::{DeInteger, DeTable, DeValue};
+
+/// The value of `cluster.node` that selects this behavior.
+const FROM_NAME: &str = "hostname";
+
+/// The node ID derived from the host name, if the configuration asks for that.
+#[derive(Debug)]
+pub(super) struct HostnameNodeId(Option<u32>);
+
+impl HostnameNodeId {
+    /// If `table` has `node = "hostname"`, derives the node ID from the host name and leaves a
+    /// placeholder integer in the table.
+    pub(super) fn take(table: &mut DeTable<'_>) -> Result<Self, Wrong> {
+        Self::take_on(table, machine_name)
+    }
+
+    fn take_on(table: &mut DeTable<'_>, name: impl Fn() -> io::Result<String>) -> Result<Self, Wrong> {
+        let cluster = table.get_mut("cluster").map(Spanned::get_mut);
+        let Some(DeValue::Table(cluster)) = cluster else { return Ok(HostnameNodeId(None)) };
+        let Some(node) = cluster.get_mut("node") else { return Ok(HostnameNodeId(None)) };
+        if node.get_ref().as_str() != Some(FROM_NAME) {
+            return Ok(HostnameNodeId(None));
+        }
+        let wrong = |why: String| Wrong { key: "cluster.node", at: node.span().start, why };
+        let name = name().map_err(|error| wrong(format!("cannot tell the name of this machine: {error}")))?;
+        let number = number_in(&name).ok_or_else(|| {
+            wrong(format!("this machine is called {name:?}, which does not end in a number from 1 on"))
+        })?;
+        *node.get_mut() = DeValue::Integer(DeInteger::default());
+        Ok(HostnameNodeId(Some(number)))
+    }
+
+    /// Stores the derived ID in `config`. Also sets `joins` if the node is not a founding member.
+    pub(super) fn put(self, config: &mut Config) {
+        let (Some(number), Some(cluster)) = (self.0, &mut config.cluster) else { return };
+        cluster.node = number;
+        cluster.joins |= cluster.members.iter().all(|member| member.node != number);
+    }
+}
+
+fn machine_name() -> io::Result<String> {
+    fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned())
+}
+
+/// The numeric suffix of the first label of `name`. `None` if there is none or it is 0, which is
+/// not a valid node ID.
+fn number_in(name: &str) -> Option<u32> {
+    let first = name.split('.').next()?;
+    let digits = &first[first.trim_end_matches(|c: char| c.is_ascii_digit()).len()..];
+    digits.parse().ok().filter(|number| *number > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Config, HostnameNodeId, number_in};
+    use serde::Deserialize as _;
+    use toml::de::DeTable;
+
+    /// The node ID and `joins` flag that result on a host named `machine`.
+    fn on(machine: &str, node: &str) -> Result<(u32, bool), String> {
+        let text = format!(
+            "[cluster]\nname = \"lab\"\nnode = {node}\nlisten = \"127.0.0.1:1\"\n\
+             members = [{{ node = 1, address = \"127.0.0.1:1\" }}, {{ node = 2, address = \"127.0.0.1:2\" }}]"
+        );
+        let mut table = DeTable::parse(&text).expect("it is TOML");
+        let number =
+            HostnameNodeId::take_on(table.get_mut(), || Ok(machine.to_owned())).map_err(|wrong| wrong.why)?;
+        let mut config =
+            Config::deserialize(toml::Deserializer::from(table)).map_err(|error| error.to_string())?;
+        number.put(&mut config);
+        let cluster = config.cluster.expect("it is configured");
+        Ok((cluster.node, cluster.joins))
+    }
+
+    #[test]
+    fn shared_configuration_gives_each_host_its_own_node_id() {
+        assert_eq!(on("quorate-2", "\"hostname\""), Ok((2, false)));
+        assert_eq!(on("quorate-4", "\"hostname\""), Ok((4, true)), "it came later");
+        assert_eq!(on("quorate-2", "1"), Ok((1, false)), "what is written counts");
+        let refused = on("quorate", "\"hostname\"").expect_err("there is no number");
+        assert!(refused.contains("this machine is called \"quorate\""), "{refused}");
+        assert!(on("quorate-2", "\"host\"").is_err());
+    }
+
+    #[test]
+    fn node_id_is_the_suffix_of_the_first_label() {
+        assert_eq!(number_in("node12.lab-7.example"), Some(12));
+        assert_eq!(number_in("3"), Some(3));
+        for without in ["", "lab", ".lab", "quorate-0", "a99999999999"] {
+            assert_eq!(number_in(without), None, "{without}");
+        }
+    }
+}

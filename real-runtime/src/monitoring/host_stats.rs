@@ -1,0 +1,79 @@
+//! Host statistics: the memory, CPU time and disk space of this process.
+
+use rustix::time::{ClockId, clock_gettime};
+use serde::Serialize;
+use std::fs;
+use std::path::Path;
+
+/// A sample of memory, CPU and disk usage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Machine {
+    /// Resident memory of the process.
+    pub(crate) memory_bytes: Option<u64>,
+    /// Total CPU time of the process.
+    pub(crate) cpu_ms: u64,
+    /// Free space on the file system of the data directory.
+    pub(crate) disk_free_bytes: Option<u64>,
+    /// Total size of the file system of the data directory.
+    pub(crate) disk_total_bytes: Option<u64>,
+    /// Total size of the files in the data directory.
+    pub(crate) disk_used_bytes: Option<u64>,
+}
+
+impl Machine {
+    /// Takes a sample. The disk figures come from metadata that the file system caches in memory.
+    pub(crate) fn look(data: &Path) -> Self {
+        let cpu = clock_gettime(ClockId::ProcessCPUTime);
+        let cpu_ms = cpu.tv_sec.unsigned_abs() * 1_000 + cpu.tv_nsec.unsigned_abs() / 1_000_000;
+        Machine {
+            memory_bytes: memory_bytes(),
+            cpu_ms,
+            disk_used_bytes: folder_bytes(data),
+            ..Machine::disk_of(data)
+        }
+    }
+
+    /// Samples only the free space and total size of the data directory's file system.
+    pub(crate) fn disk_of(data: &Path) -> Self {
+        let disk = rustix::fs::statvfs(data).ok();
+        Machine {
+            disk_free_bytes: disk.as_ref().map(|disk| disk.f_bavail * disk.f_frsize),
+            disk_total_bytes: disk.as_ref().map(|disk| disk.f_blocks * disk.f_frsize),
+            ..Machine::default()
+        }
+    }
+}
+
+/// The resident memory of this process, in bytes.
+pub(crate) fn memory_bytes() -> Option<u64> {
+    let text = fs::read_to_string("/proc/self/statm").ok()?;
+    let pages: u64 = text.split(' ').nth(1)?.parse().ok()?;
+    Some(pages * rustix::param::page_size() as u64)
+}
+
+fn folder_bytes(data: &Path) -> Option<u64> {
+    let files = fs::read_dir(data).ok()?.filter_map(Result::ok);
+    Some(
+        files
+            .filter_map(|file| file.metadata().ok())
+            .filter(fs::Metadata::is_file)
+            .map(|file| file.len())
+            .sum(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Machine;
+    use std::fs;
+
+    #[test]
+    fn host_stats_report_memory_and_disk() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        fs::write(folder.path().join("log"), [0; 1_000]).expect("writable");
+        let machine = Machine::look(folder.path());
+        assert_eq!(machine.disk_used_bytes, Some(1_000));
+        assert!(machine.memory_bytes > Some(1 << 20) && machine.disk_total_bytes >= machine.disk_free_bytes);
+        assert_eq!(Machine::look(&folder.path().join("none")).disk_free_bytes, None);
+    }
+}

@@ -1,0 +1,198 @@
+//! Answers admin API requests about this node.
+
+use super::Node;
+#[cfg(not(madsim))]
+use crate::alerts::AlertTracker;
+use crate::clock;
+use crate::log::{Line, recent};
+use crate::monitoring::host_stats::Machine;
+use crate::monitoring::request::AdminRequest;
+use crate::monitoring::trace_buffers::Traces;
+use crate::net::Stream;
+use broker_core::time::Instant;
+use broker_core::view::health::Health;
+use broker_core::view::{LATENCY_BOUNDS_US, Latency, NodeView, SessionView, TraceOf, View, Wanted};
+use serde_json::{Value, json};
+use std::path::PathBuf;
+
+/// State that the node keeps for the admin API.
+#[derive(Debug, Default)]
+pub(super) struct AdminState {
+    /// The data directory; empty if the node has none.
+    data: PathBuf,
+    traces: Traces,
+    #[cfg(not(madsim))]
+    ledger: AlertTracker,
+}
+
+/// A snapshot of all of a node's metrics.
+#[derive(Debug)]
+pub(crate) struct NodeMetrics {
+    /// The core's metrics.
+    pub(crate) view: NodeView,
+    /// Histogram of fsync latency.
+    pub(crate) synced: Latency,
+    /// CPU, memory and disk usage.
+    pub(crate) machine: Machine,
+    /// Process uptime in seconds.
+    pub(crate) uptime_s: u64,
+}
+
+impl<S: Stream> Node<S> {
+    /// Sets the data directory, for reporting disk usage.
+    pub(crate) fn set_data_dir(&mut self, data: PathBuf) {
+        self.looked.data = data;
+    }
+
+    /// Collects the current metrics.
+    pub(crate) fn numbers(&self) -> NodeMetrics {
+        NodeMetrics {
+            view: self.broker.view().map(View::node).unwrap_or_default(),
+            synced: self.storage.synced(),
+            machine: Machine::look(&self.looked.data),
+            uptime_s: self.clock.now().saturating_since(Instant::ZERO).as_secs(),
+        }
+    }
+
+    /// The metrics that alerts need, without those that are expensive to collect.
+    pub(crate) fn concerns(&self) -> NodeView {
+        self.broker.view().map(View::concerns).unwrap_or_default()
+    }
+
+    /// The health of the cluster as this node observes it.
+    pub(crate) fn health(&self) -> Health {
+        self.broker.view().and_then(View::health).unwrap_or_default()
+    }
+
+    /// Answers an admin API request.
+    ///
+    /// # Errors
+    /// A message that explains why the request cannot be answered.
+    pub(crate) fn look(&mut self, inquiry: &AdminRequest) -> Result<Value, String> {
+        if let AdminRequest::Trace(of, after) = inquiry {
+            return self.read_trace(of, *after);
+        }
+        let Some(view) = self.broker.view() else { return Err("this node shows nothing".to_owned()) };
+        Ok(match inquiry {
+            AdminRequest::Node => self.report(),
+            AdminRequest::Health => json!(self.health()),
+            AdminRequest::Clients(wanted, order) => json!(view.clients(wanted, *order)),
+            AdminRequest::Sessions(wanted) => sessions(view, wanted),
+            AdminRequest::Topics(wanted) => json!(view.topics(wanted)),
+            AdminRequest::Events(after) => events(*after),
+            AdminRequest::Trace(..) => unreachable!("it was answered above"),
+        })
+    }
+
+    fn report(&self) -> Value {
+        let NodeMetrics { view, synced, machine, uptime_s } = self.numbers();
+        let held = || view.shards.iter().filter_map(|shard| shard.held.as_ref());
+        let sum = |number: fn(&broker_core::view::ShardHeld) -> u64| held().map(number).sum::<u64>();
+        let counters = &view.counters;
+        let report = json!({
+            "time_ms": clock::wall().as_millis(),
+            "version": env!("CARGO_PKG_VERSION"),
+            "uptime_s": uptime_s,
+            "connections": view.connections,
+            "connections_max": view.connections_max,
+            "shards_led": held().count(),
+            "sessions": sum(|held| held.sessions),
+            "subscriptions": view.clean_subscriptions + sum(|held| held.subscriptions),
+            "retained": sum(|held| held.retained),
+            "messages_stored": sum(|held| held.messages),
+            "counters": {
+                "messages_received": counters.messages_received,
+                "messages_sent": counters.messages_sent,
+                "messages_dropped": counters.messages_dropped.values().sum::<u64>(),
+                "bytes_received": counters.bytes_received,
+                "bytes_sent": counters.bytes_sent,
+                "packets_received": counters.packets_received,
+                "packets_sent": counters.packets_sent,
+                "connects": counters.connects,
+                "refused": counters.refused.values().sum::<u64>(),
+            },
+            "latency": {
+                "acknowledged": latency(&view.latency.acknowledged),
+                "delivered": latency(&view.latency.delivered),
+                "replicated": latency(&view.latency.replicated),
+                "synced": latency(&synced),
+            },
+            "memory_bytes": machine.memory_bytes,
+            "cpu_ms": machine.cpu_ms,
+            "disk_free_bytes": machine.disk_free_bytes,
+            "disk_total_bytes": machine.disk_total_bytes,
+            "disk_used_bytes": machine.disk_used_bytes,
+        });
+        json!({ "report": report, "shards": view.shards, "health": self.health(), "alerts": self.active_alerts() })
+    }
+
+    #[cfg(not(madsim))]
+    fn active_alerts(&self) -> Value {
+        json!(self.looked.ledger.active().collect::<Vec<_>>())
+    }
+
+    #[cfg(madsim)]
+    fn active_alerts(&self) -> Value {
+        json!([])
+    }
+
+    /// The alerts raised on this node.
+    #[cfg(not(madsim))]
+    pub(crate) fn ledger(&mut self) -> &mut AlertTracker {
+        &mut self.looked.ledger
+    }
+
+    /// The current time on the core's clock.
+    pub(crate) fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    /// Publishes a message that originates from the node itself.
+    pub(crate) fn announce(&mut self, topic: &str, text: String) {
+        let now = self.clock.now();
+        self.broker.announce(now, topic, text);
+        self.mark();
+    }
+
+    fn read_trace(&mut self, of: &TraceOf, after: u64) -> Result<Value, String> {
+        let (seen, is_new) = self.looked.traces.read(of, after, self.clock.now())?;
+        if is_new {
+            self.broker.trace(self.looked.traces.wanted());
+        }
+        Ok(seen)
+    }
+
+    /// Stores the trace events of this turn.
+    pub(super) fn gather_traces(&mut self, now: Instant) {
+        let traces = &mut self.looked.traces;
+        if !traces.is_empty() && traces.add(self.broker.take_traced(), clock::wall().as_millis(), now) {
+            self.broker.trace(traces.wanted());
+        }
+    }
+}
+
+/// Lists sessions, each with its user if this node leads the session's shard.
+fn sessions(view: &dyn View, wanted: &Wanted) -> Value {
+    let with_user = |session: SessionView| {
+        let mut row = json!(session);
+        if let Some(home) = &session.home {
+            row["home"]["user"] = json!(view.session_user(home.shard, &session.client));
+        }
+        row
+    };
+    json!(view.sessions(wanted).map(with_user))
+}
+
+fn events(after: u64) -> Value {
+    let line = |line: &Line| json!({ "seq": line.seq, "time_ms": line.time_ms, "level": line.level, "event": line.event, "text": line.text });
+    // Other threads log concurrently. Lines added after `last` is read are left for the next
+    // request.
+    let last = recent().last();
+    let lines = recent().after(after);
+    let lines = lines.iter().filter(|line| line.seq <= last);
+    json!({ "events": lines.map(line).collect::<Vec<_>>(), "last": last })
+}
+
+fn latency(latency: &Latency) -> Value {
+    json!({ "bounds_us": LATENCY_BOUNDS_US, "counts": latency.counts, "sum_us": latency.sum_us })
+}

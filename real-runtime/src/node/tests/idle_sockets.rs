@@ -1,0 +1,111 @@
+//! Tests the parking of idle sockets with a mock `Shelf`.
+
+use super::{Bench, LONG};
+use crate::node::{Put, Rounds, Shelf};
+use crate::tasks::run_in_virtual_time;
+use broker_core::face::{Input, Output};
+use broker_core::ids::ConnId;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+use tokio::time::{sleep, timeout};
+
+#[derive(Clone, Default)]
+struct MockShelf(Rc<RefCell<Inside>>);
+
+#[derive(Default)]
+struct Inside {
+    streams: BTreeMap<ConnId, DuplexStream>,
+    readable: Vec<ConnId>,
+    waker: Option<Waker>,
+}
+
+impl MockShelf {
+    /// Waits until exactly these connections are parked.
+    async fn has(&self, conns: &[u64]) {
+        let has_them = || self.0.borrow().streams.keys().map(|conn| conn.0).eq(conns.iter().copied());
+        let wait = async {
+            while !has_them() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(LONG, wait).await.unwrap_or_else(|_| panic!("{conns:?} are not put away"));
+    }
+
+    fn tell_readable(&self, conn: ConnId) {
+        let mut inside = self.0.borrow_mut();
+        inside.readable.push(conn);
+        inside.waker.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Shelf<DuplexStream> for MockShelf {
+    fn put(&mut self, conn: ConnId, stream: DuplexStream) -> Put<DuplexStream> {
+        self.0.borrow_mut().streams.insert(conn, stream);
+        Put::Done
+    }
+
+    fn take(&mut self, conn: ConnId) -> Option<io::Result<DuplexStream>> {
+        self.0.borrow_mut().streams.remove(&conn).map(Ok)
+    }
+
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<ConnId> {
+        let mut inside = self.0.borrow_mut();
+        inside.waker = Some(context.waker().clone());
+        inside.readable.pop().map_or(Poll::Pending, Poll::Ready)
+    }
+}
+
+#[test]
+fn idle_client_is_parked_and_unparked_on_read_or_write() {
+    run_in_virtual_time(async {
+        // The core forwards all received bytes to the first client.
+        let bench = Bench::new(|_, input, out| {
+            if let Input::ClientBytes { bytes, .. } = input {
+                out.push(Output::SendClient { conn: ConnId(1), bytes: bytes.clone() });
+            }
+        });
+        let drawer = MockShelf::default();
+        tokio::task::spawn_local(Rounds::new(bench.node.clone(), Box::new(drawer.clone())));
+        let ((mut first, far), (mut second, other_far)) = (duplex(100), duplex(100));
+        assert!(bench.open(far) && bench.open(other_far));
+        let mut heard = [0; 1];
+        for _ in 0..3 {
+            drawer.has(&[1, 2]).await;
+            first.write_all(b"a").await.expect("room");
+            drawer.tell_readable(ConnId(1));
+            timeout(LONG, first.read_exact(&mut heard)).await.expect("in time").expect("heard");
+            assert_eq!((&heard, bench.node.borrow().connections()), (b"a", 2));
+            drawer.has(&[1, 2]).await;
+            second.write_all(b"b").await.expect("room");
+            drawer.tell_readable(ConnId(2));
+            timeout(LONG, first.read_exact(&mut heard)).await.expect("in time").expect("heard");
+            assert_eq!(&heard, b"b");
+        }
+        drawer.has(&[1, 2]).await;
+        drop(first);
+        drawer.tell_readable(ConnId(1));
+        bench.until("the core knows that it has hung up", |seen| seen.closed.contains(&ConnId(1))).await;
+    });
+}
+
+#[test]
+fn active_client_is_never_parked() {
+    run_in_virtual_time(async {
+        let bench = Bench::new(super::echo);
+        let drawer = MockShelf::default();
+        tokio::task::spawn_local(Rounds::new(bench.node.clone(), Box::new(drawer.clone())));
+        let (mut near, far) = duplex(100);
+        assert!(bench.open(far));
+        for _ in 0..1_000 {
+            near.write_all(b"x").await.expect("room");
+            timeout(LONG, near.read_exact(&mut [0])).await.expect("in time").expect("heard");
+            assert!(drawer.0.borrow().streams.is_empty());
+            sleep(Duration::from_millis(40)).await;
+        }
+    });
+}

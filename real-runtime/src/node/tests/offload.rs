@@ -1,0 +1,98 @@
+//! Tests when sockets are offered to I/O threads, and when those threads are woken.
+
+use super::{Bench, Bytes, ConnId, DuplexStream, Input, Instant, Output, duplex, run};
+use crate::node::Spread;
+use crate::node::link::USES_BEFORE_OFFLOAD;
+use std::cell::{Cell, RefCell};
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Waker};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+/// A mock pool that swaps its own stream with the first one offered, and keeps the latter open.
+struct Exchange {
+    stream: DuplexStream,
+    is_done: bool,
+}
+
+impl Spread<DuplexStream> for Exchange {
+    fn look(&mut self, _: Instant) {}
+
+    fn take(&mut self, stream: &mut DuplexStream) -> bool {
+        let moves = !std::mem::replace(&mut self.is_done, true);
+        if moves {
+            std::mem::swap(stream, &mut self.stream);
+        }
+        moves
+    }
+}
+
+#[test]
+fn receive_only_client_is_offloaded_and_still_read() {
+    run(async {
+        let bench = Bench::new(|_, input, out| {
+            if let Input::SnapshotStored { .. } = input {
+                out.push(Output::SendClient { conn: ConnId(1), bytes: Bytes::from_static(b"x") });
+            }
+        });
+        let ((mut at_home, far), (mut moved, stream)) = (duplex(100), duplex(100));
+        bench.node.borrow_mut().spread_over(Box::new(Exchange { stream, is_done: false }));
+        assert!(bench.open(far));
+        let messages = usize::from(USES_BEFORE_OFFLOAD) + 1;
+        for sent in 1..=messages {
+            bench.disk.change(|disk| disk.reports.snapshots.push(Default::default()));
+            bench.until("it is sent", |seen| seen.sent == sent).await;
+        }
+        assert_eq!(at_home.read(&mut [0; 100]).await.expect("open"), messages);
+        moved.write_all(b"ping").await.expect("open");
+        bench.until("it is read where it is now", |seen| seen.received == 4).await;
+    });
+}
+
+/// A mock pool that claims every second stream. Records which clients have readable data when it is
+/// woken.
+struct EverySecond {
+    serves_next: Cell<bool>,
+    clients: RefCell<Vec<DuplexStream>>,
+    had_news: Rc<RefCell<Vec<Vec<bool>>>>,
+}
+
+impl Spread<DuplexStream> for EverySecond {
+    fn look(&mut self, _: Instant) {}
+
+    fn take(&mut self, _: &mut DuplexStream) -> bool {
+        false
+    }
+
+    fn serves(&self, _: &DuplexStream) -> bool {
+        self.serves_next.replace(!self.serves_next.get())
+    }
+
+    fn wake(&self) {
+        let mut context = Context::from_waker(Waker::noop());
+        let has_news = |client: &mut DuplexStream| pin!(client.read_u8()).poll(&mut context).is_ready();
+        self.had_news.borrow_mut().push(self.clients.borrow_mut().iter_mut().map(has_news).collect());
+    }
+}
+
+#[test]
+fn offloaded_sockets_are_flushed_before_local_ones() {
+    run(async {
+        let bench = Bench::new(|_, input, out| {
+            if let Input::SnapshotStored { .. } = input {
+                let send = |conn| Output::SendClient { conn: ConnId(conn), bytes: Bytes::from_static(b"x") };
+                out.extend((1..=4).map(send));
+            }
+        });
+        let (clients, streams): (Vec<_>, Vec<_>) = (1..=4).map(|_| duplex(100)).unzip();
+        let had_news = Rc::new(RefCell::new(Vec::new()));
+        let threads =
+            EverySecond { serves_next: false.into(), clients: clients.into(), had_news: had_news.clone() };
+        bench.node.borrow_mut().spread_over(Box::new(threads));
+        assert!(streams.into_iter().all(|stream| bench.open(stream)));
+        bench.disk.change(|disk| disk.reports.snapshots.push(Default::default()));
+        bench.until("all is sent", |seen| seen.sent == 4).await;
+        let first = had_news.take().into_iter().find(|news| news.contains(&true));
+        assert_eq!(first, Some(vec![false, true, false, true]));
+    });
+}
