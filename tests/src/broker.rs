@@ -95,9 +95,17 @@ pub fn quorate_binary() -> &'static Path {
             // `debug` is where cargo puts what the profiles `dev` and `test` make; the others have
             // folders of their names.
             let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
-            cargo
-                .args(["build", "--quiet", "-p", "real-runtime", "--bin", "quorate", "--profile"])
-                .arg(profile);
+            // With a test target, the dependencies have the features of `cargo test`, and are not
+            // built again.
+            cargo.args(["build", "--quiet", "--workspace", "--bin", "quorate", "--test", "systemd"]);
+            cargo.arg("--profile").arg(profile);
+            // Cargo sets these for a test. The build script of `ring` runs again if they change.
+            for (name, _) in std::env::vars_os() {
+                let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
+                if name.to_str().is_some_and(|name| prefixes.iter().any(|prefix| name.starts_with(prefix))) {
+                    cargo.env_remove(name);
+                }
+            }
             cargo.arg("--target-dir").arg(folder.parent().expect("a profile is in a folder"));
             let status = cargo.status().expect("cargo can be started");
             assert!(status.success(), "{cargo:?} failed");
