@@ -128,21 +128,21 @@ fn command() -> Command {
     Command::new("quorate")
         .max_term_width(HELP_WIDTH)
         .version(env!("CARGO_PKG_VERSION"))
-        .about("An MQTT broker for one machine or several. Without a command it runs three nodes here, to try it.")
+        .about("An MQTT broker, standalone or clustered. Without a command, runs a local three-node trial cluster.")
         .after_help(
-            "Examples:\n  quorate                                  try a cluster on this machine\n  \
+            "Examples:\n  quorate                                  run a local trial cluster\n  \
              quorate passwd passwords alice           add a user\n  \
-             quorate config > quorate.toml            begin a configuration\n  \
+             quorate config > quorate.toml            create a configuration\n  \
              quorate serve --config quorate.toml      serve\n  \
-             quorate members --config quorate.toml    see who is in the cluster\n  \
+             quorate members --config quorate.toml    list the cluster members\n  \
              quorate bench localhost:1883             measure a broker",
         )
         .subcommand(
             Command::new("dev")
-                .about("Try a cluster on this machine. Each node is a process that can be killed")
+                .about("Run a local development cluster. Each node is a separate process that can be killed")
                 .args(dev_args()),
         )
-        .subcommand(Command::new("serve").about("Serve MQTT, alone or as a member of a cluster").args(serve_args()))
+        .subcommand(Command::new("serve").about("Serve MQTT, standalone or as a cluster member").args(serve_args()))
         .subcommand(members_command())
         .subcommand(
             Command::new("passwd")
@@ -152,20 +152,20 @@ fn command() -> Command {
                         .value_name("FILE")
                         .required(true)
                         .value_parser(value_parser!(PathBuf))
-                        .help("The password file; it is made if it does not exist"),
+                        .help("The password file; created if it does not exist"),
                 )
                 .arg(Arg::new("user").value_name("USER").required(true).help("The user's name"))
                 .arg(flag("stdin", "Read the password from the first line of standard input"))
                 .arg(flag(
                     "scram",
-                    "Let the user log in with SCRAM-SHA-256 too, which proves the password without sending it",
+                    "Also allow login with SCRAM-SHA-256, which authenticates without sending the password",
                 ))
                 .arg(flag("delete", "Remove the user").conflicts_with_all(["stdin", "scram"])),
         )
         .subcommand(
             Command::new("config")
-                .about("Print a configuration file with every option, its default and its meaning")
-                .arg(flag("markdown", "Print it as a page of documentation")),
+                .about("Print a configuration file with every option, its default and its description")
+                .arg(flag("markdown", "Print a Markdown reference page instead")),
         )
         .subcommands(monitoring_commands::commands())
         .subcommand(bench::command())
@@ -194,23 +194,23 @@ fn dev_args() -> [Arg; 6] {
             .long("architecture")
             .value_name("NAME")
             .value_parser(PossibleValuesParser::new(ArchitectureOption::ALL.map(|(name, _)| name)))
-            .help("How the nodes share the work; docs/architectures.md compares them [default: ownership]"),
+            .help("The cluster architecture; docs/architectures.md compares them [default: ownership]"),
         Arg::new("nodes")
             .long("nodes")
             .value_name("N")
             .value_parser(value_parser!(u16).range(1..=DEV_NODES_MAX))
-            .help("How many nodes; new ones join those that the folder has [default: 3]"),
+            .help("Number of nodes; new nodes join the cluster in the data directory [default: 3]"),
         Arg::new("port")
             .long("port")
             .value_name("FIRST")
             .value_parser(value_parser!(u16).range(1..=DEV_PORT_MAX))
-            .help("The first node's MQTT port; the others follow. Ports for members are 100 above [default: 1883]"),
+            .help("MQTT port of the first node; the others are consecutive. Peer ports are 100 higher [default: 1883]"),
         Arg::new("data")
             .long("data")
             .value_name("DIR")
             .value_parser(value_parser!(PathBuf))
-            .help("The folder for all nodes; it is kept between runs [default: ./quorate-dev]"),
-        flag("no-restart", "Do not restart nodes that have ended"),
+            .help("The data directory for all nodes; kept between runs [default: ./quorate-dev]"),
+        flag("no-restart", "Do not restart nodes that exit"),
         crate::replica_count::option(),
     ]
 }
@@ -233,10 +233,10 @@ fn serve_args() -> [Arg; 4] {
             .long("data")
             .value_name("DIR")
             .value_parser(path)
-            .help("Keep the data in this folder, not in the configured one"),
+            .help("Use this data directory instead of the configured one"),
         flag(
             "until-stdin-ends",
-            "Stop when standard input ends, so that this process does not outlive the one that started it",
+            "Stop at EOF on standard input, so that this process does not outlive its parent",
         ),
     ]
 }
@@ -250,23 +250,23 @@ fn members_command() -> Command {
             .value_name("ADDR")
             .required(true)
             .value_parser(value_parser!(Address))
-            .help("Where the other members reach it, ADDRESS:PORT or NAME:PORT")
+            .help("The node's address for other members, ADDRESS:PORT or NAME:PORT")
     };
     let change = |name: &'static str, about: &'static str| Command::new(name).about(about);
     Command::new("members")
-        .about("Show the members of a cluster and what each holds; add, drain, remove or replace one")
+        .about("Show the cluster members and their shards; add, drain, remove or replace a member")
         .arg(
             Arg::new("config")
                 .long("config")
                 .value_name("FILE")
                 .global(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("The configuration of any member; it has the addresses and the secret"),
+                .help("Any member's configuration file; supplies the addresses and the secret"),
         )
-        .arg(flag("wait", "Wait until everything has moved").global(true))
+        .arg(flag("wait", "Wait until rebalancing has finished").global(true))
         .subcommand(
             change("join", "Add a node that was started with `cluster.joins = true`")
-                .arg(node("NODE", "Its number, which no member ever had"))
+                .arg(node("NODE", "The node's ID, never used by any member before"))
                 .arg(address())
                 .arg(
                     Arg::new("weight")
@@ -275,30 +275,29 @@ fn members_command() -> Command {
                         .value_parser(value_parser!(u8).range(1..))
                         .help("Its share of the replicas, relative to the other members [default: 1]"),
                 )
-                .arg(Arg::new("domain").long("domain").value_name("D").help(
-                    "What fails together with it, such as a room: replicas are spread over different ones",
-                )),
+                .arg(
+                    Arg::new("domain").long("domain").value_name("D").help(
+                        "The node's failure domain, such as a room; replicas are spread across domains",
+                    ),
+                ),
         )
         .subcommand(
             change("drain", "Move data and clients away from a member, until `members serve`")
                 .arg(node("NODE", "The member")),
         )
-        .subcommand(change("serve", "Let a drained member serve again").arg(node("NODE", "The member")))
+        .subcommand(change("serve", "Return a drained member to service").arg(node("NODE", "The member")))
         .subcommand(
-            change(
-                "leave",
-                "Remove a member, after everything has moved away; its number is never used again",
-            )
-            .arg(node("NODE", "The member")),
+            change("leave", "Remove a member after moving its data and clients away; its ID is never reused")
+                .arg(node("NODE", "The member")),
         )
         .subcommand(
-            change("replace", "Replace a member by a new node, for instance after the loss of its disk")
-                .arg(node("OLD", "The member that leaves"))
-                .arg(node("NEW", "The number of the node, which no member ever had"))
+            change("replace", "Replace a member with a new node, for example after a disk failure")
+                .arg(node("OLD", "The member to replace"))
+                .arg(node("NEW", "The new node's ID, never used by any member before"))
                 .arg(address()),
         )
         .subcommand(
-            change("replicas", "Change how many members hold each shard; 5 tolerate two node failures")
+            change("replicas", "Change the number of replicas per shard; 5 tolerate two node failures")
                 .arg(crate::replica_count::argument().required(true).help("The new replica count")),
         )
 }

@@ -98,9 +98,9 @@ fn options() -> Options {
             .help(help)
     };
     let matches = Command::new("bench")
-        .about("Measures what a message and an idle connection cost Quorate, mosquitto and rumqttd")
-        .arg(number("rounds", "5", "Rounds of all brokers and workloads"))
-        .arg(number("deliveries", "100000", "Deliveries of one workload in one round"))
+        .about("Measures the cost per message and per idle connection in Quorate, mosquitto and rumqttd")
+        .arg(number("rounds", "5", "Number of rounds over all brokers and workloads"))
+        .arg(number("deliveries", "100000", "Deliveries per workload and round"))
         .arg(number("idle", "1000", "Idle connections"))
         .arg(
             Arg::new("architectures")
@@ -112,19 +112,19 @@ fn options() -> Options {
             Arg::new("misuse")
                 .long("misuse")
                 .action(ArgAction::SetTrue)
-                .help("Measure instead what clients that misbehave do to Quorate and to a bystander"),
+                .help("Instead measure the effect of misbehaving clients on Quorate and on a normal client"),
         )
         .arg(
             Arg::new("members")
                 .long("members")
                 .action(ArgAction::SetTrue)
-                .help("Measure instead how much memory and disk the members of a cluster need"),
+                .help("Instead measure the memory and disk usage of cluster members"),
         )
         .arg(
             Arg::new("cores")
                 .long("cores")
                 .action(ArgAction::SetTrue)
-                .help("Measure instead how many more messages a node delivers with a second thread"),
+                .help("Instead measure a node's throughput gain from a second thread"),
         )
         .arg(
             Arg::new("held")
@@ -132,7 +132,7 @@ fn options() -> Options {
                 .value_name("MESSAGES")
                 .value_delimiter(',')
                 .value_parser(value_parser!(u32).range(1_000..))
-                .help("Measure instead what it costs to hold so many retained messages, and as many queued ones"),
+                .help("Instead measure the cost of storing this many retained and this many queued messages"),
         )
         .arg(Arg::new("only").long("only").value_name("NAME").help("Only brokers with NAME in their name"))
         .arg(
@@ -140,7 +140,7 @@ fn options() -> Options {
                 .long("write")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
-                .help("Replace the section of this page, e.g. docs/performance.md"),
+                .help("Replace the results section of this file, e.g. docs/performance.md"),
         )
         .get_matches();
     let number = |name| *matches.get_one::<u32>(name).expect("it has a default");

@@ -39,14 +39,14 @@ pub(super) fn command() -> Command {
         Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help)
     };
     Command::new("bench")
-        .about("Measure how much an MQTT broker takes, how long messages take, and whether all arrive")
+        .about("Measure an MQTT broker's throughput, latency and message loss")
         .arg(
             Arg::new("addresses")
                 .value_name("ADDRESS")
                 .required(true)
                 .num_args(1..)
                 .value_parser(value_parser!(Address))
-                .help("Where the broker listens, HOST:PORT; several are the nodes of one cluster"),
+                .help("The broker's address, HOST:PORT; several addresses are nodes of one cluster"),
         )
         .arg(
             Arg::new("workload")
@@ -55,10 +55,14 @@ pub(super) fn command() -> Command {
                 .value_delimiter(',')
                 .default_value("pairs")
                 .value_parser(PossibleValuesParser::new(Workload::ALL.map(Workload::name)))
-                .help("Who publishes to whom; several with commas between them"),
+                .help("The publish/subscribe pattern; separate several with commas"),
         )
-        .arg(number("publishers", 1..=1_000_000, "How many clients publish, or connect [default: 1 to 25]"))
-        .arg(number("subscribers", 1..=1_000_000, "How many clients subscribe [default: 1 to 25]"))
+        .arg(number(
+            "publishers",
+            1..=1_000_000,
+            "Number of publishing or connecting clients [default: 1 to 25]",
+        ))
+        .arg(number("subscribers", 1..=1_000_000, "Number of subscribers [default: 1 to 25]"))
         .arg(
             Arg::new("qos")
                 .long("qos")
@@ -66,29 +70,31 @@ pub(super) fn command() -> Command {
                 .default_value("1")
                 .value_parser(["0", "1", "2"])
                 .hide_possible_values(true)
-                .help("The quality of service, of publishers and subscribers"),
+                .help("The QoS level of publishers and subscribers"),
         )
-        .arg(number("size", 20..=16_777_216, "The bytes of a message").default_value("64"))
+        .arg(number("size", 20..=16_777_216, "Message size in bytes").default_value("64"))
         .arg(
-            number("rate", 1..=10_000_000, "Publish N messages a second in all, however fast the broker is")
-                .conflicts_with("window"),
+            number(
+                "rate",
+                1..=10_000_000,
+                "Publish N messages per second in total, regardless of broker speed",
+            )
+            .conflicts_with("window"),
         )
         .arg(
-            number("window", 1..=1_000, "Without --rate: how many messages of each publisher are under way")
+            number("window", 1..=1_000, "Without --rate: messages in flight per publisher")
                 .default_value("16"),
         )
-        .arg(number("seconds", 1..=SECONDS_MAX, "How long to measure").default_value("10"))
-        .arg(number("warm-up", 0..=WARM_UP_MAX, "How many seconds to wait before that").default_value("2"))
-        .arg(
-            number("rounds", 1..=1_000, "How often to measure; the table has the medians").default_value("1"),
-        )
+        .arg(number("seconds", 1..=SECONDS_MAX, "Measurement duration in seconds").default_value("10"))
+        .arg(number("warm-up", 0..=WARM_UP_MAX, "Warm-up duration in seconds").default_value("2"))
+        .arg(number("rounds", 1..=1_000, "Number of rounds; the table shows the medians").default_value("1"))
         .arg(
             Arg::new("beside")
                 .long("beside")
                 .value_name("NAME=ADDRESS[,ADDRESS...]")
                 .action(ArgAction::Append)
                 .value_parser(peer)
-                .help("Measure this broker too, in turn with the first one; can be repeated"),
+                .help("Also measure this broker, alternating with the first; can be repeated"),
         )
         .arg(
             Arg::new("process")
@@ -96,25 +102,25 @@ pub(super) fn command() -> Command {
                 .value_name("[NAME=]PID")
                 .action(ArgAction::Append)
                 .value_parser(process)
-                .help("Measure CPU and memory of this process of the broker, or of the one after --beside"),
+                .help("Measure CPU and memory of this broker process; NAME selects a --beside broker"),
         )
-        .arg(Arg::new("user").long("user").value_name("NAME").help("The user of all clients"))
+        .arg(Arg::new("user").long("user").value_name("NAME").help("The user name for all clients"))
         .arg(
             path("password-file", "The file whose first line is the password [default: $QUORATE_PASSWORD]")
                 .requires("user"),
         )
-        .arg(flag("tls", "Encrypt, and trust the authorities that this machine trusts"))
-        .arg(path("cafile", "Encrypt, and trust the authority in this file"))
+        .arg(flag("tls", "Use TLS and trust the system's CA certificates"))
+        .arg(path("cafile", "Use TLS and trust the CA certificate in this file"))
         .arg(
             Arg::new("prefix")
                 .long("prefix")
                 .value_name("TOPIC")
                 .default_value("quorate-bench")
                 .value_parser(topic)
-                .help("Publish below this topic"),
+                .help("Publish under this topic prefix"),
         )
-        .arg(flag("json", "Print everything as JSON"))
-        .arg(path("html", "Write a page with charts into this file"))
+        .arg(flag("json", "Print the results as JSON"))
+        .arg(path("html", "Write an HTML report with charts to this file"))
         .after_help(
             "Examples:\n  quorate bench localhost:1883\n  \
              quorate bench localhost:1883 --workload fan-in,fan-out --rate 1000\n  \

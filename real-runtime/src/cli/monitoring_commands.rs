@@ -21,20 +21,20 @@ const PROBE_MAX: Duration = Duration::from_millis(100);
 pub(super) fn commands() -> [Command; 2] {
     [
         Command::new("top")
-            .about("Show what a cluster does: its nodes, clients, sessions and alerts, anew each second")
+            .about("Show a cluster's nodes, clients, sessions and alerts, refreshed every second")
             .args(node_args())
             .arg(
                 Arg::new("once")
                     .long("once")
                     .action(ArgAction::SetTrue)
-                    .help("Print everything once as text, and end; so it does without a terminal too"),
+                    .help("Print the status once as text and exit; the default without a terminal"),
             )
-            .after_help("Any node answers for all. NO_COLOR=1 leaves out colours."),
+            .after_help("Any node reports on the whole cluster. NO_COLOR=1 disables colours."),
         Command::new("health")
-            .about("Say whether a node can serve clients: status 0 if it can, 1 if not")
+            .about("Check whether a node can serve clients: exit status 0 if it can, 1 if not")
             .args(node_args())
             .after_help(
-                "It takes 3 seconds at most, so a container or a supervisor can use it as its check.",
+                "Takes at most 3 seconds, so a container or supervisor can use it as a health check.",
             ),
     ]
 }
@@ -61,16 +61,16 @@ fn node_args() -> [Arg; 3] {
             .long("config")
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf))
-            .help("The configuration of the node; its section [monitoring] says where it answers"),
+            .help("The node's configuration file; its [monitoring] section supplies the address"),
         Arg::new("url")
             .long("url")
             .value_name("URL")
-            .help(format!("Where the node answers [default: http://127.0.0.1:{MONITORING_PORT}, or else a node of `quorate dev`]")),
+            .help(format!("The node's monitoring URL [default: http://127.0.0.1:{MONITORING_PORT}, or else a node of `quorate dev`]")),
         Arg::new("token-file")
             .long("token-file")
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf))
-            .help("The file with the token, if the node wants one and the configuration does not name it"),
+            .help("The token file, if the node requires a token and the configuration names no file"),
     ]
 }
 

@@ -32,13 +32,13 @@ const INVITATION_HOURS_MAX: i64 = 168;
 pub(super) fn commands() -> [Command; 8] {
     [
         Command::new("certs")
-            .about("Make an authority of your own, and certificates for brokers and devices")
+            .about("Create a private CA and certificates for brokers and devices")
             .arg(
                 Arg::new("folder")
                     .value_name("DIR")
                     .required(true)
                     .value_parser(value_parser!(PathBuf))
-                    .help("The folder for all of them; its authority is made the first time"),
+                    .help("The certificate directory; the CA is created on first use"),
             )
             .arg(
                 Arg::new("names")
@@ -46,8 +46,9 @@ pub(super) fn commands() -> [Command; 8] {
                     .action(ArgAction::Append)
                     .num_args(0..)
                     .help(
-                        "A broker, with every name and address that clients use for it, or a device. The first name is that of \
-                         the files. If they exist, the key and the old names stay, and the certificate is renewed",
+                        "A broker, with every name and address that clients use for it, or a device. The \
+                         files are named after the first name. If they exist, the certificate is renewed \
+                         with the same key and keeps its old names",
                     ),
             )
             .arg(
@@ -55,15 +56,11 @@ pub(super) fn commands() -> [Command; 8] {
                     .long("days")
                     .value_name("N")
                     .value_parser(value_parser!(u16).range(1..=certs::DAYS_MAX))
-                    .help("How long they are valid; iPhones want 825 or fewer [default: 3650]"),
+                    .help("Certificate validity in days; iPhones require 825 or fewer [default: 3650]"),
             )
-            .arg(
-                Arg::new("revoke")
-                    .long("revoke")
-                    .action(ArgAction::SetTrue)
-                    .requires("names")
-                    .help("Revoke the certificates and keys of these names. The revocation list is kept in ca.crt"),
-            )
+            .arg(Arg::new("revoke").long("revoke").action(ArgAction::SetTrue).requires("names").help(
+                "Revoke the certificates and keys of these names. The revocation list is kept in ca.crt",
+            ))
             .arg(
                 Arg::new("new-key")
                     .long("new-key")
@@ -76,13 +73,13 @@ pub(super) fn commands() -> [Command; 8] {
                  quorate certs certs --revoke sensor-7\n  quorate certs certs --new-key sensor-8",
             ),
         Command::new("prepare")
-            .about("Make a folder for each node of an encrypted cluster, to be copied to its machine")
+            .about("Create a directory for each node of an encrypted cluster, to copy to its host")
             .arg(
                 Arg::new("folder")
                     .value_name("DIR")
                     .required(true)
                     .value_parser(value_parser!(PathBuf))
-                    .help("The folder for all of them"),
+                    .help("The output directory for all nodes"),
             )
             .arg(
                 Arg::new("addresses")
@@ -90,7 +87,7 @@ pub(super) fn commands() -> [Command; 8] {
                     .required(true)
                     .num_args(1..)
                     .value_parser(value_parser!(Host))
-                    .help("The IP address or name of each machine, where devices and the other nodes reach it"),
+                    .help("The IP address or name at which devices and other nodes reach each host"),
             )
             .arg(
                 Arg::new("passwords")
@@ -98,51 +95,45 @@ pub(super) fn commands() -> [Command; 8] {
                     .value_name("FILE")
                     .default_value("passwords")
                     .value_parser(value_parser!(PathBuf))
-                    .help("The users, from `quorate passwd`"),
+                    .help("The password file, from `quorate passwd`"),
             )
-            .arg(
-                Arg::new("rules")
-                    .long("acl")
-                    .value_name("FILE")
-                    .value_parser(value_parser!(PathBuf))
-                    .help(
-                        "A file with [[acl]] rules, such as `quorate import-acl` prints. Without it each user has the topics below \
-                         its own name",
-                    ),
-            )
+            .arg(Arg::new("rules").long("acl").value_name("FILE").value_parser(value_parser!(PathBuf)).help(
+                "A file of [[acl]] rules, such as the output of `quorate import-acl`. By default \
+                         each user may access the topics under its own name",
+            ))
             .arg(crate::replica_count::option())
             .after_help("Example:\n  quorate prepare lab 192.168.1.5 192.168.1.6 192.168.1.7"),
         Command::new("invite")
-            .about("Print a token with which a new machine joins a cluster that `quorate prepare` made")
+            .about("Print a token for a new host to join a cluster created by `quorate prepare`")
             .arg(
                 Arg::new("folder")
                     .value_name("DIR")
                     .required(true)
                     .value_parser(value_parser!(PathBuf))
-                    .help("The folder of `quorate prepare`; it has the key that signs certificates"),
+                    .help("The directory created by `quorate prepare`, which contains the CA key"),
             )
             .arg(
                 Arg::new("host")
                     .value_name("ADDRESS")
                     .required(true)
                     .value_parser(value_parser!(Host))
-                    .help("The IP address or name of the new machine"),
+                    .help("The IP address or name of the new host"),
             )
             .arg(
                 Arg::new("hours")
                     .long("hours")
                     .value_name("N")
                     .value_parser(value_parser!(u16).range(1..=INVITATION_HOURS_MAX))
-                    .help("How long the token is good [default: 1]"),
+                    .help("Token validity in hours [default: 1]"),
             )
             .after_help("Example:\n  quorate invite lab 192.168.1.8"),
         Command::new("join")
-            .about("Join a cluster with a token of `quorate invite`, and serve")
+            .about("Join a cluster with a token from `quorate invite`, and serve MQTT")
             .arg(
                 Arg::new("token")
                     .value_name("TOKEN")
                     .required(true)
-                    .help("The token; `-` reads it from standard input, where other users do not see it"),
+                    .help("The token; `-` reads it from standard input, which hides it from other users"),
             )
             .arg(
                 Arg::new("folder")
@@ -150,46 +141,44 @@ pub(super) fn commands() -> [Command; 8] {
                     .value_name("DIR")
                     .value_parser(value_parser!(PathBuf))
                     .default_value("quorate-node")
-                    .help("The folder for the new node"),
+                    .help("The directory for the new node"),
             )
             .arg(
                 Arg::new("replace")
                     .long("replace")
                     .value_name("NODE")
                     .value_parser(value_parser!(u32).range(1..))
-                    .help("Take the place of this member, for instance after the loss of its disk"),
+                    .help("Replace this member, for example after a disk failure"),
             ),
         Command::new("check")
-            .about("Say whether a node could start with a configuration, without starting it")
+            .about("Check whether a node could start with a configuration, without starting it")
             .arg(
                 Arg::new("config")
                     .value_name("FILE")
                     .required(true)
                     .value_parser(value_parser!(PathBuf))
-                    .help("The configuration; the files that it names are checked too"),
+                    .help("The configuration file; referenced files are also checked"),
             ),
-        Command::new("import-acl").about("Print the rules of mosquitto's `acl_file` as a configuration").arg(
+        Command::new("import-acl").about("Convert a mosquitto `acl_file` and print it as [[acl]] rules").arg(
             Arg::new("file")
                 .value_name("FILE")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("The access file of mosquitto"),
+                .help("The mosquitto ACL file"),
         ),
-        Command::new("completions")
-            .about("Print a script that has your shell complete commands and options")
-            .arg(
-                Arg::new("shell")
-                    .value_name("SHELL")
-                    .required(true)
-                    .value_parser(value_parser!(Shell))
-                    .help("Your shell"),
-            ),
-        Command::new("man").about("Write manual pages of all commands into a folder").arg(
+        Command::new("completions").about("Print a shell completion script for commands and options").arg(
+            Arg::new("shell")
+                .value_name("SHELL")
+                .required(true)
+                .value_parser(value_parser!(Shell))
+                .help("Your shell"),
+        ),
+        Command::new("man").about("Write man pages for all commands to a directory").arg(
             Arg::new("folder")
                 .value_name("DIR")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("The folder; it is made if it does not exist"),
+                .help("The output directory; created if it does not exist"),
         ),
     ]
 }

@@ -79,8 +79,8 @@ fn latencies(comparison: &Comparison) -> Chart<'_> {
     let y = Axis { label: "latency", from, to, marks: marks.collect() };
     let names = ["0 %", "90 %", "99 %", "99.9 %", "99.99 %"];
     let marks = (0..).zip(names).map(|(nines, name)| (f64::from(nines), name.to_owned())).collect();
-    let x = Axis { label: "so many took no longer", from: 0.0, to: f64::from(NINES), marks };
-    Chart { title: "distribution of latencies", x, y, lines }
+    let x = Axis { label: "percentile", from: 0.0, to: f64::from(NINES), marks };
+    Chart { title: "latency distribution", x, y, lines }
 }
 
 /// The tick label for 10 to the power of `power` microseconds.
@@ -105,8 +105,8 @@ fn throughput(comparison: &Comparison) -> Chart<'_> {
     let lines: Vec<Line<'_>> = lines.collect();
     let most = lines.iter().flat_map(|line| &line.points).map(|(_, height)| *height).fold(0.0, f64::max);
     let label = match comparison.plan.workload {
-        Workload::Connect => "connections a second",
-        _ => "messages a second",
+        Workload::Connect => "connections per second",
+        _ => "messages per second",
     };
     Chart {
         title: "throughput over time",

@@ -49,14 +49,10 @@ impl Collector for Scrape {
         let led = || view.shards.iter().filter_map(|shard| Some((shard.shard, shard.held.as_ref()?)));
         let sum = |number: fn(&ShardHeld) -> u64| led().map(|(_, held)| number(held)).sum::<u64>();
 
-        out.info(
-            "quorate_build",
-            "The version of this program",
-            &[("version", env!("CARGO_PKG_VERSION").to_owned())],
-        )?;
-        out.gauge("quorate_uptime_seconds", "Time since the start", *uptime_s)?;
+        out.info("quorate_build", "Quorate version", &[("version", env!("CARGO_PKG_VERSION").to_owned())])?;
+        out.gauge("quorate_uptime_seconds", "Time since the node started", *uptime_s)?;
         out.gauge("quorate_connections", "Connected clients", view.connections)?;
-        out.gauge("quorate_connections_max", "Clients that can be connected", view.connections_max)?;
+        out.gauge("quorate_connections_max", "Maximum number of client connections", view.connections_max)?;
         out.gauge(
             "quorate_sessions",
             "Sessions in the shards that this node leads",
@@ -65,19 +61,15 @@ impl Collector for Scrape {
         let subscriptions = view.clean_subscriptions + sum(|held| held.subscriptions);
         out.gauge(
             "quorate_subscriptions",
-            "Subscriptions in these shards, and of clean sessions here",
+            "Subscriptions in shards that this node leads, plus those of local clean sessions",
             subscriptions,
         )?;
         out.gauge(
             "quorate_retained_messages",
-            "Retained messages in these shards, without $SYS",
+            "Retained messages in shards that this node leads, excluding $SYS",
             sum(|held| held.retained),
         )?;
-        out.gauge(
-            "quorate_stored_messages",
-            "Messages in queues, and retained ones",
-            sum(|held| held.messages),
-        )?;
+        out.gauge("quorate_stored_messages", "Queued and retained messages", sum(|held| held.messages))?;
 
         out.counter("quorate_messages_received", "PUBLISH packets from clients", counters.messages_received)?;
         out.counter("quorate_messages_sent", "PUBLISH packets to clients", counters.messages_sent)?;
@@ -85,33 +77,33 @@ impl Collector for Scrape {
             let count = counters.messages_dropped.get(&reason).copied().unwrap_or_default();
             ([("reason", reason.name().to_owned())], count)
         });
-        out.counters("quorate_messages_dropped", "Messages that a session did not get", dropped)?;
-        out.counter("quorate_bytes_received", "Bytes from clients", counters.bytes_received)?;
-        out.counter("quorate_bytes_sent", "Bytes to clients", counters.bytes_sent)?;
+        out.counters("quorate_messages_dropped", "Messages dropped for a session, by reason", dropped)?;
+        out.counter("quorate_bytes_received", "Bytes received from clients", counters.bytes_received)?;
+        out.counter("quorate_bytes_sent", "Bytes sent to clients", counters.bytes_sent)?;
         out.counter("quorate_packets_received", "Packets from clients", counters.packets_received)?;
         out.counter("quorate_packets_sent", "Packets to clients", counters.packets_sent)?;
-        out.counter("quorate_connects", "Clients that were let in", counters.connects)?;
+        out.counter("quorate_connects", "Accepted client connections", counters.connects)?;
         let refused =
             counters.refused.iter().map(|(code, count)| ([("code", format!("{code:#04x}"))], *count));
-        out.counters("quorate_refused", "Clients that were not let in, by reason code", refused)?;
+        out.counters("quorate_refused", "Refused client connections, by reason code", refused)?;
 
         let latency = &view.latency;
         out.histogram(
             "quorate_acknowledge_seconds",
-            "From a PUBLISH to its acknowledgement",
+            "Latency from a PUBLISH to its acknowledgement",
             &latency.acknowledged,
         )?;
         out.histogram(
             "quorate_deliver_seconds",
-            "From a PUBLISH to a subscriber of the same node, sampled",
+            "Latency from a PUBLISH to delivery on the same node, sampled",
             &latency.delivered,
         )?;
         out.histogram(
             "quorate_replicate_seconds",
-            "From a proposal to its commit, in shards that this node leads",
+            "Latency from proposal to commit, in shards that this node leads",
             &latency.replicated,
         )?;
-        out.histogram("quorate_sync_seconds", "One sync of the log to disk", synced)?;
+        out.histogram("quorate_sync_seconds", "Duration of a write-ahead log sync", synced)?;
 
         encode_health(&mut out, &self.health)?;
         out.gauge("quorate_shards_led", "Shards that this node leads", led().count() as u64)?;
@@ -121,37 +113,41 @@ impl Collector for Scrape {
         out.gauges("quorate_shard_leader", "1 for each shard that this node leads", by_shard(|_| 1))?;
         out.gauges(
             "quorate_shard_queued_messages",
-            "Messages that wait in a led shard",
+            "Queued messages per shard that this node leads",
             by_shard(|held| held.queued_messages),
         )?;
-        out.gauges("quorate_shard_queued_bytes", "Their bytes", by_shard(|held| held.queued_bytes))?;
+        out.gauges(
+            "quorate_shard_queued_bytes",
+            "Queued bytes per shard that this node leads",
+            by_shard(|held| held.queued_bytes),
+        )?;
         let lag = led().flat_map(|(shard, held)| {
             held.behind.iter().filter_map(move |(member, entries)| {
                 Some(([("shard", shard.0.to_string()), ("member", member.to_string())], (*entries)?))
             })
         });
-        out.gauges("quorate_replication_lag_entries", "Entries that a connected replica is behind", lag)?;
+        out.gauges(
+            "quorate_replication_lag_entries",
+            "Replication lag of a connected replica, in log entries",
+            lag,
+        )?;
 
         let Concerns { alerts, certificate } = &self.concerns;
         let alerts = alerts.iter().map(|alert| ([("alert", (*alert).to_owned())], 1));
         out.gauges("quorate_alert_active", "1 for each alert that is active at this node", alerts)?;
         let until = certificate.iter().map(|(file, until)| ([("file", file.clone())], *until));
-        out.gauges(
-            "quorate_certificate_expiry_seconds",
-            "When the certificate expires, in Unix time",
-            until,
-        )?;
+        out.gauges("quorate_certificate_expiry_seconds", "Certificate expiry time, in Unix time", until)?;
 
         let sizes = [
-            ("quorate_disk_free_bytes", "Free on the disk of the data folder", machine.disk_free_bytes),
-            ("quorate_disk_total_bytes", "The size of that disk", machine.disk_total_bytes),
-            ("quorate_data_bytes", "The size of the data folder", machine.disk_used_bytes),
+            ("quorate_disk_free_bytes", "Free space on the data disk", machine.disk_free_bytes),
+            ("quorate_disk_total_bytes", "Total size of the data disk", machine.disk_total_bytes),
+            ("quorate_data_bytes", "Size of the data directory", machine.disk_used_bytes),
             ("process_resident_memory_bytes", "Resident memory", machine.memory_bytes),
         ];
         for (name, help, bytes) in sizes {
             bytes.map_or(Ok(()), |bytes| out.gauge(name, help, bytes))?;
         }
-        out.counter("process_cpu_seconds", "Processor time used", machine.cpu_ms as f64 / 1_000.0)
+        out.counter("process_cpu_seconds", "CPU time used", machine.cpu_ms as f64 / 1_000.0)
     }
 }
 
@@ -160,7 +156,7 @@ fn encode_health(out: &mut Out<'_, '_>, health: &Health) -> fmt::Result {
     out.gauge("quorate_ready", "1 if this node can serve clients", health.why_unready().is_none().into())?;
     let members = [("up", health.reachable.len()), ("down", health.unreachable().count())];
     let members = members.map(|(state, count)| ([("state", state.to_owned())], count as u64));
-    out.gauges("quorate_members", "Members of the cluster, as this node sees them", members)?;
+    out.gauges("quorate_members", "Cluster members by state, as seen by this node", members)?;
     out.gauge(
         "quorate_shards_without_leader",
         "Shards without a leader that this node can reach",
@@ -179,12 +175,12 @@ fn encode_health(out: &mut Out<'_, '_>, health: &Health) -> fmt::Result {
     )?;
     out.gauge(
         "quorate_tolerated_failures_configured",
-        "Node failures that every Raft group survives while all members work",
+        "Node failures that every Raft group tolerates when all members are up",
         tolerance.configured as u64,
     )?;
     out.gauge(
         "quorate_tolerated_failures",
-        "Further node failures that every Raft group survives right now",
+        "Additional node failures that every Raft group currently tolerates",
         tolerance.now as u64,
     )
 }
