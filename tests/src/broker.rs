@@ -100,7 +100,7 @@ pub fn quorate_binary() -> &'static Path {
             cargo.args(["build", "--quiet", "--workspace", "--bin", "quorate", "--test", "systemd"]);
             cargo.arg("--profile").arg(profile);
             // Cargo sets these for a test. The build script of `ring` runs again if they change.
-            for (name, _) in std::env::vars_os() {
+            for (name, _) in env::vars_os() {
                 let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
                 if name.to_str().is_some_and(|name| prefixes.iter().any(|prefix| name.starts_with(prefix))) {
                     cargo.env_remove(name);
