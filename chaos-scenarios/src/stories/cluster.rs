@@ -25,6 +25,7 @@ mod passing;
 mod queued;
 mod quorum_loss;
 mod recovered;
+mod refused_duplicates;
 mod refused_will;
 mod restarts;
 mod resumed;
@@ -44,7 +45,7 @@ use super::Story;
 use std::sync::LazyLock;
 
 /// Stories that are made for several nodes, the swarm first.
-const OWN: [Story; 63] = [
+const OWN: [Story; 64] = [
     crate::generator::cluster::CLUSTER_SWARM,
     queued::STORY,
     gateways::PUBLISHER,
@@ -96,6 +97,7 @@ const OWN: [Story; 63] = [
     applied_late::STORY,
     stale_entries::AFTER_PAUSE,
     stale_entries::AFTER_PARTITION,
+    refused_duplicates::STORY,
     takeover::BEHIND_A_WILL,
     unequal_disks::IN_A_SYNC,
     leases::WITHIN,

@@ -22,6 +22,10 @@ pub(super) struct Refused {
     /// For each gateway, the sequence number of its first refused request, until that request is
     /// accepted.
     first: BTreeMap<GatewayId, u64>,
+    /// For each gateway, the lowest sequence number refused since the gateway was last told to
+    /// resend. Unlike `first`, this includes duplicates of applied requests: the gateway still needs
+    /// their answers, which were lost with a link.
+    resend_from: BTreeMap<GatewayId, u64>,
     /// Whether all requests are currently refused.
     all: bool,
     /// Whether requests can be accepted again, and the gateways have yet to be notified.
@@ -56,6 +60,19 @@ impl Refused {
         self.first.retain(|gateway, _| gateway.node != from.node || *gateway >= from);
         let first = self.first.entry(from).or_insert(sequence);
         *first = sequence.min(*first);
+        let resend_from = self.resend_from.entry(from).or_insert(sequence);
+        *resend_from = sequence.min(*resend_from);
+    }
+
+    /// Ends the refusal. Returns the sequence number from which each gateway must resend.
+    fn resume(&mut self) -> BTreeMap<GatewayId, u64> {
+        (self.all, self.over) = (false, false);
+        let mut resend_from = self.first.clone();
+        for (gateway, sequence) in std::mem::take(&mut self.resend_from) {
+            let lowest = resend_from.entry(gateway).or_insert(sequence);
+            *lowest = sequence.min(*lowest);
+        }
+        resend_from
     }
 
     /// Records that a gateway's request was accepted.
@@ -86,8 +103,7 @@ impl Lead {
         around: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        (self.refused.all, self.refused.over) = (false, false);
-        for (&gateway, &expected) in &self.refused.first {
+        for (gateway, expected) in self.refused.resume() {
             let verdict = Verdict::OutOfTurn { expected };
             let frame = Frame::Answer { shard: self.shard, gateway, sequence: expected, verdict };
             out.push(OutgoingFrame { to: gateway.node, frame });
