@@ -2,9 +2,9 @@
 //!
 //! All clients run on one thread of this process, so no clock synchronization is needed. A [plan]
 //! defines the workload. Each [round] runs it against one [target] with a set of clients, the
-//! [crew]. [publisher]s send as their credit ([pace]) allows: on a fixed [schedule], or as fast as
-//! messages are delivered. [subscriber]s read the [stamp] in each payload, and count lost,
-//! duplicate and reordered messages.
+//! [`client_tasks`]. [publisher]s send as their credit ([`send_credit`]) allows: on a fixed
+//! [schedule], or as fast as messages are delivered. [subscriber]s read the [stamp] in each
+//! payload, and count lost, duplicate and reordered messages.
 
 mod arrivals;
 mod chart;
