@@ -9,6 +9,7 @@ mod push;
 mod qos0;
 mod reconnect_buffer;
 mod request;
+mod retry_barrier;
 mod takeover;
 mod timers;
 mod unlogged_publish;

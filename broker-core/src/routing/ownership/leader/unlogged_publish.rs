@@ -12,6 +12,7 @@
 use super::super::frame::{AnswerCondition, Frame, OutgoingFrame, Passed, Passing as Publish};
 use super::Lead;
 use super::push::PUSH_BYTES;
+use super::retry_barrier::RetryBarrier;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::message::Message;
@@ -56,6 +57,7 @@ pub(super) struct Passing {
     /// The previous generation of `known`: connections that have not published since `turned_at`.
     known_before: BTreeSet<Attachment>,
     turned_at: Option<Instant>,
+    barrier: RetryBarrier,
     /// Whether unlogged publishes are refused until the next tick, to prepare a leadership
     /// transfer.
     is_closed: bool,
@@ -130,6 +132,7 @@ impl Passing {
 
     /// Stops tracking the publishes of `from` below `answered`, whose answers it has received.
     fn forget_answered(&mut self, from: GatewayId, answered: u64) {
+        self.barrier.on_answered(from, answered);
         self.answered_below.insert(from, answered);
         if let Some(handed) = self.handed.get_mut(&from) {
             while handed.pop_front_if(|handed| handed.number < answered).is_some() {}
@@ -143,6 +146,7 @@ impl Passing {
     /// Makes the gateway retry a publish through the log. The connection's next publishes are
     /// refused too until a logged one is applied. Otherwise they could overtake the retry.
     fn refuse(&mut self, from: GatewayId, number: u64, session: Attachment) {
+        self.barrier.on_refused(session, Passage { gateway: from, number });
         self.known.remove(&session);
         self.known_before.remove(&session);
         self.answers.entry(from).or_default().of.push((number, None));
@@ -167,6 +171,7 @@ impl Passing {
     /// Handles the loss of the link to `peer`. It may have missed messages, so unanswered publishes
     /// with subscribers there fall back to the log.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.barrier.on_peer_down(peer);
         self.heard.remove(&peer);
         self.voted.remove(&peer);
         self.pushes.remove(&peer);
@@ -354,6 +359,7 @@ impl Lead {
         time: WallTime,
     ) -> Option<Vec<GatewayId>> {
         let may = !self.passing.is_closed
+            && !self.passing.barrier.blocks(from, session)
             && self.passing.knows(session)
             && !self.passing.could_overtake(from, session)
             && group.handing_over_to().is_none()
