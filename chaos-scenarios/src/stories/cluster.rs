@@ -7,6 +7,7 @@ mod broken_link;
 mod busy;
 mod clocks;
 mod clog;
+mod delayed_refusal;
 pub(crate) mod endurance;
 mod fencing;
 mod full_member;
@@ -45,7 +46,7 @@ use super::Story;
 use std::sync::LazyLock;
 
 /// Stories that are made for several nodes, the swarm first.
-const OWN: [Story; 64] = [
+const OWN: [Story; 65] = [
     crate::generator::cluster::CLUSTER_SWARM,
     queued::STORY,
     gateways::PUBLISHER,
@@ -98,6 +99,7 @@ const OWN: [Story; 64] = [
     stale_entries::AFTER_PAUSE,
     stale_entries::AFTER_PARTITION,
     refused_duplicates::STORY,
+    delayed_refusal::STORY,
     takeover::BEHIND_A_WILL,
     unequal_disks::IN_A_SYNC,
     leases::WITHIN,
