@@ -72,11 +72,13 @@ pub(crate) fn check_golden_nested<T: Debug + Serialize + DeserializeOwned>(kind:
 
 /// The `Debug` output of `value`, with renamed types mapped to the names used in the golden files.
 fn debug_with_original_names(value: &impl Debug) -> String {
-    const RENAMED: [(&str, &str); 5] = [
+    const RENAMED: [(&str, &str); 7] = [
+        ("AnswerCondition {", "Provided {"),
         ("GroupMember {", "Member {"),
         ("HubQueue {", "Hub {"),
         ("LogPlace {", "Place {"),
         ("NodeRecord {", "Held {"),
+        ("Qos0Sequence {", "Place {"),
         ("ShardOutbox {", "Outbox {"),
     ];
     let now = format!("{value:?}");
