@@ -26,7 +26,7 @@ pub(crate) enum ClusterId {
 }
 
 impl ClusterId {
-    /// The random number.
+    /// The random number that identifies the cluster.
     pub(crate) fn number(self) -> u64 {
         let (ClusterId::Founded(number) | ClusterId::Upgraded(number)) = self;
         number

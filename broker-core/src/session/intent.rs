@@ -98,7 +98,8 @@ pub enum Intent {
     },
     /// The end of a connection.
     Detach {
-        /// The pending close of the socket, if the client sent DISCONNECT.
+        /// The receipt for closing the socket once the detach commits. `Some` only if the client
+        /// sent DISCONNECT.
         receipt: Option<Receipt>,
         /// The parameters of the detach.
         detach: Detach,

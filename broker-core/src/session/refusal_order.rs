@@ -53,8 +53,9 @@ impl Gateway {
         self.close_after_pending(conn, End::Refuse(reason, why));
     }
 
-    /// Looks for confirmations in an intent that is about to be routed. Returns false if the intent
-    /// must be ignored.
+    /// Updates the connection's unconfirmed refusals before `intent` is routed: clears the
+    /// confirmed ones, and records a Quota Exceeded refusal. Returns false if the intent must be
+    /// dropped because the connection is closing.
     pub(super) fn track_refusals(&mut self, conn: ConnId, intent: &Intent) -> bool {
         let receive_max = self.limits.receive_max;
         // A mutable borrow of the state would allocate it for every connection.

@@ -1,5 +1,5 @@
 //! Indexes for connections that wait for an earlier connection of the same client. The rules are in
-//! [`hung_up`](super::hang_up). No operation scans the connections of other clients.
+//! [`hang_up`](super::hang_up). No operation scans the connections of other clients.
 
 use crate::auth::Decision;
 use crate::base::ids::ConnId;

@@ -130,7 +130,7 @@ pub enum Op {
     /// Raises the feature level of the state machine. Proposed only once every node that will apply
     /// this log supports that level.
     Level(Level),
-    /// Like `Attach`, but succeeds only if the session is available to the connecting user.
+    /// Like `Attach`, but fails with `Verdict::NotOwner` if the session belongs to another user.
     AttachAs {
         /// The connecting user.
         claim: Claim,
@@ -333,8 +333,8 @@ pub struct Detach {
 pub struct Publish {
     /// The publisher's session and epoch.
     pub session: Attachment,
-    /// The packet identifier to keep until PUBREL. An earlier [`Op::Touch`] has recorded at the
-    /// session's shard that this shard may hold it.
+    /// The QoS 2 packet identifier to keep until PUBREL. In the ownership architecture, an earlier
+    /// [`Op::Touch`] has recorded this shard at the session's home shard.
     pub inbound: Option<PacketId>,
     /// The message.
     #[serde(deserialize_with = "Message::read_shared")]

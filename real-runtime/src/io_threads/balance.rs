@@ -141,7 +141,8 @@ impl Balance {
         };
     }
 
-    /// The direction in which sockets should migrate. `None` if the load is balanced.
+    /// The direction in which sockets should migrate. `None` if the load is balanced, if there are
+    /// no I/O threads, or if offloading is off and they are idle.
     fn way(&self) -> Option<Way> {
         let by_share = |one: &(usize, f64), other: &(usize, f64)| one.1.total_cmp(&other.1);
         let others = || self.others.iter().map(|course| course.share).enumerate();

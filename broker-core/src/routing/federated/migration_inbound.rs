@@ -1,4 +1,4 @@
-//! The receiving side of session migration. The protocol is described in [`moving`](super::migration).
+//! The receiving side of session migration. The protocol is described in [`migration`](super::migration).
 
 use super::Federated;
 use super::frame::{Frame, tell};

@@ -1,5 +1,5 @@
 //! The sending side of session migration, for clients that have connected to another node. The
-//! protocol is described in [`moving`](super::migration).
+//! protocol is described in [`migration`](super::migration).
 
 use super::Federated;
 use super::frame::{Frame, tell};

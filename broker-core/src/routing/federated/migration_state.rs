@@ -1,4 +1,4 @@
-//! The state of session migrations. The protocol is described in [`moving`](super::migration).
+//! The state of session migrations. The protocol is described in [`migration`](super::migration).
 
 use crate::base::ids::{ConnId, Lsn, NodeId, Position};
 use crate::base::time::{Instant, WallTime};

@@ -1,4 +1,5 @@
-//! Selects the HTTP proxy for a webhook from the environment, by the conventions of curl.
+//! Selects a webhook's HTTP proxy from `http_proxy`, `https_proxy`, `all_proxy` and `no_proxy`, in
+//! lower or upper case.
 //!
 //! ureq's own selection ignores the scheme, and would send loopback requests to the proxy.
 

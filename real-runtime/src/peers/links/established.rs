@@ -50,7 +50,7 @@ enum Direction {
 #[derive(Debug, Default)]
 struct EarlyFrames {
     frames: Vec<Bytes>,
-    /// The bytes read since the first of these frames began.
+    /// Bytes received since the start of the first buffered frame, including any partial frame.
     bytes: usize,
 }
 

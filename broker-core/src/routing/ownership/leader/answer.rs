@@ -181,7 +181,8 @@ impl Lead {
     }
 }
 
-/// Whether `session` is the session's current attachment, and is connected through `gateway`.
+/// Whether the attachment `session` is its session's current connection, and that connection is on
+/// `gateway`.
 fn is_current_attachment(gateway: GatewayId, session: Attachment, machine: &Machine) -> bool {
     let record = machine.session(session.incarnation);
     record.is_some_and(|record| record.attachment() == session && record.gateway == Some(gateway))

@@ -136,8 +136,8 @@ impl ShardClient {
         }
     }
 
-    /// Activates the subscriptions that start at or before hub queue position `next`. Of earlier
-    /// messages they receive only the retained ones, if they asked for them.
+    /// Activates the subscriptions that start at or before hub queue position `next`. They receive
+    /// no earlier messages, except the retained messages that they requested.
     fn activate_hub_subscriptions(&mut self, shard: ShardId, next: Position, gateway: &mut Gateway) {
         for (_, (conn, filter)) in self.stream(shard).beginning.extract_if(reached(next), |_, _| true) {
             gateway.hub_hear(conn, &filter, shard, Way::Queued);

@@ -46,7 +46,8 @@ impl UnloggedDedup {
         })
     }
 
-    /// Discards the numbers below `answered`, which can no longer be retried.
+    /// Discards the publish numbers of gateway `from` below `answered`. Those publishes were
+    /// answered, so they cannot be retried.
     fn forget(&mut self, shard: ShardId, from: GatewayId, answered: u64) {
         if let Some(passed) = self.0.get_mut(&(shard, from.node)).filter(|passed| passed.from == from) {
             while passed.numbers.pop_front_if(|number| *number < answered).is_some() {}
