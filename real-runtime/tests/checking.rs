@@ -6,9 +6,10 @@ mod support;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicU8, Ordering};
 use support::{Client, Ended, Running, quorate, run};
 use tempfile::{TempDir, tempdir};
 
@@ -75,7 +76,10 @@ fn store_a_message(serve: &mut Command) {
 
 /// A `[cluster]` table for a single member, on a port that was free a moment ago.
 fn cluster() -> String {
-    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
+    // On 127.0.0.1, any connection of another test could take the port before the node does.
+    static NEXT_HOST: AtomicU8 = AtomicU8::new(1);
+    let host = Ipv4Addr::new(127, 77, 0, NEXT_HOST.fetch_add(1, Ordering::Relaxed));
+    let address = TcpListener::bind((host, 0)).and_then(|free| free.local_addr()).expect("a port");
     format!(
         "[cluster]\nname = 'lab'\nnode = 1\nlisten = '{address}'\nmembers = [{{ node = 1, address = '{address}' }}]\n"
     )
