@@ -26,7 +26,10 @@ const BYTES_A_SECOND: u64 = 10 << 20;
 
 /// While the disk is full, a snapshot is taken at once when the log has used this fraction of the
 /// reserve.
-const URGENT_SHARE: u64 = 8;
+///
+/// The budget leaves a margin of a quarter of the state for that log, and the log is allocated in whole
+/// segments. A snapshot that starts later may not fit, and then no later one does either.
+const URGENT_SHARE: u64 = 16;
 /// While the disk is nearly full, a log below this fraction of the reserve is not worth a snapshot.
 const WORTHWHILE_SHARE: u64 = 32;
 
@@ -222,7 +225,7 @@ mod tests {
     #[test]
     fn second_snapshot_gets_a_no_op_record_if_the_log_is_idle() {
         let (mut snapshots, mut allowance) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
-        allowance.set(Room { bytes: 5, reserve: 10 });
+        allowance.set(Room { bytes: 5, reserve: 20 });
         let at = Instant::from_millis;
         assert!(!snapshots.needs_record(0, &allowance, at(9_000)), "there was no first one");
         take(&mut snapshots, 1, 0);
@@ -245,7 +248,7 @@ mod tests {
     #[test]
     fn snapshots_are_periodic_while_the_disk_is_full() {
         let (mut snapshots, mut allowance) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
-        allowance.set(Room { bytes: 5, reserve: 10 });
+        allowance.set(Room { bytes: 5, reserve: 20 });
         let at = Instant::from_millis;
         assert!(
             !snapshots.is_due(1, || 0, &allowance, at(0))
