@@ -124,7 +124,8 @@ impl Space {
         self.spares.iter().chain(&self.reserve)
     }
 
-    fn reserve_bytes(&self) -> u64 {
+    /// The full size of the reserve file.
+    pub(in crate::storage) fn reserve_bytes(&self) -> u64 {
         self.shortest().max(RESERVE_BYTES_MIN.min(4 * self.segment_bytes)).next_multiple_of(BLOCK_BYTES)
     }
 }

@@ -20,13 +20,15 @@ impl<D: Disk> Wal<D> {
         snapshot::discard(&mut self.disk)?;
         self.space.temporary_bytes = 0;
         // Once the reserve file is deleted, another program may take its space. Accept that risk
-        // only if most of the log is garbage.
-        let may_use_reserve = self.space.estimate.bytes() >= 2 * bytes;
+        // only if most of the log is garbage, or if the snapshot frees enough for a new reserve file.
+        let is_mostly_garbage = self.space.estimate.bytes() >= 2 * bytes;
         if self.snapshots.last().is_none_or(|newest| *newest < upto) {
             self.space.estimate.on_snapshot(upto, bytes);
         }
         self.space.look(&mut self.disk);
         self.release_fallback_if_low()?;
+        let may_use_reserve = is_mostly_garbage
+            || (self.space.is_low() && self.obsoleted_bytes(upto)? >= bytes + self.space.reserve_bytes());
         if self.space.free_for_snapshot(&mut self.disk, bytes, may_use_reserve)? {
             Ok(())
         } else {
@@ -85,6 +87,15 @@ impl<D: Disk> Wal<D> {
             self.space.allocate_reserve(&mut self.disk)?;
         }
         Ok(())
+    }
+
+    /// The size of the snapshots and segments that a snapshot up to `upto` makes obsolete.
+    fn obsoleted_bytes(&mut self, upto: Lsn) -> Result<u64, DiskError> {
+        let mut bytes = self.space.covered_bytes(upto);
+        for older in &self.snapshots {
+            bytes += self.disk.len(&snapshot::name(*older))?;
+        }
+        Ok(bytes)
     }
 
     fn fallback_bytes(&mut self) -> Result<u64, DiskError> {
