@@ -6,10 +6,9 @@ mod support;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU8, Ordering};
 use support::{Client, Ended, Running, quorate, run};
 use tempfile::{TempDir, tempdir};
 
@@ -77,9 +76,7 @@ fn store_a_message(serve: &mut Command) {
 /// A `[cluster]` table for a single member, on a port that was free a moment ago.
 fn cluster() -> String {
     // On 127.0.0.1, any connection of another test could take the port before the node does.
-    static NEXT_HOST: AtomicU8 = AtomicU8::new(1);
-    let host = Ipv4Addr::new(127, 77, 0, NEXT_HOST.fetch_add(1, Ordering::Relaxed));
-    let address = TcpListener::bind((host, 0)).and_then(|free| free.local_addr()).expect("a port");
+    let address = TcpListener::bind("127.77.0.1:0").and_then(|free| free.local_addr()).expect("a port");
     format!(
         "[cluster]\nname = 'lab'\nnode = 1\nlisten = '{address}'\nmembers = [{{ node = 1, address = '{address}' }}]\n"
     )
@@ -180,13 +177,13 @@ fn check_rejects_certificates_that_peers_would_reject() {
     let folder = folder.path();
     write(folder, "ca.crt", &ours.pem());
     for (issuer, name, usages, is_expired, expected) in [
-        (&ours, "127.0.0.1", vec![ServerAuth, ClientAuth], false, None),
-        (&ours, "127.0.0.1", vec![], false, None),
-        (&ours, "127.0.0.1", vec![ServerAuth], false, Some("serverAuth and clientAuth")),
-        (&ours, "127.0.0.1", vec![ClientAuth], false, Some("serverAuth and clientAuth")),
+        (&ours, "127.77.0.1", vec![ServerAuth, ClientAuth], false, None),
+        (&ours, "127.77.0.1", vec![], false, None),
+        (&ours, "127.77.0.1", vec![ServerAuth], false, Some("serverAuth and clientAuth")),
+        (&ours, "127.77.0.1", vec![ClientAuth], false, Some("serverAuth and clientAuth")),
         (&ours, "127.0.0.2", vec![], false, Some("this node's address")),
-        (&ours, "127.0.0.1", vec![], true, Some("expired")),
-        (&foreign, "127.0.0.1", vec![], false, Some("not signed by an authority in ca.crt")),
+        (&ours, "127.77.0.1", vec![], true, Some("expired")),
+        (&foreign, "127.77.0.1", vec![], false, Some("not signed by an authority in ca.crt")),
     ] {
         let mut params = CertificateParams::new([name.to_owned()]).expect("an address");
         params.distinguished_name.push(rcgen::DnType::CommonName, "node");
