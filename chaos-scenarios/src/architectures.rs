@@ -25,7 +25,7 @@ pub struct Architecture {
 pub struct Shortcoming {
     /// What it cannot do, in a sentence.
     pub what: &'static str,
-    /// The promises that this can break, by their numbers in `docs/invariants.md`. A single run may
+    /// The promises that this can break, by their numbers in `docs/reference/invariants.md`. A single run may
     /// break some of them, or none.
     pub breaks: &'static [u8],
     /// When it excuses a broken promise.

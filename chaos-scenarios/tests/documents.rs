@@ -70,7 +70,7 @@ fn the_page_about_chaos_shows_what_its_commands_print() {
     text.push_str("```\n");
     assert!(text.contains("first: queued-at-crash 5:"), "the page shrinks another seed than it finds");
     assert!(text.contains("it is decided between"), "the page shows no moment that decides");
-    hold("chaos.md", "a planted mistake", &text);
+    hold("guide/chaos.md", "a planted mistake", &text);
 }
 
 #[test]
@@ -83,8 +83,8 @@ fn the_page_of_invariants_lists_every_checker() {
             checker.number, checker.name, checker.statement, checker.clause
         );
     }
-    hold("invariants.md", "checkers", &table);
-    hold("invariants.md", "exemptions", &exemptions::markdown());
+    hold("reference/invariants.md", "checkers", &table);
+    hold("reference/invariants.md", "exemptions", &exemptions::markdown());
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn the_page_of_the_simulation_lists_every_fault() {
     for (name, about) in known {
         let _ = writeln!(table, "| {name} | {about} |");
     }
-    hold("simulation.md", "faults", &table);
+    hold("internals/simulation.md", "faults", &table);
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn the_page_of_the_simulation_lists_every_story_of_several_nodes() {
     for story in stories::cluster::all().iter().filter(|story| !story.name.starts_with("cluster/")) {
         let _ = writeln!(table, "| `{}` | {} | {} |", story.name, story.about, story.source);
     }
-    hold("simulation.md", "stories of a cluster", &table);
+    hold("internals/simulation.md", "stories of a cluster", &table);
 }
 
 #[test]
@@ -120,26 +120,26 @@ fn the_page_of_the_simulation_lists_every_story() {
     for story in stories::ALL {
         let _ = writeln!(table, "| `{}` | {} | {} |", story.name, story.about, story.source);
     }
-    hold("simulation.md", "stories", &table);
+    hold("internals/simulation.md", "stories", &table);
 }
 
 #[test]
 fn the_page_of_publishing_shows_an_exchange_as_it_is() {
-    hold("protocol/publish.md", "diagram", &diagram::exchange(0));
+    hold("internals/publish.md", "diagram", &diagram::exchange(0));
 }
 
 #[test]
 fn the_page_of_architectures_has_the_figures_of_the_comparison() {
-    let data = include_str!("../../docs/comparison.json");
+    let data = include_str!("../../docs/report/comparison.json");
     let rows: Vec<compare::Row> = serde_json::from_str(data).expect("`chaos compare --json` wrote it");
-    hold("architectures.md", "comparison", &compare::markdown(&compare::charts(&rows)));
+    hold("report/architectures.md", "comparison", &compare::markdown(&compare::charts(&rows)));
 }
 
 #[test]
 fn the_page_of_deployments_has_the_figures_of_the_examples() {
     let data = include_str!("../../docs/report/deployments.json");
     let rows: Vec<deployment::Row> = serde_json::from_str(data).expect("`chaos compare --json` wrote it");
-    hold("deployments.md", "deployments", &compare::markdown(&deployment::charts(&rows)));
+    hold("guide/site-model.md", "deployments", &compare::markdown(&deployment::charts(&rows)));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn the_report_has_the_figures_of_its_data() {
     let rows = |text: &str| serde_json::from_str(text).expect("`chaos compare --json` wrote it");
     let mut deployments: Vec<serde_json::Value> = rows(include_str!("../../docs/report/deployments.json"));
     deployments.extend(rows(include_str!("../../docs/report/sizes.json")));
-    let data = Data { comparison: rows(include_str!("../../docs/comparison.json")), deployments };
+    let data = Data { comparison: rows(include_str!("../../docs/report/comparison.json")), deployments };
     for page in ["report/README.md", "report/summary.html"] {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page);
         let text = std::fs::read_to_string(&path).expect("the page is there");
@@ -188,5 +188,5 @@ fn the_page_of_architectures_says_what_each_cannot_do() {
         let breaks: Vec<&str> = breaks.map(|checker| checker.name).collect();
         let _ = writeln!(table, "| {} | {} | {} |", shortcoming.what, names.join(", "), breaks.join(", "));
     }
-    hold("architectures.md", "shortcomings", &table);
+    hold("report/architectures.md", "shortcomings", &table);
 }

@@ -194,7 +194,7 @@ fn dev_args() -> [Arg; 6] {
             .long("architecture")
             .value_name("NAME")
             .value_parser(PossibleValuesParser::new(ArchitectureOption::ALL.map(|(name, _)| name)))
-            .help("The cluster architecture; docs/architectures.md compares them [default: ownership]"),
+            .help("The cluster architecture; docs/report/architectures.md compares them [default: ownership]"),
         Arg::new("nodes")
             .long("nodes")
             .value_name("N")

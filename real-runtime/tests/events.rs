@@ -1,4 +1,4 @@
-//! Tests that `docs/events.md` lists every log event of the code, with the right area and level.
+//! Tests that `docs/reference/events.md` lists every log event of the code, with the right area and level.
 
 use real_runtime::config::LOG_AREAS;
 use std::collections::BTreeSet;
@@ -19,24 +19,27 @@ fn events_doc_lists_every_log_event() {
     for (area, _, name) in &logged {
         assert!(LOG_AREAS.contains(&area.as_str()), "{name}: `{area}` is not in config::LOG_AREAS");
     }
-    let page = fs::read_to_string(root.join("../docs/events.md")).expect("it is in the repository");
+    let page = fs::read_to_string(root.join("../docs/reference/events.md")).expect("it is in the repository");
     let told = entries(&page);
     let missing: Vec<_> = logged.difference(&told).collect();
-    assert!(missing.is_empty(), "docs/events.md has no entry for {missing:#?}");
+    assert!(missing.is_empty(), "docs/reference/events.md has no entry for {missing:#?}");
     let gone: Vec<_> = told.difference(&logged).collect();
-    assert!(gone.is_empty(), "docs/events.md tells of lines that nothing logs: {gone:#?}");
+    assert!(gone.is_empty(), "docs/reference/events.md tells of lines that nothing logs: {gone:#?}");
 }
 
 #[test]
 fn events_doc_lists_every_alert() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = fs::read_to_string(root.join("../docs/events.md")).expect("it is in the repository");
+    let page = fs::read_to_string(root.join("../docs/reference/events.md")).expect("it is in the repository");
     let rules = fs::read_to_string(root.join("src/alerts/rules.rs")).expect("it is in the repository");
     let alerts: Vec<&str> =
         rules.split(" add(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(alerts.len() > 5, "the alerts are found");
     for alert in alerts {
-        assert!(page.contains(&format!("\n| `{alert}` | ")), "docs/events.md does not explain {alert}");
+        assert!(
+            page.contains(&format!("\n| `{alert}` | ")),
+            "docs/reference/events.md does not explain {alert}"
+        );
     }
 }
 
@@ -84,7 +87,7 @@ fn lines_of(path: &Path, code: &str, level: &str) -> Vec<Entry> {
             entry(call).unwrap_or_else(|| {
                 let start: String = call.chars().take(60).collect();
                 panic!(
-                    "{}: begin `{level}!({start}` with `name: \"...\", target: \"...\",`, and add it to docs/events.md",
+                    "{}: begin `{level}!({start}` with `name: \"...\", target: \"...\",`, and add it to docs/reference/events.md",
                     path.display()
                 )
             })

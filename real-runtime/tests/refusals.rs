@@ -166,7 +166,7 @@ fn newer_format_is_reported_and_left_unchanged() {
     let data = used_data(&folder);
     let path = segment(&data);
     let mut bytes = fs::read(&path).expect("a file");
-    // The header per docs/wal-format.md: the version is at offset 8, and the checksum of the first
+    // The header per docs/reference/wal-format.md: the version is at offset 8, and the checksum of the first
     // 64 bytes at offset 12.
     bytes[8..12].copy_from_slice(&99_u32.to_le_bytes());
     bytes[12..16].fill(0);

@@ -71,7 +71,7 @@ fn a_tree_loses_what_is_published_while_a_node_is_dead_and_goes_on_with_it() {
 
 #[test]
 fn what_each_cannot_do_is_told_where_it_is_described() {
-    let page = include_str!("../../docs/architectures.md");
+    let page = include_str!("../../docs/report/architectures.md");
     for architecture in &architectures::ALL {
         assert!(page.contains(&format!("`{}`", architecture.name)), "{} is missing", architecture.name);
         for shortcoming in architecture.shortcomings {

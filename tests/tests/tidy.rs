@@ -246,7 +246,8 @@ fn anchor(line: &str) -> Option<String> {
 
 /// The pages that people read.
 fn documents() -> Vec<PathBuf> {
-    let folders = ["", "docs", "docs/protocol", "docs/gallery"];
+    let folders =
+        ["", "docs", "docs/guide", "docs/reference", "docs/internals", "docs/report", "docs/gallery"];
     let documents: Vec<PathBuf> =
         folders.iter().flat_map(|folder| files_in(&root().join(folder), "md")).collect();
     assert!(documents.len() > 20, "the documents are found");

@@ -8,7 +8,7 @@
 //! `error`, `header` (file headers), `frame` (record framing), `segment` (WAL files), `snapshot`,
 //! `estimate` (size of the next snapshot), `space` (file allocation), `room` (remaining capacity),
 //! `recovery` (read-only validation of the directory), `wal` (the log), `backlog` (queued writes).
-//! The on-disk format is specified in `docs/wal-format.md`.
+//! The on-disk format is specified in `docs/reference/wal-format.md`.
 
 mod backlog;
 mod capacity;

@@ -8,7 +8,7 @@ use broker_core::ids::NodeId;
 use broker_core::time::Duration;
 
 /// The maximum time from a takeover until the old connection is fenced (invariant 17 in
-/// `docs/invariants.md`).
+/// `docs/reference/invariants.md`).
 const BOUND: Duration = Duration::from_millis(10_500);
 
 #[test]

@@ -43,7 +43,7 @@ use std::fmt;
 /// One promise, with the function that judges it.
 #[derive(Clone, Copy, Debug)]
 pub struct Checker {
-    /// Its number in `docs/invariants.md`.
+    /// Its number in `docs/reference/invariants.md`.
     pub number: u8,
     /// Its name.
     pub name: &'static str,

@@ -11,7 +11,7 @@
 
 use serde_json::Value;
 
-/// What a row of `docs/comparison.json` has, if the comment does not say otherwise.
+/// What a row of `docs/report/comparison.json` has, if the comment does not say otherwise.
 const PLAIN: [(&str, &str); 6] = [
     ("nodes", "3"),
     ("near_percent", "0"),

@@ -1,5 +1,5 @@
 # Three nodes of Quorate: kubectl apply -k real-runtime/deploy/cluster
-# The files below secrets/ are made first: docs/operations.md.
+# The files below secrets/ are made first: docs/guide/operations.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [services.yaml, statefulset.yaml]

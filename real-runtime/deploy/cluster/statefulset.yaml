@@ -5,7 +5,7 @@ metadata:
   labels: { app.kubernetes.io/name: quorate }
 spec:
   serviceName: quorate
-  # `kubectl apply` ends the pods beyond this number, whatever they hold. Before it is lowered, their nodes leave: docs/operations.md.
+  # `kubectl apply` ends the pods beyond this number, whatever they hold. Before it is lowered, their nodes leave: docs/guide/operations.md.
   replicas: 3
   # Pod quorate-1 is node 1. Needs Kubernetes 1.27.
   ordinals: { start: 1 }

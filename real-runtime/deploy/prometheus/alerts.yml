@@ -96,7 +96,7 @@ groups:
           summary: "{{ $labels.instance }} drops {{ $value | humanize }} messages a second: {{ $labels.reason }}"
           description: "Some client reads too slowly, or is away for too long for the length of its queue."
 
-      # What the nodes notice themselves and no metric tells. `docs/events.md` explains the names.
+      # What the nodes notice themselves and no metric tells. `docs/reference/events.md` explains the names.
       - alert: QuorateNoticed
         expr: quorate_alert_active{alert=~"queue_nearly_full|failed_logins"} == 1
         labels: { severity: warning }

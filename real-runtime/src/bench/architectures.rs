@@ -134,7 +134,7 @@ fn table(options: &Options, costs: Vec<(&str, ArchitectureOption, ArchitectureCo
     let Options { rounds, deliveries, .. } = options;
     let mut out = format!(
         "Made by `cargo run --release -p real-runtime --bin bench -- --architectures --rounds {rounds} --deliveries \
-         {deliveries} --write docs/architectures.md`\n(after `cargo build --release`). Machine: {}.\n\n\
+         {deliveries} --write docs/report/architectures.md`\n(after `cargo build --release`). Machine: {}.\n\n\
          Microseconds of CPU for each delivery, of all three nodes together, and the memory of the largest one in \
          MiB.\nPublishers are at one node, subscribers at another; messages have 64 bytes. Median of {rounds} rounds, and \
          in\nparentheses the least and the most.\n\n",

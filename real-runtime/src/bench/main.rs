@@ -140,7 +140,7 @@ fn options() -> Options {
                 .long("write")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
-                .help("Replace the results section of this file, e.g. docs/performance.md"),
+                .help("Replace the results section of this file, e.g. docs/reference/performance.md"),
         )
         .get_matches();
     let number = |name| *matches.get_one::<u32>(name).expect("it has a default");

@@ -15,7 +15,7 @@ pub(crate) fn markdown(results: &Results) -> String {
     let Options { rounds, deliveries, idle, .. } = results.options;
     let mut out = format!(
         "Made by `cargo run --release -p real-runtime --bin bench -- --rounds {rounds} --deliveries {deliveries} --write \
-         docs/performance.md`\n(after `cargo build --release`). Machine: {}. Messages of 64 bytes, 4 a call; one broker at a time,\n\
+         docs/reference/performance.md`\n(after `cargo build --release`). Machine: {}. Messages of 64 bytes, 4 a call; one broker at a time,\n\
          all brokers and workloads in turn, {rounds} rounds. Median, and in parentheses the least and the most.\n\n\
          **A ratio below 2 between two CPU figures is noise**: on the machines these were measured on, the same broker \
          varied\nby up to 4 between runs. System calls are counted, not timed, in one run under `strace`, and are \

@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use tracing::level_filters::LevelFilter;
 
-/// The log areas, each of which can have its own level. `docs/events.md` lists the area of every
+/// The log areas, each of which can have its own level. `docs/reference/events.md` lists the area of every
 /// event.
 pub const LOG_AREAS: [&str; 9] =
     ["alerts", "auth", "clients", "monitoring", "node", "peers", "shards", "storage", "tls"];

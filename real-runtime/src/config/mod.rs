@@ -1,7 +1,7 @@
 //! The TOML configuration file. Every option is documented, and unknown options are rejected.
 //!
 //! [`Config`] has a field for every option. [`options`] documents the options, and is the single
-//! source for `quorate config` and `docs/configuration.md`. [`file`] reads the file; its errors
+//! source for `quorate config` and `docs/reference/configuration.md`. [`file`] reads the file; its errors
 //! give file, line, key and remedy. [`check`] rejects contradictory or unsafe values.
 
 mod acl;

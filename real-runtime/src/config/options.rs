@@ -1,4 +1,4 @@
-//! Generates the output of `quorate config` and `docs/configuration.md` from the option list.
+//! Generates the output of `quorate config` and `docs/reference/configuration.md` from the option list.
 
 mod list;
 
@@ -40,7 +40,7 @@ pub fn template() -> String {
     out
 }
 
-/// The contents of `docs/configuration.md`.
+/// The contents of `docs/reference/configuration.md`.
 pub fn markdown() -> String {
     let mut out = String::from(
         "# Configuration\n\n\

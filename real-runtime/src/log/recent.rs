@@ -30,7 +30,7 @@ pub struct Line {
     pub time_ms: u64,
     /// `info`, `warn` or `error`.
     pub level: &'static str,
-    /// The event name, as listed in `docs/events.md`. Empty for lines from libraries.
+    /// The event name, as listed in `docs/reference/events.md`. Empty for lines from libraries.
     pub event: &'static str,
     /// The message and fields, without timestamp and level.
     pub text: String,

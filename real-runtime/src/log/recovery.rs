@@ -9,7 +9,7 @@ pub(super) fn empty_member_fenced(by: NodeId) {
         peer = by.0,
         "this node started with an empty data directory, but node {by} knows it with other data, so it neither votes nor serves. \
          Put the original data directory back, or replace this node under a new number with `quorate members replace`. If a \
-         majority of the disks is lost, keep the data directory of node {by}: see docs/recovery.md"
+         majority of the disks is lost, keep the data directory of node {by}: see docs/guide/recovery.md"
     );
 }
 
@@ -19,7 +19,7 @@ pub(super) fn foreign_cluster(peer: NodeId, own: u64, theirs: u64) {
         peer = peer.0,
         "node {peer} holds the data of another cluster (identity {theirs:016x}; this cluster is {own:016x}), so the link to it is not \
          used. Members with empty data directories may have founded a new cluster. Keep the data directories of both: see \
-         docs/recovery.md"
+         docs/guide/recovery.md"
     );
 }
 
@@ -29,6 +29,6 @@ pub(super) fn replica_diverged(shard: ShardId, leader: NodeId, index: u64) {
         shard = shard.0, leader = leader.0,
         "this replica is quarantined: it has committed entries up to {index} that its leader, node {leader}, lacks. Were data \
          directories restored from copies? This one may hold the only copy of acknowledged messages. Copy it, then replace this node \
-         with `quorate members replace`: see docs/recovery.md"
+         with `quorate members replace`: see docs/guide/recovery.md"
     );
 }

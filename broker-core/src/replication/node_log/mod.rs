@@ -2,7 +2,7 @@
 //! fsync covers a whole event-loop turn.
 //!
 //! A record holds either an update of one group or node-wide metadata. Its meaning does not depend
-//! on the records of other groups. The format is specified in `docs/wal-format.md`.
+//! on the records of other groups. The format is specified in `docs/reference/wal-format.md`.
 
 mod legacy;
 mod record;

@@ -1,5 +1,5 @@
 //! Keeps the data of different clusters apart, and stops members with empty disks from founding a
-//! new cluster beside the old one. The protocol: `docs/protocol/links.md`, "Cluster identity".
+//! new cluster beside the old one. The protocol: `docs/internals/links.md`, "Cluster identity".
 
 use super::Ownership;
 use super::frame::{Frame, OutgoingFrame};

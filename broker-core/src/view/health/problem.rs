@@ -100,8 +100,7 @@ impl HealthLog {
                 // A cluster mismatch explains the mutual refusals, so clear any `data_lost`
                 // problems.
                 self.on_peer_down(*peer);
-                let text =
-                    "it holds the data of another cluster; keep its data directory, and see docs/recovery.md";
+                let text = "it holds the data of another cluster; keep its data directory, and see docs/guide/recovery.md";
                 (Subject::Peer(*peer), "foreign_cluster", text.to_owned())
             }
             Event::ReplicaDiverged { leader, .. } => (

@@ -1,5 +1,5 @@
 //! The documentation of every option and section. This is the single source for `quorate config`
-//! and `docs/configuration.md`.
+//! and `docs/reference/configuration.md`.
 
 /// The documentation of one option.
 #[derive(Debug)]
@@ -229,7 +229,7 @@ pub(in crate::config) const OPTIONS: &[OptionDoc] = &[
         "level",
         "The minimum level logged to standard error: \"off\", \"error\", \"warn\", \"info\", \"debug\" \
          (every connection, every undelivered message) or \"trace\". Each area can have its own level, as \
-         in \"info,peers=debug\"; `docs/events.md` lists the area of each event.",
+         in \"info,peers=debug\"; `docs/reference/events.md` lists the area of each event.",
     ),
     option("log", "format", "\"text\" for human-readable lines, \"json\" for one JSON object per line."),
     option(
@@ -488,7 +488,7 @@ pub(in crate::config) const OPTIONS: &[OptionDoc] = &[
          a single shard. \"flooding\": each member serves its own clients and forwards every message to \
          all other members. \"routes\": like \"flooding\", but only to members with a subscriber, and \
          sessions migrate with their client. \"tree\": like \"flooding\", but members relay messages along \
-         a tree. For the trade-offs, see `docs/architectures.md`.",
+         a tree. For the trade-offs, see `docs/report/architectures.md`.",
     ),
     inside(
         "cluster",

@@ -73,9 +73,9 @@ fn sections_are_unique_and_cover_all_options() {
 
 #[test]
 fn configuration_page_is_up_to_date() {
-    let page = include_str!("../../../../docs/configuration.md");
+    let page = include_str!("../../../../docs/reference/configuration.md");
     assert!(
         page == markdown(),
-        "docs/configuration.md is out of date; write it anew with `quorate config --markdown`"
+        "docs/reference/configuration.md is out of date; write it anew with `quorate config --markdown`"
     );
 }

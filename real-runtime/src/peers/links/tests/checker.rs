@@ -1,4 +1,4 @@
-//! The invariants of links, from `docs/protocol/links.md`. Nodes are named by their index.
+//! The invariants of links, from `docs/internals/links.md`. Nodes are named by their index.
 
 use super::network::SocketId;
 use bytes::{Buf as _, BufMut as _, Bytes};
