@@ -69,11 +69,9 @@ const LONG_FILES: [(&str, &str); 3] = [
 /// `raft` is at its newest release, and consensus is not written anew for a few small crates.
 /// Nothing from the network reaches `protobuf`, and no draw of its `rand` has an effect
 /// (broker-core/src/replication/raft).
-const SEVERAL_VERSIONS: [(&str, &str); 11] = [
-    ("bitflags", "raft, by the protobuf-build that makes its messages"),
-    ("bytes", "one version, built for raft's build script too"),
+const SEVERAL_VERSIONS: [(&str, &str); 9] = [
+    ("bitflags", "smoltcp, in an example of sans-io-sim"),
     ("getrandom", "raft, by rand 0.8"),
-    ("memchr", "one version, built for raft's build script too"),
     ("protobuf", "one version, built for raft's build script too"),
     ("rand", "raft"),
     ("rand_chacha", "raft, by rand 0.8"),
@@ -171,9 +169,8 @@ fn every_file_says_what_it_is_for() {
 #[test]
 fn the_program_can_be_installed_by_its_name() {
     let own = read(&root().join("real-runtime/quorate/Cargo.toml"));
-    let workspace = read(&root().join("Cargo.toml"));
-    let version = |text: &str| text.lines().find(|line| line.starts_with("version = ")).map(str::to_owned);
-    assert_eq!(version(&own), version(&workspace));
+    assert!(!own.contains("[workspace]"), "only a workspace member uses the lock file and the patches");
+    assert!(own.contains("version.workspace = true"));
     assert!(own.contains("path = \"../src/main.rs\""), "it is the same program");
     let main = read(&root().join("real-runtime/src/main.rs"));
     let imports: Vec<&str> = main.lines().filter_map(|line| line.strip_prefix("use ")).collect();
@@ -304,6 +301,7 @@ fn what_is_built_comes_from_crates_io_under_a_licence_of_the_list() {
         // the folder.
         let package = package.trim_end_matches(" (proc-macro)");
         let ours = CRATES.iter().any(|(folder, _)| package.split(' ').next() == Some(self::package(folder)));
+        let ours = ours || package.contains("broker-core/protobuf-build");
         assert!(ours || !package.contains('('), "{package} does not come from crates.io");
         assert!(is_allowed(licence, &allowed), "{package}: `{licence}` is not in the list of deny.toml");
     }
@@ -311,7 +309,7 @@ fn what_is_built_comes_from_crates_io_under_a_licence_of_the_list() {
 
 /// What is built here, as cargo tells it: Cargo.lock also names crates that no build needs.
 fn cargo_tree(more: &[&str]) -> String {
-    let arguments = [&["tree", "--workspace", "--offline", "--locked"], more].concat();
+    let arguments = [&["tree", "--offline", "--locked"], more].concat();
     let tree = Command::new(env!("CARGO"))
         .args(&arguments)
         .current_dir(root())
