@@ -1,0 +1,16 @@
+//! The tasks, one module each. A task runs in the root of the repository.
+
+mod fuzz;
+
+use crate::error::Result;
+
+/// A subcommand of `cargo xtask`.
+pub(crate) struct Task {
+    pub(crate) name: &'static str,
+    /// The text of `--help`. Its first line is the summary in the list of tasks.
+    pub(crate) help: &'static str,
+    /// Takes the arguments that follow the task's name.
+    pub(crate) run: fn(&[String]) -> Result<()>,
+}
+
+pub(crate) const ALL: &[Task] = &[fuzz::TASK];
