@@ -1,30 +1,32 @@
 //! The broker facade: dispatches inputs to the gateway and the routing layer, and collects their
 //! outputs.
 
+use crate::api::{
+    Broker, ClusterSetup, Connected, DiskSpace, Durability, Federation, Input, MemoryPressure, Output,
+    RateLimits, Recovered, Setup, TimerKind,
+};
+use crate::architecture;
+use crate::architecture::Architecture;
+use crate::architecture::centralized::{Centralized, StandaloneState};
+use crate::architecture::federated::Federated;
+use crate::architecture::ownership;
+use crate::architecture::ownership::{MemberSetup, Ownership};
 use crate::auth::{AuthAnswer, AuthRequest, ClientIds, Permissions};
-use crate::base::level::Level;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::rng::Rng;
 use crate::base::time::{Duration, Instant, WallTime};
-use crate::cluster::Directory;
 use crate::event::Event;
-use crate::face::{
-    Broker, ClusterSetup, Connected, Durability, Federation, Input, Memory, Output, Rates, Recovered, Room,
-    Setup, TimerKind,
-};
+use crate::gateway::outbound::deliver::drop_event;
+use crate::gateway::{Gateway, PacketIdRanges};
 use crate::ids::{COUNTER_MAX, ConnId, Lsn, NodeId, ShardId};
+use crate::membership::Directory;
 use crate::replication::local::{self, RecordError};
-use crate::routing::centralized::{Centralized, LoneNode};
-use crate::routing::federated::Federated;
-use crate::routing::ownership::{self, MemberSetup, Ownership};
-use crate::routing::{self, Architecture};
-use crate::session::outbound::drop_event;
-use crate::session::{Gateway, Parts};
-use crate::shard::{Effect, Machine, QueueLimits, SnapshotError};
+use crate::shard::{Effect, QueueLimits, ShardState, SnapshotError};
 use crate::topic::TopicName;
 use crate::view::health::Health;
 use crate::view::{
-    ClientOrder, ClientView, Found, NodeView, SessionView, ShardHeld, ShardView, TopicsView, TraceOf, Traced,
-    View, Wanted,
+    ClientOrder, ClientView, ListPage, ListQuery, NodeView, SessionView, ShardStats, ShardView, TopicsView,
+    TraceBatch, TraceFilter, View,
 };
 use bytestring::ByteString;
 use std::collections::BTreeMap;
@@ -95,7 +97,7 @@ impl std::error::Error for OpenError {}
 /// # Errors
 /// If the recovered data cannot be read. Nothing is modified in that case.
 pub fn open(setup: Setup, recovered: Recovered, now: Instant) -> Result<Node, OpenError> {
-    open_as(Level::NEWEST, setup, recovered, now)
+    open_as(FeatureLevel::NEWEST, setup, recovered, now)
 }
 
 /// Opens a node that behaves like a build whose highest feature level is `program`: it reads,
@@ -103,7 +105,12 @@ pub fn open(setup: Setup, recovered: Recovered, now: Instant) -> Result<Node, Op
 ///
 /// # Errors
 /// As for [`open`], and if the data has a higher feature level.
-pub fn open_as(program: Level, setup: Setup, recovered: Recovered, now: Instant) -> Result<Node, OpenError> {
+pub fn open_as(
+    program: FeatureLevel,
+    setup: Setup,
+    recovered: Recovered,
+    now: Instant,
+) -> Result<Node, OpenError> {
     let wall = setup.wall;
     let mut node = match setup.cluster.clone() {
         Some(cluster) => open_member(program, setup, cluster, &recovered, now),
@@ -129,7 +136,7 @@ pub fn open_federated(
     let peers: Vec<NodeId> = founders.unwrap_or_default();
     let peers = peers.into_iter().filter(|node| *node != own).collect();
     let StandaloneParts { routing, mut gateway, time_at_opening } =
-        open_standalone_parts(Level::NEWEST, setup, recovered, now)?;
+        open_standalone_parts(FeatureLevel::NEWEST, setup, recovered, now)?;
     let routing = Federated::new(own, routing, federation, peers, &limits, &mut gateway);
     let routing = Box::new(routing);
     let mut node = Node { id: own, opened: now, time_at_opening, now, gateway, routing };
@@ -138,7 +145,7 @@ pub fn open_federated(
 }
 
 fn open_member(
-    program: Level,
+    program: FeatureLevel,
     setup: Setup,
     cluster: ClusterSetup,
     recovered: &Recovered,
@@ -147,7 +154,7 @@ fn open_member(
     if setup.durability == Durability::Async {
         return Err(OpenError::AsyncMember);
     }
-    let parts = Parts::of(cluster.shards);
+    let parts = PacketIdRanges::of(cluster.shards);
     let member = MemberSetup {
         node: setup.node,
         cluster,
@@ -166,7 +173,7 @@ fn open_member(
 }
 
 fn open_standalone(
-    program: Level,
+    program: FeatureLevel,
     setup: Setup,
     recovered: Recovered,
     now: Instant,
@@ -185,7 +192,7 @@ struct StandaloneParts {
 }
 
 fn open_standalone_parts(
-    program: Level,
+    program: FeatureLevel,
     setup: Setup,
     recovered: Recovered,
     now: Instant,
@@ -198,10 +205,10 @@ fn open_standalone_parts(
             }
             last = snapshot.upto;
             snapshot_bytes = snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum();
-            Machine::check_snapshot(program, &snapshot.chunks).map_err(OpenError::Snapshot)?;
-            Machine::restore_sole(&snapshot.chunks).map_err(OpenError::Snapshot)?
+            ShardState::check_snapshot(program, &snapshot.chunks).map_err(OpenError::Snapshot)?;
+            ShardState::restore_sole(&snapshot.chunks).map_err(OpenError::Snapshot)?
         }
-        None => Machine::sole(),
+        None => ShardState::sole(),
     };
     let mut effects = Vec::new();
     let mut dropped = Vec::new();
@@ -222,11 +229,11 @@ fn open_standalone_parts(
     // Fork by log position so that a restart does not repeat random numbers: an assigned client
     // identifier must not collide with that of a stored session.
     let rng = Rng::from_seed(setup.seed).fork("gateway").fork(&last.to_string());
-    let mut gateway = Gateway::new(setup.limits, Parts::of(1), rng);
+    let mut gateway = Gateway::new(setup.limits, PacketIdRanges::of(1), rng);
     gateway.set_time(now, time_at_opening);
     gateway.event(Event::Recovered { entries, last, sessions: sessions as u64, messages: messages as u64 });
     dropped.into_iter().for_each(|event| gateway.record(event));
-    let opened = LoneNode { machine, last, log_bytes, snapshot_bytes };
+    let opened = StandaloneState { machine, last, log_bytes, snapshot_bytes };
     let mut routing = Centralized::new_as(program, opened, setup.durability, setup.snapshot_log_bytes, now);
     routing.boot(queue_limits, &mut gateway);
     setup.report_every.into_iter().for_each(|period| gateway.report_every(setup.node, period));
@@ -262,13 +269,13 @@ impl Node {
     }
 
     /// Sets the per-client rate limits.
-    pub fn limit_rates(&mut self, rates: Rates) {
+    pub fn limit_rates(&mut self, rates: RateLimits) {
         self.gateway.limit_rates(rates);
     }
 
     /// Returns the state machine of each shard that this node replicates, for inspection and
     /// comparison.
-    pub fn machines(&self) -> Vec<&Machine> {
+    pub fn machines(&self) -> Vec<&ShardState> {
         self.routing.machines()
     }
 
@@ -406,7 +413,7 @@ impl Broker for Node {
         self.gateway.deadline()
     }
 
-    fn set_room(&mut self, now: Instant, room: Room) {
+    fn set_room(&mut self, now: Instant, room: DiskSpace) {
         self.now = self.now.max(now);
         self.routing.set_room(self.now, room, &mut self.gateway);
     }
@@ -421,7 +428,7 @@ impl Broker for Node {
         self.settle();
     }
 
-    fn set_memory(&mut self, now: Instant, memory: Memory) {
+    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
         self.advance_to(now);
         self.gateway.set_memory(memory);
     }
@@ -454,40 +461,41 @@ impl Broker for Node {
         Some(self)
     }
 
-    fn trace(&mut self, wanted: Vec<TraceOf>) {
+    fn trace(&mut self, wanted: Vec<TraceFilter>) {
         self.gateway.trace(wanted);
     }
 
-    fn take_traced(&mut self) -> Traced {
+    fn take_traced(&mut self) -> TraceBatch {
         self.gateway.take_traced()
     }
 }
 
 impl View for Node {
     fn node(&self) -> NodeView {
-        NodeView { shards: self.routing.shards(self.id, Machine::view), ..self.gateway.view() }
+        NodeView { shards: self.routing.shards(self.id, ShardState::view), ..self.gateway.view() }
     }
 
     fn shards(&self) -> Vec<ShardView> {
-        self.routing.shards(self.id, |_| ShardHeld::default())
+        self.routing.shards(self.id, |_| ShardStats::default())
     }
 
     fn concerns(&self) -> NodeView {
-        let fullest = |machine: &Machine| ShardHeld { fullest: machine.fullest(), ..ShardHeld::default() };
+        let fullest =
+            |machine: &ShardState| ShardStats { fullest: machine.fullest(), ..ShardStats::default() };
         let shards = self.routing.shards(self.id, fullest);
         NodeView { shards, counters: self.gateway.counters(), ..NodeView::default() }
     }
 
-    fn clients(&self, wanted: &Wanted, order: ClientOrder) -> Found<ClientView> {
+    fn clients(&self, wanted: &ListQuery, order: ClientOrder) -> ListPage<ClientView> {
         self.gateway.clients_view(wanted, order)
     }
 
-    fn sessions(&self, wanted: &Wanted) -> Found<SessionView> {
-        routing::sessions(&self.routing.led_machines(), wanted)
+    fn sessions(&self, wanted: &ListQuery) -> ListPage<SessionView> {
+        architecture::sessions(&self.routing.led_machines(), wanted)
     }
 
-    fn topics(&self, wanted: &Wanted) -> TopicsView {
-        routing::topics(&self.routing.led_machines(), self.gateway.clean_filters(), wanted)
+    fn topics(&self, wanted: &ListQuery) -> TopicsView {
+        architecture::topics(&self.routing.led_machines(), self.gateway.clean_filters(), wanted)
     }
 
     fn health(&self) -> Option<Health> {

@@ -1,9 +1,9 @@
 //! Events emitted by the core. They feed logs, metrics and simulation timelines, and record the
 //! reasons for dropped messages, which the invariant checkers read.
 
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Lsn, NodeId, ShardId, WriteId};
-use crate::base::level::Level;
-use crate::cluster::Stranger;
+use crate::membership::IdentityMismatch;
 use bytes::Bytes;
 use bytestring::ByteString;
 use serde::Serialize;
@@ -56,14 +56,14 @@ pub enum Event {
         /// The node identifier that the peer claims.
         peer: NodeId,
         /// The reason for the refusal.
-        why: Stranger,
+        why: IdentityMismatch,
     },
     /// A member refuses this node, for the reason given at [`Event::StrangerRefused`].
     TakenForStranger {
         /// The member.
         peer: NodeId,
         /// The reason for the refusal.
-        why: Stranger,
+        why: IdentityMismatch,
     },
     /// The cluster's shard count or replication factor differs from this node's, so the node cannot
     /// be a member. Nothing was modified.
@@ -170,7 +170,7 @@ pub enum Event {
     /// support this level can no longer be members.
     LevelRisen {
         /// The new feature level.
-        level: Level,
+        level: FeatureLevel,
     },
     /// A peer's build does not support the cluster's feature level. The peer receives only the
     /// refusal.
@@ -178,16 +178,16 @@ pub enum Event {
         /// The member.
         peer: NodeId,
         /// The cluster's feature level.
-        level: Level,
+        level: FeatureLevel,
         /// The highest feature level that the peer supports.
-        newest: Level,
+        newest: FeatureLevel,
     },
     /// This build does not support the cluster's feature level, so this node cannot participate.
     ProgramTooOld {
         /// The cluster's feature level.
-        level: Level,
+        level: FeatureLevel,
         /// The highest feature level that this build supports.
-        newest: Level,
+        newest: FeatureLevel,
     },
     /// This node's replica of a shard was too far behind, and has installed a snapshot from the
     /// leader.
@@ -202,9 +202,9 @@ pub enum Event {
         /// The connection.
         conn: ConnId,
         /// The client.
-        who: Box<Who>,
+        who: Box<ClientIdentity>,
         /// The kind of incident.
-        trouble: Trouble,
+        trouble: IncidentKind,
         /// The reason code.
         code: u8,
         /// A human-readable reason.
@@ -243,7 +243,7 @@ pub enum Event {
 
 /// The identity of a client, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Who {
+pub struct ClientIdentity {
     /// Its address.
     pub peer: String,
     /// Its client identifier.
@@ -254,7 +254,7 @@ pub struct Who {
 
 /// The kind of a client incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub enum Trouble {
+pub enum IncidentKind {
     /// The connection attempt was refused.
     Refused,
     /// The broker closed an established connection.

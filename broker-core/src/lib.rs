@@ -5,21 +5,22 @@
 //! time, and ends each event-loop turn by draining [`Output`]s. The core uses no socket, clock,
 //! thread, file or ambient randomness, so the sequence of inputs fully determines a run.
 
+pub mod api;
+pub mod architecture;
 pub mod auth;
 pub mod base;
 pub mod broker;
-pub mod cluster;
 pub mod codec;
 pub mod event;
-pub mod face;
+pub mod gateway;
+pub mod membership;
 pub mod message;
+pub mod raft;
 pub mod replication;
-pub mod routing;
-pub mod session;
 pub mod shard;
-pub mod storage;
 pub mod topic;
 pub mod view;
+pub mod wal;
 
-pub use base::{ids, level, limits, rng, time};
-pub use face::{Input, Output};
+pub use api::{Input, Output};
+pub use base::{feature_level, ids, limits, rng, time};

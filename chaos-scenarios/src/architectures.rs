@@ -4,7 +4,7 @@
 
 use crate::checkers::Because;
 use crate::model::Model;
-use broker_core::face::{Federation, Forward, Policy, Service, WhileApart};
+use broker_core::api::{Availability, Federation, Forward, PartitionPolicy, RoutingPolicy};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, What};
 use sim::scenario::Architecture as Kind;
@@ -140,25 +140,25 @@ pub const ALL: [Architecture; 8] = [
     Architecture { name: "centralized", kind: Kind::Centralized, shortcomings: &[] },
     Architecture {
         name: "flooding",
-        kind: federated(Policy::Flooding, Forward::Durable),
+        kind: federated(RoutingPolicy::Flooding, Forward::Durable),
         shortcomings: &[SHARED, RETAINED, TWICE],
     },
     Architecture {
         name: "flooding-memory",
-        kind: federated(Policy::Flooding, Forward::Memory),
+        kind: federated(RoutingPolicy::Flooding, Forward::Memory),
         shortcomings: &[SHARED, RETAINED, LOST],
     },
     Architecture {
         name: "routes",
-        kind: federated(Policy::Routes, Forward::Durable),
+        kind: federated(RoutingPolicy::Routes, Forward::Durable),
         shortcomings: &[SHARED, RETAINED, TWICE, LATE, STRANDED, HALVES, TWO_SESSIONS],
     },
     Architecture {
         name: "routes-refusing",
         kind: Kind::Federated(Federation {
-            policy: Policy::Routes,
+            policy: RoutingPolicy::Routes,
             forward: Forward::Durable,
-            apart: WhileApart::all(Service::Refuse),
+            apart: PartitionPolicy::all(Availability::Refuse),
         }),
         shortcomings: &[SHARED, RETAINED, TWICE, LATE, STRANDED, HALVES],
     },
@@ -166,13 +166,13 @@ pub const ALL: [Architecture; 8] = [
     Architecture { name: "single-log", kind: Kind::Ownership { shards: 1, replicas: 3 }, shortcomings: &[] },
     Architecture {
         name: "tree",
-        kind: federated(Policy::Tree, Forward::Memory),
+        kind: federated(RoutingPolicy::Tree, Forward::Memory),
         shortcomings: &[SHARED, RETAINED, LOST, REROUTED],
     },
 ];
 
-const fn federated(policy: Policy, forward: Forward) -> Kind {
-    Kind::Federated(Federation { policy, forward, apart: WhileApart::all(Service::Serve) })
+const fn federated(policy: RoutingPolicy, forward: Forward) -> Kind {
+    Kind::Federated(Federation { policy, forward, apart: PartitionPolicy::all(Availability::Serve) })
 }
 
 /// The architecture with this name.

@@ -2,11 +2,13 @@
 //! interface of each node's core.
 
 use crate::wire::Framing;
+use broker_core::api::{
+    Broker, Connected, DiskSpace, Input, MemoryPressure, Output, Recovered, Setup, TimerKind,
+};
+use broker_core::architecture::ownership::told;
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
-use broker_core::face::{Broker, Connected, Input, Memory, Output, Recovered, Room, Setup, TimerKind};
 use broker_core::ids::{ConnId, Lsn, NodeId};
-use broker_core::routing::ownership::told;
 use broker_core::time::{Instant, WallTime};
 use sim::history::{Qos, Version};
 use sim::scenario::{Action, ClientSpec, PeerRoads, Phases, PublishSpec, Scenario, Span, When};
@@ -147,7 +149,7 @@ impl Broker for Watched {
         self.core.deadline()
     }
 
-    fn set_room(&mut self, now: Instant, room: Room) {
+    fn set_room(&mut self, now: Instant, room: DiskSpace) {
         self.core.set_room(now, room);
     }
 
@@ -178,7 +180,7 @@ impl Broker for Watched {
         self.core.set_permissions(conn, permissions);
     }
 
-    fn set_memory(&mut self, now: Instant, memory: Memory) {
+    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
         self.core.set_memory(now, memory);
     }
 }

@@ -2,9 +2,9 @@
 //! simulated.
 
 use crate::model::{Model, Published};
-use broker_core::cluster::Placement;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::membership::Placement;
 use broker_core::time::{Duration, Instant};
 use sim::history::{FaultId, NodeDown, Qos, What};
 use sim::scenario::{Architecture, FaultKind};

@@ -2,13 +2,14 @@
 //! and to explain a mistake. Mistakes inside the core are the patches in
 //! `chaos-scenarios/mistakes`.
 
-use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
-use broker_core::cluster::Directory;
-use broker_core::face::{
-    Broker, Connected, Federation, Input, Memory, Output, Policy, Recovered, Room, Setup, TimerKind,
+use broker_core::api::{
+    Broker, Connected, DiskSpace, Federation, Input, MemoryPressure, Output, Recovered, RoutingPolicy, Setup,
+    TimerKind,
 };
+use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{ConnId, Lsn, ShardId};
-use broker_core::level::Level;
+use broker_core::membership::Directory;
 use broker_core::time::{Instant, WallTime};
 use serde::{Deserialize, Serialize};
 use sim::{Opener, Production};
@@ -44,12 +45,12 @@ impl Mistake {
 
 impl Opener for Mistake {
     fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self.open_as(Level::NEWEST, setup, recovered, now)
+        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
     }
 
     fn open_as(
         &self,
-        program: Level,
+        program: FeatureLevel,
         setup: Setup,
         recovered: Recovered,
         now: Instant,
@@ -64,8 +65,8 @@ impl Opener for Mistake {
         recovered: Recovered,
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
-        if *self == Mistake::PassedOn && federation.policy == Policy::Flooding {
-            federation.policy = Policy::Bridges;
+        if *self == Mistake::PassedOn && federation.policy == RoutingPolicy::Flooding {
+            federation.policy = RoutingPolicy::Bridges;
         }
         Ok(self.around(Production.open_federated(federation, setup, recovered, now)?, now))
     }
@@ -115,7 +116,7 @@ impl Broker for Hasty {
         self.core.deadline()
     }
 
-    fn set_room(&mut self, now: Instant, room: Room) {
+    fn set_room(&mut self, now: Instant, room: DiskSpace) {
         self.core.set_room(now, room);
     }
 
@@ -158,7 +159,7 @@ impl Broker for Hasty {
         self.core.set_permissions(conn, permissions);
     }
 
-    fn set_memory(&mut self, now: Instant, memory: Memory) {
+    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
         self.core.set_memory(now, memory);
     }
 }

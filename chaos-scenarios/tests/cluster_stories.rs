@@ -1,7 +1,6 @@
 //! Runs the stories of several nodes on a stand-in for a cluster: one broker, and nodes that relay
 //! to it. Whatever happens, no checker may find fault with the stand-in.
 
-#[path = "support/relay.rs"]
 mod relay;
 
 use chaos_scenarios::situations;

@@ -1,7 +1,5 @@
 //! How `chaos` behaves beside other programs: in pipes, and when it is told to stop.
 
-#![cfg(not(madsim))]
-
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};

@@ -1,11 +1,8 @@
 //! Checks that the generated parts of pages in `docs/` match the code.
-//! `UPDATE_DOCS=1 cargo test -p chaos-scenarios --test documents` writes them anew.
+//! `UPDATE_DOCS=1 cargo test -p chaos-scenarios --test integration documents::` writes them anew.
 
-#[path = "support/exemptions.rs"]
 mod exemptions;
-#[path = "support/figures.rs"]
 mod figures;
-#[path = "support/promised.rs"]
 mod promised;
 
 use chaos_scenarios::architectures;

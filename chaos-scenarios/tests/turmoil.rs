@@ -1,7 +1,5 @@
 //! The asynchronous code of a node under turmoil.
 
-#![cfg(not(madsim))]
-
 #[path = "support/engine.rs"]
 mod engine;
 

@@ -1,17 +1,18 @@
 //! The `quorate` command.
 
-use real_runtime::cli::{self, Request};
+use real_runtime::commands;
+use real_runtime::commands::Request;
+use real_runtime::commands::dev;
+use real_runtime::commands::members;
+use real_runtime::commands::passwd;
+use real_runtime::commands::serve;
 use real_runtime::config;
-use real_runtime::dev;
-use real_runtime::failure::Failure;
-use real_runtime::members;
-use real_runtime::passwd;
-use real_runtime::serve;
+use real_runtime::error::Failure;
 use std::io::Write as _;
 use std::path::Path;
 
 fn main() {
-    if let Err(failure) = run(cli::parse()) {
+    if let Err(failure) = run(commands::parse()) {
         failure.end();
     }
 }

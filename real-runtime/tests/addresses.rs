@@ -1,12 +1,10 @@
 //! Tests host names as addresses, and listen addresses that the host does not have yet.
 
-mod support;
-
+use crate::support::{Client, Running, quorate, run};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use support::{Client, Running, quorate, run};
 use tempfile::tempdir;
 
 fn serve(folder: &Path, config: &Path) -> Command {

@@ -1,15 +1,13 @@
 //! Tests that `quorate check` agrees with `quorate serve` and modifies no files, and that the paths
 //! in a configuration resolve from any working directory.
 
-mod support;
-
+use crate::support::{Client, Ended, Running, quorate, run};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use support::{Client, Ended, Running, quorate, run};
 use tempfile::{TempDir, tempdir};
 
 /// The base configuration: an ephemeral port, and small log segments that are quick to create.

@@ -31,7 +31,8 @@ fn events_doc_lists_every_log_event() {
 fn events_doc_lists_every_alert() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(root.join("../docs/reference/events.md")).expect("it is in the repository");
-    let rules = fs::read_to_string(root.join("src/alerts/rules.rs")).expect("it is in the repository");
+    let rules =
+        fs::read_to_string(root.join("src/observability/alerts/rules.rs")).expect("it is in the repository");
     let alerts: Vec<&str> =
         rules.split(" add(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(alerts.len() > 5, "the alerts are found");

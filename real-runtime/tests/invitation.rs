@@ -1,13 +1,11 @@
 //! Tests that a new host joins a cluster with one command and an invitation token.
 
-mod support;
-
+use crate::support::{Running, quorate, run};
 use real_runtime::config::Source;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use support::{Running, quorate, run};
 use tempfile::tempdir;
 
 fn in_folder(folder: &Path, arguments: &[&str]) -> Command {

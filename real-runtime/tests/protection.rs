@@ -1,10 +1,8 @@
 //! Tests resource limits and the audit log, on real sockets.
 
-mod support;
-
+use crate::support::{Client, Running, quorate};
 use std::path::Path;
 use std::process::Command;
-use support::{Client, Running, quorate};
 use tempfile::{TempDir, tempdir};
 
 /// Creates a directory with a configuration that includes `section`.

@@ -1,13 +1,11 @@
 //! Tests clients behind a load balancer that uses the PROXY protocol.
 
-mod support;
-
+use crate::support::{Client, LONG, Running, dial, quorate};
 use socket2::{Domain, Socket, Type};
 use std::fs;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
-use support::{Client, LONG, Running, dial, quorate};
 use tempfile::tempdir;
 
 /// The source address of the simulated load balancer.

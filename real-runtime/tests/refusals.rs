@@ -1,17 +1,15 @@
 //! Tests that a failing command prints one error message, exits with a non-zero status, and neither
 //! loses nor overwrites data.
 
-mod support;
-
+use crate::support::{Client, Running, run, serve};
 use broker_core::ids::NodeId;
-use broker_core::storage::{DataId, Record, Wal, WalOptions};
+use broker_core::wal::{DataId, Record, Wal, WalOptions};
 use bytes::Bytes;
-use real_runtime::disk::FileDisk;
+use real_runtime::storage::file_disk::FileDisk;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use support::{Client, Running, run, serve};
 use tempfile::{TempDir, tempdir};
 
 fn folder() -> TempDir {
@@ -244,7 +242,7 @@ fn unusable_password_file_is_reported() {
 #[test]
 fn members_command_needs_config_of_a_reachable_member() {
     let folder = folder();
-    let members = |arguments: &[&str]| run(support::quorate().arg("members").args(arguments));
+    let members = |arguments: &[&str]| run(crate::support::quorate().arg("members").args(arguments));
     let ended = members(&[]);
     assert!(
         ended.sentence(2).ends_with("Give the configuration of any member with --config FILE"),

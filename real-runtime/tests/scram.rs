@@ -1,7 +1,6 @@
 //! Password logins on real sockets: SCRAM-SHA-256, by a client that is written here, and queued checks.
 
-mod support;
-
+use crate::support::{Client, Running, dial, quorate, serve};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_core::codec::packet::{Auth, AuthProperties, Connect, Packet, Version};
@@ -14,7 +13,6 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Stdio;
-use support::{Client, Running, dial, quorate, serve};
 
 const METHOD: &str = "SCRAM-SHA-256";
 

@@ -1,13 +1,11 @@
 //! End-to-end tests of `quorate serve`, from startup to shutdown.
 
-mod support;
-
+use crate::support::{Client, LONG, Running, quorate, run, serve};
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
-use support::{Client, LONG, Running, quorate, run, serve};
 use tempfile::tempdir;
 
 fn set_password(file: &Path, user: &str, password: &str) {
@@ -210,7 +208,7 @@ fn write_failure_stops_node_and_keeps_acknowledged_messages() {
     let (mut writer, _) = Client::connect(address, "writer", true, None);
     writer.publish("a", "small", false);
     writer.publish_only("a", &"x".repeat(700_000), false);
-    assert_eq!(writer.rest(), [], "it is not acknowledged");
+    assert_eq!(writer.rest(), b"", "the publish is not acknowledged");
     let ended = broker.end();
     assert_eq!(ended.status.code(), Some(1));
     let sentence = ended.stderr.lines().last().expect("a sentence");

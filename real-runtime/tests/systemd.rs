@@ -1,9 +1,7 @@
 //! Tests the binary's systemd notifications, with a test socket as `NOTIFY_SOCKET`.
 
-mod support;
-
+use crate::support::{LONG, Running, serve};
 use std::os::unix::net::UnixDatagram;
-use support::{LONG, Running, serve};
 use tempfile::tempdir;
 
 /// Waits for a notification with lines that start with each of `lines`, in order. Only watchdog

@@ -7,8 +7,8 @@ use crate::node::Ground;
 use crate::packet_loss::LossyStream;
 use crate::scenario::{Direction, FaultKind, Scenario};
 use crate::stage::{Happening, NodeIx, Stage};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use broker_core::rng::Rng;
 use broker_core::time::Duration;
 use sans_io_sim::fault::{self, Fault};
@@ -27,7 +27,7 @@ pub(crate) struct Active {
     places: BTreeMap<NodeId, NodeIx>,
     /// The upgrades that have not ended, with the node and the old program's level of each. This
     /// includes upgrades that have not begun.
-    upgrades: BTreeMap<FaultId, (NodeId, Level)>,
+    upgrades: BTreeMap<FaultId, (NodeId, FeatureLevel)>,
     /// The directions that lose packets, each with its sender and receiver.
     lossy: BTreeMap<FaultId, ((NodeIx, NodeIx), LossyStream)>,
     /// The capacity of each small disk. It outlasts its fault.
@@ -212,9 +212,9 @@ impl Active {
     }
 
     /// The newest level of the program that `node` is started with now.
-    pub(crate) fn program(&self, node: NodeId) -> Level {
+    pub(crate) fn program(&self, node: NodeId) -> FeatureLevel {
         let pending = self.upgrades.values().filter(|(old, _)| *old == node);
-        pending.map(|(_, level)| *level).min().unwrap_or(Level::NEWEST)
+        pending.map(|(_, level)| *level).min().unwrap_or(FeatureLevel::NEWEST)
     }
 
     /// The capacity of the disk of `node`, if it is limited.

@@ -6,8 +6,8 @@ use crate::history::ClientNo;
 use crate::scenario::{ClientSpec, Milestone, Scenario, StepId};
 use crate::script::Script;
 use crate::stage::{Happening, Stage};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use broker_core::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -131,7 +131,7 @@ impl Crowd {
         let enough = if scenario.nodes_have_links() { SILENCE_OF_CLUSTER } else { SILENCE };
         let silent = stage.now().saturating_since(stage.last_traffic) >= enough;
         let led = !scenario.phases.until_led || stage.leaders == scenario.leaders();
-        let risen = stage.clusters.values().all(|(level, _)| *level == Level::NEWEST);
+        let risen = stage.clusters.values().all(|(level, _)| *level == FeatureLevel::NEWEST);
         silent && led && risen && self.restless().next().is_none()
     }
 

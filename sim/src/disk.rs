@@ -2,7 +2,7 @@
 //! [`sans_io_sim::disk`].
 
 use broker_core::rng::Rng;
-use broker_core::storage::disk::{Disk, DiskError, DiskErrorKind};
+use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 pub use sans_io_sim::disk::{DiskCounters, PowerLoss};
 use sans_io_sim::{disk, rng};
 
@@ -160,7 +160,7 @@ fn told(error: disk::DiskError) -> DiskError {
 #[cfg(test)]
 mod tests {
     use super::{Rng, SimDisk};
-    use broker_core::storage::conformance;
+    use broker_core::wal::conformance;
 
     #[test]
     fn the_simulated_disk_does_what_every_disk_must() {

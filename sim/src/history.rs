@@ -15,8 +15,8 @@ pub use packet::{
 };
 
 use broker_core::event::Event;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{ConnId, NodeId};
-use broker_core::level::Level;
 use broker_core::time::{Duration, Instant};
 use broker_core::view::health::Health;
 use serde::{Deserialize, Serialize};
@@ -213,7 +213,7 @@ pub enum What {
         /// The node.
         node: NodeId,
         /// The level that the cluster uses.
-        level: Level,
+        level: FeatureLevel,
         /// The members, in the order of their names.
         members: Vec<NodeId>,
     },

@@ -12,11 +12,11 @@ use crate::moment;
 use crate::run::Opener;
 use crate::scenario::{Architecture, NodeSpec, Scenario};
 use crate::stage::{Happening, Life, NodeIx, Stage};
-use broker_core::face::{ClusterSetup, Federation, Input, Output};
+use broker_core::api::{ClusterSetup, Federation, Input, Output};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::ShardId;
-use broker_core::level::Level;
-use broker_core::storage::WalError;
 use broker_core::time::{Duration, Instant, WallTime};
+use broker_core::wal::WalError;
 use process::Process;
 use sans_io_sim::parts::dice::Dice;
 pub use sans_io_sim::parts::host::Ground;
@@ -113,12 +113,12 @@ impl Node {
     }
 
     /// The newest level of the program that runs; `None` while it is down.
-    pub(crate) fn program(&self) -> Option<Level> {
+    pub(crate) fn program(&self) -> Option<FeatureLevel> {
         self.process.as_ref().map(|process| process.program)
     }
 
     /// Starts the process if it is down. The newest level of its program is `program`.
-    pub(crate) fn start(&mut self, stage: &mut Stage, opener: &dyn Opener, program: Level) -> Start {
+    pub(crate) fn start(&mut self, stage: &mut Stage, opener: &dyn Opener, program: FeatureLevel) -> Start {
         if self.process.is_some() || self.refused {
             return Start::Nothing;
         }

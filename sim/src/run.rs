@@ -5,9 +5,9 @@ use crate::scenario::Scenario;
 use crate::stage::Stage;
 use crate::trace::TraceEvent;
 use crate::world::World;
-use broker_core::face::{Broker, Federation, Recovered, Setup};
+use broker_core::api::{Broker, Federation, Recovered, Setup};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::level::Level;
 use broker_core::time::Instant;
 use sans_io_sim::parts::trace::TraceHash;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub trait Opener {
     /// As [`Opener::open`].
     fn open_as(
         &self,
-        program: Level,
+        program: FeatureLevel,
         setup: Setup,
         recovered: Recovered,
         now: Instant,
@@ -67,12 +67,12 @@ pub struct Production;
 
 impl Opener for Production {
     fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self.open_as(Level::NEWEST, setup, recovered, now)
+        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
     }
 
     fn open_as(
         &self,
-        program: Level,
+        program: FeatureLevel,
         setup: Setup,
         recovered: Recovered,
         now: Instant,

@@ -15,11 +15,11 @@ pub use sans_io_sim::parts::link::PeerRoads;
 pub use step::{Action, Milestone, Misdeed, PublishSpec, Step, StepId, When};
 
 use crate::history::ClientNo;
+use broker_core::api::{ClusterSetup, Durability, Federation, GroupLimits};
 use broker_core::auth;
-use broker_core::cluster::{Directory, Member};
-use broker_core::face::{ClusterSetup, Durability, Federation, GroupLimits};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::Limits;
+use broker_core::membership::{Directory, Member};
 use broker_core::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

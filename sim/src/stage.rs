@@ -4,8 +4,8 @@
 use crate::history::{ClientNo, FaultId, History, What};
 use crate::moment;
 use crate::scenario::{Direction, FaultKind, Scenario, StepId};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{ConnId, NodeId, ShardId};
-use broker_core::level::Level;
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::parts::agenda::Agenda;
 pub(crate) use sans_io_sim::parts::host::{Life, Node as NodeIx};
@@ -78,7 +78,7 @@ pub(crate) struct Stage {
     /// The last node that reported to lead each shard.
     pub(crate) leaders: BTreeMap<ShardId, NodeId>,
     /// The cluster as each running member sees it: its level and its members.
-    pub(crate) clusters: BTreeMap<NodeId, (Level, Vec<NodeId>)>,
+    pub(crate) clusters: BTreeMap<NodeId, (FeatureLevel, Vec<NodeId>)>,
     /// When a client last sent or received a packet, apart from pings and the nodes' reports.
     pub(crate) last_traffic: Instant,
     /// How many frames nodes sent to each other, and how many bytes.

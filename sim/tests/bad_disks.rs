@@ -1,9 +1,7 @@
 //! How a node handles a disk that tears, rots, fills up and fails. The node must notice, and say
 //! so.
 
-#[path = "support/storm.rs"]
-mod generator;
-
+use crate::support::storm as generator;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use generator::storm;

@@ -1,9 +1,7 @@
 //! Tests the links between nodes, with a stand-in for the core: what nodes hear, in which order,
 //! and when a link ends.
 
-#[path = "support/peers.rs"]
-mod peers;
-
+use crate::support::peers;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::rng::Rng;
 use broker_core::time::{Duration, Instant};

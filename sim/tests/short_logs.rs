@@ -1,9 +1,9 @@
 //! How much log the members of a cluster keep, and how often they take snapshots, when a lot of
 //! messages pass through them.
 
-use broker_core::cluster::Directory;
-use broker_core::face::{Broker, Input, Output, Recovered, Room, Setup, TimerKind};
+use broker_core::api::{Broker, DiskSpace, Input, Output, Recovered, Setup, TimerKind};
 use broker_core::ids::{Lsn, NodeId};
+use broker_core::membership::Directory;
 use broker_core::time::{Instant, WallTime};
 use sim::history::{Disconnect, Packet, Qos, Subscription, Version, What};
 use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
@@ -96,7 +96,7 @@ impl Broker for Watched {
         self.core.deadline()
     }
 
-    fn set_room(&mut self, now: Instant, room: Room) {
+    fn set_room(&mut self, now: Instant, room: DiskSpace) {
         self.core.set_room(now, room);
     }
 

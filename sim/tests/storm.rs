@@ -1,9 +1,7 @@
 //! Everything at once: generated clients under every kind of fault. These tests assert only what
 //! must hold for any run. Checkers elsewhere judge the broker's promises.
 
-#[path = "support/storm.rs"]
-mod generator;
-
+use crate::support::storm as generator;
 use generator::storm;
 use sim::history::What;
 use sim::scenario::Scenario;

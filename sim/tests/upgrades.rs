@@ -1,8 +1,8 @@
 //! Nodes that begin with an older program, and are later started with the current one.
 
-use broker_core::face::{Broker, Recovered, Setup};
+use broker_core::api::{Broker, Recovered, Setup};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use broker_core::time::{Duration, Instant};
 use sim::history::{NodeDown, What};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
@@ -15,16 +15,16 @@ const UPGRADE: FaultKind = FaultKind::Upgrade { node: NODE, orderly: true };
 
 /// Opens production cores, and records the program level of each.
 #[derive(Default)]
-struct Register(RefCell<Vec<Level>>);
+struct Register(RefCell<Vec<FeatureLevel>>);
 
 impl Opener for Register {
     fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self.open_as(Level::NEWEST, setup, recovered, now)
+        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
     }
 
     fn open_as(
         &self,
-        program: Level,
+        program: FeatureLevel,
         setup: Setup,
         recovered: Recovered,
         now: Instant,
@@ -48,7 +48,7 @@ fn starts(faults: &[(u64, u64, FaultKind)]) -> (Vec<(u64, bool)>, Outcome) {
     let programs = register.0.into_inner();
     let starts: Vec<_> = ups.map(|record| record.at.as_millis()).zip(programs.iter().copied()).collect();
     assert_eq!(starts.len(), programs.len(), "every start went well");
-    (starts.into_iter().map(|(at, program)| (at, program == Level::NEWEST)).collect(), outcome)
+    (starts.into_iter().map(|(at, program)| (at, program == FeatureLevel::NEWEST)).collect(), outcome)
 }
 
 #[test]
@@ -105,13 +105,13 @@ fn members_are_replaced_one_by_one() {
     let register = Register::default();
     let outcome = run(&scenario, &register, RunOptions::default());
     assert_eq!(outcome.crash, None);
-    let (new, old) = (Level::NEWEST, Level::FIRST);
+    let (new, old) = (FeatureLevel::NEWEST, FeatureLevel::FIRST);
     assert_eq!(register.0.into_inner(), [new, old, old, new, new]);
 }
 
 #[test]
 fn a_cluster_of_level_2_stays_there_until_its_last_member_is_upgraded() {
-    let (mut scenario, level) = (Scenario::cluster("upgrade", 1, 3, 2, 3), Level::OWNED_SESSIONS);
+    let (mut scenario, level) = (Scenario::cluster("upgrade", 1, 3, 2, 3), FeatureLevel::OWNED_SESSIONS);
     scenario.phases.safety_ms = 9_000;
     for (node, at_ms) in [(1, 5_000), (2, 6_000), (3, 7_000)] {
         let upgrade = FaultKind::UpgradeFrom { node: NodeId(node), orderly: node == 2, level };
@@ -120,7 +120,7 @@ fn a_cluster_of_level_2_stays_there_until_its_last_member_is_upgraded() {
     let register = Register::default();
     let outcome = run(&scenario, &register, RunOptions::default());
     assert_eq!(outcome.crash, None);
-    assert_eq!(register.0.into_inner(), [[level; 3], [Level::NEWEST; 3]].concat());
+    assert_eq!(register.0.into_inner(), [[level; 3], [FeatureLevel::NEWEST; 3]].concat());
     let mut early = outcome.history.records.iter().take_while(|record| record.at.as_millis() < 5_000);
     assert!(early.any(|record| matches!(record.what, What::Cluster { level: used, .. } if used == level)));
     assert!(risen_at(&outcome) >= Instant::from_millis(7_500));
@@ -148,7 +148,8 @@ fn joined_at(join_at: Option<Instant>) -> Outcome {
 /// When the first member began to use the newest level.
 fn risen_at(outcome: &Outcome) -> Instant {
     let mut records = outcome.history.records.iter();
-    let risen = records.find(|record| matches!(record.what, What::Cluster { level: Level::NEWEST, .. }));
+    let risen =
+        records.find(|record| matches!(record.what, What::Cluster { level: FeatureLevel::NEWEST, .. }));
     risen.expect("the level rises").at
 }
 
@@ -162,7 +163,7 @@ fn the_level_waits_for_who_joins_just_before_it_rises() {
         let mut members_at_first_level: BTreeMap<NodeId, &[NodeId]> = BTreeMap::new();
         for record in &outcome.history.records {
             let What::Cluster { node, level, members } = &record.what else { continue };
-            if *level == Level::FIRST {
+            if *level == FeatureLevel::FIRST {
                 members_at_first_level.insert(*node, members);
             } else if record.at < Instant::from_millis(8_100) {
                 let known = members_at_first_level.get(node).is_some_and(|known| known.contains(&NodeId(4)));

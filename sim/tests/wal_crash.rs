@@ -1,13 +1,11 @@
 //! The log on a disk that crashes: at every call, with and without a power loss, and again during
 //! recovery.
 
-mod support;
-
+use crate::support::wal::{Ledger, live, open};
 use broker_core::rng::Rng;
-use broker_core::storage::WalError;
-use broker_core::storage::disk::DiskErrorKind;
+use broker_core::wal::WalError;
+use broker_core::wal::disk::DiskErrorKind;
 use sim::disk::SimDisk;
-use support::{Ledger, live, open};
 
 fn is_crash(error: &WalError) -> bool {
     matches!(error, WalError::Disk(disk) if disk.kind == DiskErrorKind::Crashed)

@@ -1,14 +1,12 @@
 //! The files of the log. These tests cover the normal case, and a disk that rots, fills up, fails,
 //! or holds what it should not. They check what the log reports, and what it leaves alone.
 
-mod support;
-
+use crate::support::wal::{Ledger, OPTIONS, append, image, live, open, put, refused, sync};
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::rng::Rng;
-use broker_core::storage::disk::{Disk as _, DiskErrorKind};
-use broker_core::storage::{DataId, Wal, WalError, WalOptions};
+use broker_core::wal::disk::{Disk as _, DiskErrorKind};
+use broker_core::wal::{DataId, Wal, WalError, WalOptions};
 use sim::disk::SimDisk;
-use support::{Ledger, OPTIONS, append, image, live, open, put, refused, sync};
 
 fn disk() -> SimDisk {
     SimDisk::new(Rng::from_seed(1))

@@ -1,16 +1,14 @@
 //! The log on a disk that is full for a while. Waiting writes are appended later, in their order,
 //! and nothing that was synced is lost.
 
-mod support;
-
+use crate::support::wal::{Ledger, OPTIONS};
 use broker_core::ids::WriteId;
 use broker_core::rng::Rng;
-use broker_core::storage::disk::{Disk, DiskError, DiskErrorKind};
-use broker_core::storage::{Backlog, Wal, WalError};
+use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
+use broker_core::wal::{Backlog, Wal, WalError};
 use sim::disk::SimDisk;
 use std::cell::Cell;
 use std::rc::Rc;
-use support::{Ledger, OPTIONS};
 
 /// A disk that may refuse writes to existing files, like file systems that write everything to a
 /// new place. A part of a refused write may be written nevertheless.

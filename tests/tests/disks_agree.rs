@@ -3,10 +3,10 @@
 
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::rng::Rng;
-use broker_core::storage::disk::Disk;
-use broker_core::storage::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
+use broker_core::wal::disk::Disk;
+use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
 use bytes::Bytes;
-use real_runtime::disk::FileDisk;
+use real_runtime::storage::file_disk::FileDisk;
 use sim::disk::SimDisk;
 use std::collections::BTreeMap;
 

@@ -5,23 +5,24 @@
 //! `cargo test` runs a fixed number of inputs, the same each time. `ci/fuzz SECONDS [SEED]` runs new
 //! ones.
 
-use broker_core::cluster::Placement;
-use broker_core::face::{Record, Recovered, Snapshot};
+use broker_core::api::{Record, Recovered, Snapshot};
+use broker_core::architecture::ownership::told;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{Lsn, NodeId};
-use broker_core::level::Level;
+use broker_core::membership::Placement;
 use broker_core::replication::{NodeLog, local};
 use broker_core::rng::Rng;
-use broker_core::routing::ownership::told;
-use broker_core::shard::Machine;
-use broker_core::storage::disk::Disk as _;
-use broker_core::storage::{DataId, Wal, WalOptions};
+use broker_core::shard::ShardState;
 use broker_core::time::Instant as CoreInstant;
+use broker_core::wal::disk::Disk as _;
+use broker_core::wal::{DataId, Wal, WalOptions};
 use bytes::Bytes;
 use real_runtime::auth::Passwords;
+use real_runtime::commands::import_acl::import;
 use real_runtime::config::{Source, template};
-use real_runtime::import_acl::import;
-use real_runtime::peers::frames::Splitter;
-use real_runtime::peers::operator::{self, Answer, Question};
+use real_runtime::peer::admin_protocol;
+use real_runtime::peer::admin_protocol::{AdminRequest, AdminResponse};
+use real_runtime::peer::frames::Splitter;
 use sim::disk::SimDisk;
 use std::collections::BTreeMap;
 use std::fs;
@@ -97,14 +98,14 @@ impl Fuzz {
             target("frames of members", of(&["Frame", "Wire"]), |input, _| told(&input[0]).is_some()),
             target("frames of operators", of(&["Question", "Answer"]), operators_frame),
             target("entries of a shard", of(&["Entry"]), |input, _| {
-                let is_accepted = local::check_entry(Level::NEWEST, &input[0]).is_ok();
+                let is_accepted = local::check_entry(FeatureLevel::NEWEST, &input[0]).is_ok();
                 assert!(!is_accepted || local::decode_entry(&input[0]).is_ok(), "accepted, but undecodable");
                 is_accepted
             }),
             target("snapshots of a shard", of(&["ShardState"]), |input, _| {
                 let restored =
-                    || [1, 16].map(|shards| Machine::restore(input, Placement::new(shards)).is_ok());
-                Machine::check_snapshot(Level::NEWEST, input).is_ok() && restored().contains(&true)
+                    || [1, 16].map(|shards| ShardState::restore(input, Placement::new(shards)).is_ok());
+                ShardState::check_snapshot(FeatureLevel::NEWEST, input).is_ok() && restored().contains(&true)
             }),
             target("snapshots of a member", of(&["NodeSnapshot"]), |input, _| {
                 let snapshot = Some(Snapshot { upto: Lsn(9), chunks: input.to_vec() });
@@ -186,7 +187,8 @@ fn operators_frame(input: &[Bytes], _: &Path) -> bool {
     let mut frames = Vec::new();
     let split = Splitter::default().push(input[0].clone(), |frame| frames.push(frame));
     let is_known = |frame: &Bytes| {
-        operator::decode::<Question>(frame).is_some() || operator::decode::<Answer>(frame).is_some()
+        admin_protocol::decode::<AdminRequest>(frame).is_some()
+            || admin_protocol::decode::<AdminResponse>(frame).is_some()
     };
     split.is_ok() && !frames.is_empty() && frames.iter().all(is_known)
 }

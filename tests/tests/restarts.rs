@@ -6,10 +6,10 @@
 use broker_core::codec::{QoS, Version};
 use broker_core::ids::NodeId;
 use broker_core::rng::Rng;
-use real_runtime::peers::Secret;
-use real_runtime::peers::frames::read_frame;
-use real_runtime::peers::handshake::{HandshakeError, Identity, OPERATOR, dial, nonce};
-use real_runtime::peers::operator::{Answer, Question, decode, encode};
+use real_runtime::peer::Secret;
+use real_runtime::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode};
+use real_runtime::peer::frames::read_frame;
+use real_runtime::peer::handshake::{HandshakeError, Identity, OPERATOR, dial, nonce};
 use std::env;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
@@ -151,12 +151,12 @@ fn lost_members(cluster: &Cluster, node: u8) -> Vec<NodeId> {
     let asking = async {
         let mut stream = TcpStream::connect(cluster.members_address(node)).await?;
         dial(&mut stream, &operator, NodeId(node.into()), nonce()?, 0).await?;
-        stream.write_all(&encode(&Question::Links)).await?;
+        stream.write_all(&encode(&AdminRequest::Links)).await?;
         Ok::<_, HandshakeError>(read_frame(&mut stream).await?.and_then(|frame| decode(&frame)))
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     match runtime.block_on(async { timeout(ANSWER_MAX, asking).await }) {
-        Ok(Ok(Some(Answer::Links(lost)))) => lost.into_keys().collect(),
+        Ok(Ok(Some(AdminResponse::Links(lost)))) => lost.into_keys().collect(),
         other => panic!("node {node} does not tell its links: {other:?}"),
     }
 }

@@ -4,7 +4,7 @@
 
 use crate::fixtures::releases::{Release, await_level};
 use broker_core::codec::{QoS, Version};
-use broker_core::level::Level;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -97,7 +97,7 @@ impl std::fmt::Display for Done {
 
 /// Upgrades one cluster, from its beginning to its end. `level` is the newest level of the
 /// `released` program.
-fn upgrade(seed: u64, released: &Path, level: Level) -> Done {
+fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Done {
     let mut cluster = Cluster::found(3, Settings { binary: released.to_owned(), ..Settings::default() });
     await_level(&mut cluster, level);
     let stage = Stage::new(&cluster, &PLACES);
@@ -175,7 +175,7 @@ impl Roll<'_> {
         }
         // A node says it when it sees the cluster rise: nobody was started after that.
         let begun = Instant::now();
-        await_level(self.cluster, Level::NEWEST);
+        await_level(self.cluster, FeatureLevel::NEWEST);
         let rose_in = begun.elapsed();
         self.await_all();
         let last = self.any();

@@ -6,7 +6,7 @@
 //! kinds of values are recognized by their version. See `docs/compatibility.md` for how to change a
 //! format.
 
-use super::level::Level;
+use super::feature_level::FeatureLevel;
 use bytes::Bytes;
 use postcard::ser_flavors::Flavor;
 use serde::de::Visitor;
@@ -23,27 +23,27 @@ pub(crate) const UNMARKED: u8 = 0;
 
 /// The format versions of one type, oldest first, each with the feature level that introduced it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Versions(pub(crate) &'static [(u8, Level)]);
+pub(crate) struct Versions(pub(crate) &'static [(u8, FeatureLevel)]);
 
 impl Versions {
     /// The oldest version that can represent values of feature level `level`.
     ///
     /// # Panics
     /// If the table has no version for feature level 1.
-    pub(crate) fn of(self, level: Level) -> u8 {
+    pub(crate) fn of(self, level: FeatureLevel) -> u8 {
         // `max_by_key` returns the last of equal elements, so reverse to get the oldest version.
         let able = self.0.iter().rev().filter(|(_, since)| *since <= level).max_by_key(|(_, since)| *since);
         able.expect("every type begins at the first level").0
     }
 
     /// Whether a build that supports feature levels up to `program` can read `version`.
-    pub(crate) fn is_readable_by(self, program: Level, version: u8) -> bool {
+    pub(crate) fn is_readable_by(self, program: FeatureLevel, version: u8) -> bool {
         self.0.iter().any(|(known, since)| *known == version && *since <= program)
     }
 
     /// The newest version readable by a build that supports feature levels up to `program`. Used in
     /// error messages.
-    pub(crate) fn newest(self, program: Level) -> u8 {
+    pub(crate) fn newest(self, program: FeatureLevel) -> u8 {
         let known = self.0.iter().rfind(|(_, since)| *since <= program);
         known.expect("every type begins at the first level").0
     }
@@ -51,32 +51,32 @@ impl Versions {
 
 /// Why a value could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unreadable {
+pub enum FormatError {
     /// The value has a format version that this build cannot read.
     Version(u8),
     /// The value comes from a cluster whose feature level this build does not support.
-    Level(Level),
+    Level(FeatureLevel),
     /// The bytes are malformed.
     Malformed,
 }
 
-impl fmt::Display for Unreadable {
+impl fmt::Display for FormatError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unreadable::Version(version) => {
+            FormatError::Version(version) => {
                 write!(f, "it has version {version}, which this program does not read; use a newer program")
             }
-            Unreadable::Level(level) => write!(
+            FormatError::Level(level) => write!(
                 f,
                 "the cluster uses level {level}, and this program knows levels up to {}; use a newer program",
-                Level::NEWEST
+                FeatureLevel::NEWEST
             ),
-            Unreadable::Malformed => f.write_str("it cannot be decoded"),
+            FormatError::Malformed => f.write_str("it cannot be decoded"),
         }
     }
 }
 
-impl std::error::Error for Unreadable {}
+impl std::error::Error for FormatError {}
 
 /// Serializes `value` and appends it to `out`.
 pub(crate) fn append<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
@@ -126,11 +126,11 @@ pub(crate) fn encode_marked<T: Serialize>(version: u8, value: &T) -> Bytes {
 }
 
 /// Splits an encoded value of an originally unversioned type into its version and its payload.
-pub(crate) fn split_marked(bytes: &[u8]) -> Result<(u8, &[u8]), Unreadable> {
+pub(crate) fn split_marked(bytes: &[u8]) -> Result<(u8, &[u8]), FormatError> {
     match bytes.strip_prefix(&MARK) {
         None => Ok((UNMARKED, bytes)),
         Some([version, value @ ..]) => Ok((*version, value)),
-        Some([]) => Err(Unreadable::Malformed),
+        Some([]) => Err(FormatError::Malformed),
     }
 }
 

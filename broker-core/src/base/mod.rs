@@ -2,14 +2,14 @@
 //! collections. Independent of MQTT packets.
 
 pub mod boxed_map;
+pub mod feature_level;
 pub mod format;
 pub mod ids;
-pub mod level;
+pub mod lazy_box;
 pub mod limits;
 pub(crate) mod name_index;
 pub mod password;
 pub mod rng;
-pub mod seldom;
 pub(crate) mod shared_map;
 pub(crate) mod shared_queue;
 pub mod text;

@@ -9,7 +9,7 @@ use super::error::DecodeError;
 use super::packet::PacketType;
 use super::read::{VARINT_MAX, varint};
 use super::reason::ReasonCode;
-use crate::base::seldom::Seldom;
+use crate::base::lazy_box::LazyBox;
 use bytes::{Buf, Bytes, BytesMut};
 
 /// The largest packet that MQTT allows, in bytes: a five-byte fixed header plus the longest body.
@@ -62,7 +62,7 @@ pub struct Framer {
     /// Skip validating the flags of packets other than PUBLISH.
     ignores_flags: bool,
     /// The buffered start of a frame that spans chunks.
-    begun: Seldom<Vec<u8>>,
+    begun: LazyBox<Vec<u8>>,
     /// Received bytes that have not been parsed yet.
     chunk: Bytes,
 }
@@ -71,7 +71,7 @@ impl Framer {
     /// A framer that refuses packets of more than `packet_bytes_max` bytes, fixed header included,
     /// with 0x95.
     pub fn new(packet_bytes_max: u32) -> Self {
-        Framer { packet_bytes_max, ignores_flags: false, begun: Seldom::default(), chunk: Bytes::new() }
+        Framer { packet_bytes_max, ignores_flags: false, begun: LazyBox::default(), chunk: Bytes::new() }
     }
 
     /// Stops validating the flags of packets other than PUBLISH. Needed for MQTT 3.1, where a
@@ -113,7 +113,7 @@ impl Framer {
                 Ok(None)
             }
             _ => {
-                self.begun = Seldom::new(std::mem::take(&mut self.chunk).to_vec());
+                self.begun = LazyBox::new(std::mem::take(&mut self.chunk).to_vec());
                 Ok(None)
             }
         }

@@ -1,8 +1,9 @@
 //! Raft group membership and configuration changes.
 
-use crate::base::format::{self, UNMARKED, Unreadable, Versions};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format;
+use crate::base::format::{FormatError, UNMARKED, Versions};
 use crate::base::ids::NodeId;
-use crate::base::level::Level;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -17,7 +18,7 @@ pub struct Configuration {
     pub outgoing: Vec<NodeId>,
     /// Members that replicate the log but do not vote.
     pub learners: Vec<NodeId>,
-    /// The epoch of the shard [`Assignment`](crate::cluster::Assignment) that this configuration
+    /// The epoch of the shard [`Assignment`](crate::membership::Assignment) that this configuration
     /// implements.
     pub epoch: u64,
 }
@@ -99,20 +100,20 @@ pub enum MemberStep {
 pub type Step = MemberStep;
 
 /// The format versions of an encoded [`Reconfigure`].
-const VERSIONS: Versions = Versions(&[(UNMARKED, Level::FIRST)]);
+const VERSIONS: Versions = Versions(&[(UNMARKED, FeatureLevel::FIRST)]);
 
 impl Reconfigure {
-    pub(super) fn encode(&self) -> Bytes {
-        format::encode_marked(VERSIONS.of(Level::FIRST), self)
+    pub(crate) fn encode(&self) -> Bytes {
+        format::encode_marked(VERSIONS.of(FeatureLevel::FIRST), self)
     }
 
     /// Decodes a configuration change. Trailing bytes are an error.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let (version, value) = format::split_marked(bytes)?;
-        if !VERSIONS.is_readable_by(Level::NEWEST, version) {
-            return Err(Unreadable::Version(version));
+        if !VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) {
+            return Err(FormatError::Version(version));
         }
-        format::exactly(value).ok_or(Unreadable::Malformed)
+        format::exactly(value).ok_or(FormatError::Malformed)
     }
 }
 

@@ -2,11 +2,12 @@
 //! or as soon as it is proposed with `durability = "async"`.
 
 use super::receipt::Committed;
-use crate::base::format::{self, Unreadable, Versions};
+use crate::api::{Durability, Record};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format;
+use crate::base::format::{FormatError, Versions};
 use crate::base::ids::{Lsn, WriteId};
-use crate::base::level::Level;
 use crate::base::time::Instant;
-use crate::face::{Durability, Record};
 use crate::shard::Entry;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -15,7 +16,7 @@ use std::fmt;
 /// The format versions of an [`Entry`]. They are disjoint from the record versions that cluster
 /// members write.
 pub(super) const VERSIONS: Versions =
-    Versions(&[(5, Level::FIRST), (8, Level::OWNED_SESSIONS), (16, Level::THIRD)]);
+    Versions(&[(5, FeatureLevel::FIRST), (8, FeatureLevel::OWNED_SESSIONS), (16, FeatureLevel::THIRD)]);
 
 /// An error decoding a WAL record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +33,7 @@ impl fmt::Display for RecordError {
             RecordError::Version(lsn, version) => write!(
                 f,
                 "record {lsn} of the log has entry version {version}, and this program reads versions up to {}; use the program that wrote it, or begin with an empty data folder",
-                VERSIONS.newest(Level::NEWEST)
+                VERSIONS.newest(FeatureLevel::NEWEST)
             ),
             RecordError::Malformed(lsn) => write!(f, "record {lsn} of the log cannot be decoded"),
         }
@@ -46,14 +47,14 @@ impl std::error::Error for RecordError {}
 /// # Errors
 /// If the record has an unsupported version or is malformed.
 pub fn decode(record: &Record) -> Result<Entry, RecordError> {
-    decode_as(Level::NEWEST, record)
+    decode_as(FeatureLevel::NEWEST, record)
 }
 
 /// Decodes the entry in a WAL record, as a binary whose highest feature level is `program` would.
 ///
 /// # Errors
 /// If the record has an unsupported version or is malformed.
-pub fn decode_as(program: Level, record: &Record) -> Result<Entry, RecordError> {
+pub fn decode_as(program: FeatureLevel, record: &Record) -> Result<Entry, RecordError> {
     let entry = match record.body.first() {
         Some(&version) if !VERSIONS.is_readable_by(program, version) => Err(Some(version)),
         _ => decode_entry(&record.body),
@@ -70,7 +71,7 @@ pub fn decode_as(program: Level, record: &Record) -> Result<Entry, RecordError> 
 /// `Some(version)` if the format version is unsupported, or `None` if the bytes are malformed.
 pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Option<u8>> {
     match bytes.split_first() {
-        Some((&version, body)) if VERSIONS.is_readable_by(Level::NEWEST, version) => {
+        Some((&version, body)) if VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) => {
             format::exactly(body).ok_or(None)
         }
         Some((&version, _)) => Err(Some(version)),
@@ -83,11 +84,11 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Option<u8>> {
 ///
 /// # Errors
 /// If the entry is malformed, or its version or feature level is unsupported.
-pub fn check_entry(program: Level, bytes: &[u8]) -> Result<(), Unreadable> {
+pub fn check_entry(program: FeatureLevel, bytes: &[u8]) -> Result<(), FormatError> {
     match bytes.first() {
-        Some(&version) if !VERSIONS.is_readable_by(program, version) => Err(Unreadable::Version(version)),
-        _ => match decode_entry(bytes).map_err(|_| Unreadable::Malformed)?.op.level() {
-            level if level > program => Err(Unreadable::Level(level)),
+        Some(&version) if !VERSIONS.is_readable_by(program, version) => Err(FormatError::Version(version)),
+        _ => match decode_entry(bytes).map_err(|_| FormatError::Malformed)?.op.level() {
+            level if level > program => Err(FormatError::Level(level)),
             _ => Ok(()),
         },
     }
@@ -308,7 +309,7 @@ impl<T> LocalGroup<T> {
 #[cfg(test)]
 mod tests {
     use super::{
-        Durability, Entry, Instant, Level, LocalGroup, Lsn, Record, decode, decode_as, decode_entry,
+        Durability, Entry, FeatureLevel, Instant, LocalGroup, Lsn, Record, decode, decode_as, decode_entry,
         encode_entry,
     };
     use crate::base::format::tests::check_golden_bytes;
@@ -336,18 +337,20 @@ mod tests {
     #[test]
     fn entries_keep_their_form() {
         let entry = |op| Entry { op, ..tick(1) };
-        let new =
-            [("Level", entry(Op::Level(Level::OWNED_SESSIONS))), ("AttachAs", entry(attach_as("alice")))];
+        let new = [
+            ("Level", entry(Op::Level(FeatureLevel::OWNED_SESSIONS))),
+            ("AttachAs", entry(attach_as("alice"))),
+        ];
         check_golden_bytes("Entry", |bytes| decode_entry(bytes).ok(), encode_entry, &new);
     }
 
     #[test]
     fn older_binary_rejects_entries_of_higher_feature_level() {
-        let level = Entry { op: Op::Level(Level::OWNED_SESSIONS), ..tick(1) };
+        let level = Entry { op: Op::Level(FeatureLevel::OWNED_SESSIONS), ..tick(1) };
         for (entry, readable) in [(tick(1), true), (level, false)] {
             let record = Record { lsn: Lsn(7), body: encode_entry(&entry) };
             assert_eq!(decode(&record), Ok(entry));
-            assert_eq!(decode_as(Level::FIRST, &record).is_ok(), readable);
+            assert_eq!(decode_as(FeatureLevel::FIRST, &record).is_ok(), readable);
         }
     }
 

@@ -5,14 +5,12 @@
 pub mod configuration;
 pub mod local;
 pub mod node_log;
-pub mod raft;
 pub mod receipt;
 pub mod replica;
 pub mod upstream;
 
 pub use local::LocalGroup;
 pub use node_log::{NodeLog, NodeLogError};
-pub use raft::{Commit, GroupSetup, ProposeError, RaftGroup, Reader, Role, StepError};
-pub use receipt::{Committed, Owed, Receipt};
-pub use replica::{Base, HardState, LogEntry, Replica};
+pub use receipt::{Committed, Receipt, ResponseKind};
+pub use replica::{HardState, LogEntry, Replica, SnapshotMeta};
 pub use upstream::Upstream;

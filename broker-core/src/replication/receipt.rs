@@ -12,14 +12,14 @@ use crate::base::time::Instant;
 #[must_use = "a receipt that is dropped is an answer that is never sent"]
 pub struct Receipt {
     conn: ConnId,
-    owed: Owed,
+    owed: ResponseKind,
     /// When the request arrived, if its response latency is measured.
     since: Option<Instant>,
 }
 
 /// The kind of response that is pending.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Owed {
+pub enum ResponseKind {
     /// CONNACK.
     ConnAck,
     /// PUBACK.
@@ -46,12 +46,12 @@ pub enum Owed {
 
 impl Receipt {
     /// Creates a receipt for a response on `conn`.
-    pub fn new(conn: ConnId, owed: Owed) -> Self {
+    pub fn new(conn: ConnId, owed: ResponseKind) -> Self {
         Receipt { conn, owed, since: None }
     }
 
     /// Creates a receipt for a response on `conn`, whose latency is measured from `now`.
-    pub fn asked_at(conn: ConnId, owed: Owed, now: Instant) -> Self {
+    pub fn asked_at(conn: ConnId, owed: ResponseKind, now: Instant) -> Self {
         Receipt { conn, owed, since: Some(now) }
     }
 
@@ -68,13 +68,13 @@ impl Receipt {
     /// The packet identifier of the PUBLISH to acknowledge, if the response is a PUBACK or PUBREC.
     pub(crate) fn publish_id(&self) -> Option<PacketId> {
         match self.owed {
-            Owed::PubAck(id) | Owed::PubRec(id) => Some(id),
+            ResponseKind::PubAck(id) | ResponseKind::PubRec(id) => Some(id),
             _ => None,
         }
     }
 
     /// Consumes the receipt, given a proof of commit, and returns the response to send.
-    pub fn spend(self, _proof: Committed) -> Owed {
+    pub fn spend(self, _proof: Committed) -> ResponseKind {
         self.owed
     }
 }

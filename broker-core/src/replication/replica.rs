@@ -25,7 +25,7 @@ pub struct HardState {
 
 /// Snapshot metadata: the log position and membership at which a replica's snapshot was taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Base {
+pub struct SnapshotMeta {
     /// The index of the last entry included in the snapshot.
     #[serde(deserialize_with = "reachable")]
     pub index: Index,
@@ -44,16 +44,16 @@ fn reachable<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Index, D::Err
     Ok(index)
 }
 
-impl Base {
+impl SnapshotMeta {
     /// The base of a new group, with an empty state machine. Its index is above 0, so that a
     /// replica that joins later always receives a snapshot, and with it the membership.
     pub fn of_new_group(voters: &[NodeId]) -> Self {
-        Base { index: Index(1), term: Term(1), members: Configuration::of(voters) }
+        SnapshotMeta { index: Index(1), term: Term(1), members: Configuration::of(voters) }
     }
 
     /// The base of a replica that joins an existing group: no state and no known members.
     pub fn of_joining() -> Self {
-        Base { index: Index(0), term: Term(0), members: Configuration::default() }
+        SnapshotMeta { index: Index(0), term: Term(0), members: Configuration::default() }
     }
 }
 
@@ -84,7 +84,7 @@ pub struct Replica {
     /// The term, vote and commit index.
     pub hard: HardState,
     /// The log position of the snapshot in `machine`, after which `entries` begin.
-    pub base: Base,
+    pub base: SnapshotMeta,
     /// The snapshot at `base`, in the state machine's own format. No chunks means the initial
     /// state.
     pub machine: Vec<Bytes>,
@@ -94,7 +94,7 @@ pub struct Replica {
 
 impl Replica {
     /// Creates a replica from a snapshot, with no entries after it.
-    pub fn at(base: Base, machine: Vec<Bytes>) -> Self {
+    pub fn at(base: SnapshotMeta, machine: Vec<Bytes>) -> Self {
         let hard = HardState { term: base.term, vote: None, commit: base.index };
         Replica { hard, base, machine, entries: Vec::new() }
     }

@@ -2,7 +2,7 @@
 //! for retries.
 
 use super::request_id::{GatewayId, Producer, Stamp};
-use super::verdict::{Answered, Verdict};
+use super::verdict::{CachedResponse, Verdict};
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -20,7 +20,7 @@ struct Stream {
     /// The last request applied.
     last: u64,
     /// Cached responses to the latest requests, including responses that cannot be sent yet.
-    answers: VecDeque<Answered>,
+    answers: VecDeque<CachedResponse>,
 }
 
 /// How to handle a request, given its sequence number.
@@ -61,7 +61,7 @@ impl Streams {
 
     /// Records an applied request and caches its response. Evicts responses that the producer has
     /// received.
-    pub(super) fn applied(&mut self, stamp: Stamp, answered: Answered) {
+    pub(super) fn applied(&mut self, stamp: Stamp, answered: CachedResponse) {
         if let Producer::Gateway(gateway) = stamp.producer {
             let newest = self.newest.entry(gateway.node).or_insert(gateway);
             *newest = gateway.max(*newest);
@@ -93,7 +93,7 @@ impl Streams {
     }
 
     /// The cached response to a request, if any.
-    pub(super) fn answer(&self, producer: Producer, sequence: u64) -> Option<&Answered> {
+    pub(super) fn answer(&self, producer: Producer, sequence: u64) -> Option<&CachedResponse> {
         self.streams.get(&producer)?.answer(sequence)
     }
 
@@ -113,7 +113,7 @@ impl Stream {
         self.last + 1 - self.answers.len() as u64
     }
 
-    fn answer(&self, sequence: u64) -> Option<&Answered> {
+    fn answer(&self, sequence: u64) -> Option<&CachedResponse> {
         let index = sequence.checked_sub(self.first_kept())?;
         self.answers.get(usize::try_from(index).ok()?)
     }
@@ -121,7 +121,7 @@ impl Stream {
 
 #[cfg(test)]
 mod tests {
-    use super::{Answered, GatewayId, NodeId, Producer, Stamp, Streams, Turn, Verdict};
+    use super::{CachedResponse, GatewayId, NodeId, Producer, Stamp, Streams, Turn, Verdict};
 
     fn gateway(life: u64, generation: u32) -> GatewayId {
         GatewayId { node: NodeId(7), life, generation }
@@ -131,9 +131,9 @@ mod tests {
         Stamp { producer: Producer::Gateway(gateway), sequence, answered }
     }
 
-    fn answered(expected: u64) -> Answered {
+    fn answered(expected: u64) -> CachedResponse {
         // Any verdict will do, as long as it differs per request.
-        Answered { verdict: Verdict::OutOfTurn { expected }, awaits: Vec::new() }
+        CachedResponse { verdict: Verdict::OutOfTurn { expected }, awaits: Vec::new() }
     }
 
     #[test]

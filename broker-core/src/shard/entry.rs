@@ -1,14 +1,14 @@
 //! The entries of a shard's log.
 
-pub use super::attachment::Attachment;
-use super::migration::Moved;
-use super::owner::{Claim, Owner};
 use super::peer::PeerOp;
 use super::queue::Queued;
-use super::read_rules::ReadRules;
-use super::request_id::{GatewayId, Passage, Stamp};
+use super::request_id::{GatewayId, Stamp, UnloggedPublishId};
+pub use super::session::attachment::Attachment;
+use super::session::migration::MigrationChunk;
+use super::session::owner::{Claim, Owner};
+use super::session::read_rules::ReadRules;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{PacketId, Position, ShardId};
-use crate::base::level::Level;
 use crate::base::limits::Limits;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::codec::packet::{QoS, SubscriptionOptions};
@@ -79,7 +79,7 @@ pub enum Op {
         /// The subscriber's session and connection.
         session: Attachment,
         /// The queue positions, each with its delivery outcome.
-        steps: Vec<(Position, Step)>,
+        steps: Vec<(Position, DeliveryStep)>,
     },
     /// The first entry of a new leader. Sets the limits for subsequent entries, so that a replay
     /// has the same outcome. Unlike [`Op::Boot`], it closes no connections.
@@ -129,7 +129,7 @@ pub enum Op {
     Report(Rc<Message>),
     /// Raises the feature level of the state machine. Proposed only once every node that will apply
     /// this log supports that level.
-    Level(Level),
+    Level(FeatureLevel),
     /// Like `Attach`, but fails with `Verdict::NotOwner` if the session belongs to another user.
     AttachAs {
         /// The connecting user.
@@ -158,14 +158,14 @@ pub enum Op {
         /// The session expiry interval, in seconds.
         expiry_s: u32,
         /// The migrated session state.
-        moved: Box<Moved>,
+        moved: Box<MigrationChunk>,
     },
     /// Logs a publish that may already have been delivered through the unlogged path.
     PublishAgain {
         /// The message.
         publish: Publish,
         /// The ID of the unlogged publish, with which gateways deduplicate it.
-        passage: Passage,
+        passage: UnloggedPublishId,
     },
     /// Queries whether the shard holds an unreleased QoS 2 publish with this packet identifier.
     AskTaken {
@@ -197,20 +197,20 @@ impl Op {
     }
 
     /// The feature level required to apply this operation.
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> FeatureLevel {
         match self {
             Op::Level(level) => *level,
             Op::Peer(op) => op.level(),
-            Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == Step::Declined) => {
-                Level::THIRD
+            Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
+                FeatureLevel::THIRD
             }
-            Op::SetReadRules { .. } => Level::THIRD,
+            Op::SetReadRules { .. } => FeatureLevel::THIRD,
             Op::AttachAs { .. }
             | Op::Own { .. }
             | Op::Clock(_)
             | Op::Adopt { .. }
             | Op::PublishAgain { .. }
-            | Op::AskTaken { .. } => Level::OWNED_SESSIONS,
+            | Op::AskTaken { .. } => FeatureLevel::OWNED_SESSIONS,
             Op::Boot(_)
             | Op::Tick
             | Op::Attach(_)
@@ -227,7 +227,7 @@ impl Op {
             | Op::Unhear { .. }
             | Op::Heard { .. }
             | Op::StreamConfirmed { .. }
-            | Op::Report(_) => Level::FIRST,
+            | Op::Report(_) => FeatureLevel::FIRST,
         }
     }
 }
@@ -343,7 +343,7 @@ pub struct Publish {
 
 /// The delivery outcome of a position in a session's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Step {
+pub enum DeliveryStep {
     /// PUBREL must be sent next: either PUBREC has arrived, or the message was dropped while the
     /// client may be waiting to complete the exchange.
     Received,
@@ -353,12 +353,15 @@ pub enum Step {
     Declined,
 }
 
-impl Step {
+impl DeliveryStep {
     /// Adapts `steps` to the cluster's feature level. Below level 3, a declined message is dropped.
-    pub(crate) fn at_level(level: Level, mut steps: Vec<(Position, Step)>) -> Vec<(Position, Step)> {
-        if level < Level::THIRD {
-            let declined = steps.iter_mut().filter(|(_, step)| *step == Step::Declined);
-            declined.for_each(|(_, step)| *step = Step::Done);
+    pub(crate) fn at_level(
+        level: FeatureLevel,
+        mut steps: Vec<(Position, DeliveryStep)>,
+    ) -> Vec<(Position, DeliveryStep)> {
+        if level < FeatureLevel::THIRD {
+            let declined = steps.iter_mut().filter(|(_, step)| *step == DeliveryStep::Declined);
+            declined.for_each(|(_, step)| *step = DeliveryStep::Done);
         }
         steps
     }
@@ -367,14 +370,16 @@ impl Step {
     /// sent PUBREC, so it must get a PUBREL. Its PUBCOMP then ends the exchange, even if it does
     /// not know the identifier. \[MQTT-4.3.3-7, -13, MQTT-4.4.0-1\]
     pub(crate) fn of_drop(qos: QoS, maybe_sent: bool) -> Self {
-        if maybe_sent && qos == QoS::ExactlyOnce { Step::Received } else { Step::Done }
+        if maybe_sent && qos == QoS::ExactlyOnce { DeliveryStep::Received } else { DeliveryStep::Done }
     }
 
     /// The step for a message that cannot be sent to its client. A QoS 2 message that may have been
     /// sent must not go to another member of a shared subscription. \[MQTT-4.8.2-4\]
     pub(crate) fn of_unsendable(queued: &Queued, reason: DropReason, maybe_sent: bool) -> Self {
-        match Step::of_drop(queued.qos, maybe_sent) {
-            Step::Done if reason == DropReason::NotAuthorized && queued.group.is_some() => Step::Declined,
+        match DeliveryStep::of_drop(queued.qos, maybe_sent) {
+            DeliveryStep::Done if reason == DropReason::NotAuthorized && queued.group.is_some() => {
+                DeliveryStep::Declined
+            }
             step => step,
         }
     }

@@ -20,7 +20,7 @@ pub struct Participant {
     /// publish may raise it before the `Bind` from the session's shard arrives.
     pub epoch: Epoch,
     /// The connection that may read the queue, as reported by the session's shard.
-    pub bound: Option<Bound>,
+    pub bound: Option<BoundConnection>,
     /// The maximum number of positions that a gateway may send beyond the committed progress.
     pub span: u64,
     /// The session's subscriptions that can match topics of this shard.
@@ -33,7 +33,7 @@ pub struct Participant {
 
 /// The connection that may read a session's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bound {
+pub struct BoundConnection {
     /// The connection's epoch.
     pub epoch: Epoch,
     /// The connection's gateway as known to the session's shard, so the generation is that of the

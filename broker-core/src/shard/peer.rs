@@ -1,11 +1,11 @@
 //! Operations that a session's shard sends to the shards of the session's topics.
 
-use super::attachment::Attachment;
-use super::read_rules::ReadRules;
 use super::request_id::GatewayId;
-use super::subscription::Subscription;
+use super::session::attachment::Attachment;
+use super::session::read_rules::ReadRules;
+use super::session::subscription::Subscription;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Position};
-use crate::base::level::Level;
 use crate::message::Message;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
@@ -77,15 +77,15 @@ pub enum PeerOp {
 
 impl PeerOp {
     /// The feature level required to apply this operation.
-    pub(crate) fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> FeatureLevel {
         match self {
-            PeerOp::ReadRules { .. } => Level::THIRD,
+            PeerOp::ReadRules { .. } => FeatureLevel::THIRD,
             PeerOp::Bind { .. }
             | PeerOp::Unbind { .. }
             | PeerOp::Route { .. }
             | PeerOp::Unroute { .. }
             | PeerOp::Retire { .. }
-            | PeerOp::Publish { .. } => Level::FIRST,
+            | PeerOp::Publish { .. } => FeatureLevel::FIRST,
         }
     }
 }

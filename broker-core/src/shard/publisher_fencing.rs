@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// messages would be reordered, or a retained message that it has replaced would reappear.
 /// \[MQTT-4.6.0-6, MQTT-3.3.1-5\]
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Authors {
+pub(crate) struct PublisherFencing {
     last: SharedMap<ByteString, Author>,
     /// The time at which to check each client's entry for expiry.
     watch: SharedQueue<(WallTime, ByteString)>,
@@ -28,7 +28,7 @@ pub(super) struct Author {
     at: WallTime,
 }
 
-impl Authors {
+impl PublisherFencing {
     /// Records a publish. Returns false if a newer connection of the client has already published
     /// to this shard.
     pub(crate) fn admit(
@@ -73,14 +73,14 @@ impl Authors {
 
 #[cfg(test)]
 mod tests {
-    use super::{Attachment, Authors, Duration, WallTime};
+    use super::{Attachment, Duration, PublisherFencing, WallTime};
     use crate::base::ids::{Epoch, Incarnation};
 
     #[test]
     fn older_connection_is_fenced_after_newer_one_publishes() {
         let attachment =
             |incarnation, epoch| Attachment { incarnation: Incarnation(incarnation), epoch: Epoch(epoch) };
-        let (mut authors, kept) = (Authors::default(), Duration::from_secs(60));
+        let (mut authors, kept) = (PublisherFencing::default(), Duration::from_secs(60));
         let at = |seconds| WallTime::default() + Duration::from_secs(seconds);
         let mut admit = |session, seconds| authors.admit(&"a".into(), session, at(seconds), kept);
         assert!(admit(attachment(7, 1), 0));

@@ -34,7 +34,7 @@ impl fmt::Display for GatewayId {
 /// The ID of an unlogged publish, which a shard's leader delivers without a log entry. If the
 /// publish is later retried through the log, gateways use this ID to deduplicate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Passage {
+pub struct UnloggedPublishId {
     /// The publisher's gateway.
     pub gateway: GatewayId,
     /// The sequence number among the gateway's unlogged publishes to this shard.

@@ -1,7 +1,7 @@
 //! A set of shards.
 
+use crate::api::SHARDS_MAX;
 use crate::base::ids::ShardId;
-use crate::face::SHARDS_MAX;
 use serde::{Deserialize, Serialize};
 
 /// A set of shards, stored as a bitmask.

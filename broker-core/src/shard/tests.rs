@@ -1,29 +1,29 @@
-use super::migration::Moved;
 use super::peer::PeerOp;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
+use super::session::migration::MigrationChunk;
 use super::snapshot::{self, Added, OwnedState, WITH_READ_RULES, WITH_REPEATED};
 use super::{
-    Answered, Attach, Attachment, Claim, Entry, Expected, GatewayId, Machine, OldConnection, Op, Owner,
-    Passage, Producer, Publish, ReadRules, Stamp, Step, Verdict,
+    Attach, Attachment, CachedResponse, Claim, DeliveryStep, Entry, Expected, GatewayId, OldConnection, Op,
+    Owner, Producer, Publish, ReadRules, ShardState, Stamp, UnloggedPublishId, Verdict,
 };
 use crate::auth::{Action, Permissions, Rule};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{
     self,
     tests::{check_golden_nested, hold},
 };
 use crate::base::ids::{Epoch, Incarnation, NodeId, Offset, PacketId, Position};
-use crate::base::level::Level;
 use crate::base::time::{ClockOffset, WallTime};
-use crate::cluster::Placement;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{PayloadFormat, PublishProperties, QoS, RetainHandling, SubscriptionOptions};
+use crate::membership::Placement;
 use crate::message::Message;
 use crate::topic::{TopicFilter, TopicName};
 use std::fmt;
 use std::rc::Rc;
 
-/// An `AttachAs` operation, which requires feature level [`Level::OWNED_SESSIONS`].
+/// An `AttachAs` operation, which requires feature level [`FeatureLevel::OWNED_SESSIONS`].
 pub(crate) fn attach_as(user: &'static str) -> Op {
     let attach = Attach {
         client_id: "sensor 1".into(),
@@ -51,7 +51,7 @@ pub(super) fn message() -> Message {
 }
 
 /// A migrating session with two queue slots: a sent message and a pending PUBREL.
-fn moved() -> Moved {
+fn moved() -> MigrationChunk {
     let queued = Queued {
         offset: Offset(0),
         qos: QoS::ExactlyOnce,
@@ -60,7 +60,7 @@ fn moved() -> Moved {
         group: None,
     };
     let subscription = Subscription { options: SubscriptionOptions::default(), id: Some(3) };
-    Moved {
+    MigrationChunk {
         base: Position(300),
         sent: Position(302),
         slots: vec![Slot::Waiting(queued), Slot::Received],
@@ -74,7 +74,7 @@ fn moved() -> Moved {
 fn publish_again(session: Attachment) -> Op {
     let gateway = GatewayId { node: NodeId(2), life: 300, generation: 2 };
     let publish = Publish { session, inbound: None, message: message().into() };
-    Op::PublishAgain { publish, passage: Passage { gateway, number: 300 } }
+    Op::PublishAgain { publish, passage: UnloggedPublishId { gateway, number: 300 } }
 }
 
 /// Rules that deny one topic.
@@ -84,16 +84,17 @@ fn read_rules() -> Option<Rc<ReadRules>> {
     ReadRules::of(&Permissions { rules, otherwise: true })
 }
 
-fn adopt(moved: Moved) -> Op {
+fn adopt(moved: MigrationChunk) -> Op {
     let (client_id, user) = ("sensor 1".into(), Owner::User("alice".into()));
     Op::Adopt { client_id, user, expiry_s: 300, moved: Box::new(moved) }
 }
 
 #[test]
 fn migrated_queue_keeps_its_positions() {
-    let mut machine = Machine::sole();
+    let mut machine = ShardState::sole();
     let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let next = |base: u64, sent: u64| Moved { base: Position(base), sent: Position(sent), ..moved() };
+    let next =
+        |base: u64, sent: u64| MigrationChunk { base: Position(base), sent: Position(sent), ..moved() };
     assert_eq!(ask(adopt(next(300, 302))), Verdict::Applied);
     assert_eq!(ask(adopt(next(302, 303))), Verdict::Applied);
     let elsewhere = next(900, 901);
@@ -120,7 +121,7 @@ fn op_and_verdict_encodings_are_stable() {
     let session = Attachment { incarnation: Incarnation(300), epoch: Epoch(2) };
     let clock = ClockOffset::between(WallTime::from_millis(100), WallTime::from_millis(1_000));
     let new = [
-        ("Level", Op::Level(Level::OWNED_SESSIONS)),
+        ("Level", Op::Level(FeatureLevel::OWNED_SESSIONS)),
         ("AttachAs", attach_as("alice")),
         ("Own", Op::Own { session, user: Owner::User("alice".into()) }),
         ("Clock", Op::Clock(clock)),
@@ -128,7 +129,7 @@ fn op_and_verdict_encodings_are_stable() {
         ("PublishAgain", publish_again(session)),
         ("AskTaken", Op::AskTaken { session, id: PacketId::new(7).expect("not zero") }),
         ("SetReadRules", Op::SetReadRules { session, rules: read_rules(), is_joining: true }),
-        ("Declined", Op::Progress { session, steps: vec![(Position(7), Step::Declined)] }),
+        ("Declined", Op::Progress { session, steps: vec![(Position(7), DeliveryStep::Declined)] }),
     ];
     check_golden_nested("Op", &new);
     check_golden_nested(
@@ -137,11 +138,11 @@ fn op_and_verdict_encodings_are_stable() {
     );
     check_golden_nested("Verdict", &[("NotOwner", Verdict::NotOwner { owner: Owner::Anonymous })]);
     check_golden_nested::<Slot>("Slot", &[]);
-    check_golden_nested::<Answered>("Answered", &[]);
+    check_golden_nested::<CachedResponse>("Answered", &[]);
 }
 
 /// A restored state machine, together with the decoded contents of its snapshot.
-struct SnapshotState(Machine, OwnedState, Added);
+struct SnapshotState(ShardState, OwnedState, Added);
 
 impl fmt::Debug for SnapshotState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -153,10 +154,10 @@ impl fmt::Debug for SnapshotState {
 fn snapshot_round_trips_at_every_feature_level() {
     let read = |chunks: &[bytes::Bytes]| {
         let (state, added) = snapshot::decode(chunks).ok()?;
-        let machine = Machine::restore(chunks, Placement::new(state.shards)).ok()?;
+        let machine = ShardState::restore(chunks, Placement::new(state.shards)).ok()?;
         machine.check();
         let written = match (chunks[0][0], added.level) {
-            (version, Level::FIRST) => format::encode(version, &state),
+            (version, FeatureLevel::FIRST) => format::encode(version, &state),
             (WITH_REPEATED, _) => format::encode(WITH_REPEATED, &(&state, &added, &added.repeated)),
             (WITH_READ_RULES, _) => {
                 format::encode(WITH_READ_RULES, &(&state, &added, &added.repeated, &added.read_rules))
@@ -167,7 +168,7 @@ fn snapshot_round_trips_at_every_feature_level() {
         Some(SnapshotState(machine, state, added))
     };
     let at = WallTime::from_millis(1_797_000_000_000);
-    let mut repeated = Machine::sole();
+    let mut repeated = ShardState::sole();
     let gateway = GatewayId { node: NodeId(1), life: 1, generation: 0 };
     let mut sequence = 0;
     let mut ask = |op| {
@@ -185,7 +186,7 @@ fn snapshot_round_trips_at_every_feature_level() {
 
 #[test]
 fn session_rejects_other_users() {
-    let mut machine = Machine::sole();
+    let mut machine = ShardState::sole();
     let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let Verdict::Attached { session, present: false, .. } = ask(attach_as("alice")) else {
         panic!("it is new")
@@ -202,7 +203,7 @@ fn session_rejects_other_users() {
 
 #[test]
 fn unowned_session_goes_to_first_user_to_resume_it() {
-    let mut machine = Machine::sole();
+    let mut machine = ShardState::sole();
     let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let Op::AttachAs { attach, .. } = attach_as("alice") else { unreachable!("it is one") };
     ask(Op::Attach(attach));
@@ -212,7 +213,7 @@ fn unowned_session_goes_to_first_user_to_resume_it() {
 
 #[test]
 fn connected_user_keeps_session_when_ownership_is_introduced() {
-    let mut machine = Machine::sole();
+    let mut machine = ShardState::sole();
     let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let Op::AttachAs { attach, .. } = attach_as("alice") else { unreachable!("it is one") };
     let Verdict::Attached { session, .. } = ask(Op::Attach(attach)) else { panic!("it is new") };

@@ -1,8 +1,8 @@
 //! The results of applying an entry.
 
 use super::entry::Attachment;
-use super::owner::Owner;
 use super::request_id::GatewayId;
+use super::session::owner::Owner;
 use super::shard_set::ShardSet;
 use crate::base::ids::{Incarnation, Position, ShardId};
 use crate::codec::ReasonCode;
@@ -88,7 +88,7 @@ pub enum Verdict {
 
 /// The response to a sequenced request, cached until the producer confirms receiving it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Answered {
+pub struct CachedResponse {
     /// The result of the request.
     pub verdict: Verdict,
     /// The response may be sent only after each of these shards has confirmed its outbox up to the

@@ -27,14 +27,14 @@ pub enum ClientOrder {
 
 /// A list query: a search term and a result limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct ListQuery {
     /// A substring to search for in names, ignoring case. An empty string matches everything.
     pub search: String,
     /// The maximum number of results.
     pub limit: usize,
 }
 
-impl Wanted {
+impl ListQuery {
     /// Whether any of `names` matches the search term.
     pub fn includes<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> bool {
         self.search.is_empty() || names.into_iter().any(|name| contains(name, &self.search))
@@ -43,20 +43,20 @@ impl Wanted {
 
 /// The result of a list query: the first matches and the total count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Found<T> {
+pub struct ListPage<T> {
     /// The total number of matches.
     pub total: u64,
     /// The first matches in sort order, up to the limit.
     pub first: Vec<T>,
 }
 
-impl<T> Default for Found<T> {
+impl<T> Default for ListPage<T> {
     fn default() -> Self {
-        Found { total: 0, first: Vec::new() }
+        ListPage { total: 0, first: Vec::new() }
     }
 }
 
-impl<T> Found<T> {
+impl<T> ListPage<T> {
     /// Selects the first `limit` items (at least one) of `all`, sorted by `order`. Buffers at most
     /// twice that many items.
     pub fn first_of(
@@ -76,12 +76,12 @@ impl<T> Found<T> {
         }
         first.sort_by(order);
         first.truncate(limit);
-        Found { total, first }
+        ListPage { total, first }
     }
 
     /// Maps each item, keeping the total.
-    pub fn map<U>(self, change: impl FnMut(T) -> U) -> Found<U> {
-        Found { total: self.total, first: self.first.into_iter().map(change).collect() }
+    pub fn map<U>(self, change: impl FnMut(T) -> U) -> ListPage<U> {
+        ListPage { total: self.total, first: self.first.into_iter().map(change).collect() }
     }
 }
 
@@ -95,11 +95,11 @@ fn contains(name: &str, search: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Found, Wanted};
+    use super::{ListPage, ListQuery};
 
     #[test]
     fn search_is_case_insensitive_substring_match() {
-        let wanted = |search: &str| Wanted { search: search.to_owned(), limit: 1 };
+        let wanted = |search: &str| ListQuery { search: search.to_owned(), limit: 1 };
         assert!(wanted("ENS").includes(["sensor-1"]) && wanted("").includes(["x"]));
         assert!(wanted("ß").includes(["Maß"]) && wanted("ÜBER").includes(["x", "über"]));
         assert!(!wanted("sensor-11").includes(["sensor-1"]) && !wanted("x").includes([""]));
@@ -108,8 +108,8 @@ mod tests {
     #[test]
     fn partial_selection_matches_full_sort() {
         let all = (0..1_000_u64).map(|n| n * 7919 % 1_000);
-        let found = Found::first_of(all, 5, |a, b| b.cmp(a));
-        assert_eq!(found, Found { total: 1_000, first: vec![999, 998, 997, 996, 995] });
-        assert_eq!(Found::first_of([3, 1], 5, Ord::cmp), Found { total: 2, first: vec![1, 3] });
+        let found = ListPage::first_of(all, 5, |a, b| b.cmp(a));
+        assert_eq!(found, ListPage { total: 1_000, first: vec![999, 998, 997, 996, 995] });
+        assert_eq!(ListPage::first_of([3, 1], 5, Ord::cmp), ListPage { total: 2, first: vec![1, 3] });
     }
 }

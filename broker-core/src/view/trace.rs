@@ -6,19 +6,19 @@ use serde::Serialize;
 
 /// Selects the packets to trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TraceOf {
+pub enum TraceFilter {
     /// All packets of the client with this identifier, except CONNECT and CONNACK.
     Client(ByteString),
     /// Messages with a matching topic, from or to any client.
     Topic(TopicFilter),
 }
 
-impl TraceOf {
+impl TraceFilter {
     /// Whether a packet of `client` with this `topic` is selected.
     pub fn includes(&self, client: &str, topic: Option<&TopicName>) -> bool {
         match self {
-            TraceOf::Client(wanted) => **wanted == *client,
-            TraceOf::Topic(filter) => topic.is_some_and(|topic| filter.matches(topic)),
+            TraceFilter::Client(wanted) => **wanted == *client,
+            TraceFilter::Topic(filter) => topic.is_some_and(|topic| filter.matches(topic)),
         }
     }
 }
@@ -72,7 +72,7 @@ pub struct TracedMessage {
 
 /// The packets traced since the last poll.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Traced {
+pub struct TraceBatch {
     /// The packets, oldest first.
     pub packets: Vec<TracedPacket>,
     /// The number of further matching packets that were omitted.

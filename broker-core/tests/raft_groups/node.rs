@@ -1,11 +1,12 @@
 //! A simulated node: its Raft groups, their WAL, and a disk that loses unsynced writes in a crash.
 
-use crate::machine::{Machine, SafetyChecker};
-use broker_core::cluster::Assignment;
-use broker_core::face::{GroupLimits, Record, Recovered, Snapshot};
+use super::machine::{Machine, SafetyChecker};
+use broker_core::api::{GroupLimits, Record, Recovered, Snapshot};
 use broker_core::ids::{Index, NodeId, ShardId, WriteId};
+use broker_core::membership::Assignment;
+use broker_core::raft::{Commit, GroupSetup, RaftGroup, Role};
+use broker_core::replication::NodeLog;
 use broker_core::replication::node_log::Opened;
-use broker_core::replication::{Commit, GroupSetup, NodeLog, RaftGroup, Role};
 use broker_core::time::Instant;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,9 +1,9 @@
 //! A small discrete-event simulator with nodes, lossy links, disks and crashes.
 
-use crate::machine::SafetyChecker;
-use crate::node::{Node, Turn};
-use broker_core::cluster::Assignment;
+use super::machine::SafetyChecker;
+use super::node::{Node, Turn};
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::membership::Assignment;
 use broker_core::rng::{Rng, mix};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;

@@ -1,11 +1,11 @@
 //! Well-formed bytes with impossible contents cause an error, and never a panic.
 
+use super::{ELECTIONS, ONE, TWO, cluster, commits_everywhere, reporters};
 use crate::nodes::Nodes;
-use crate::{ELECTIONS, ONE, TWO, cluster, commits_everywhere, reporters};
+use broker_core::api::{Input, Recovered};
 use broker_core::event::Event;
-use broker_core::face::{Input, Recovered};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::ShardId;
-use broker_core::level::Level;
 use broker_core::time::Duration;
 use bytes::Bytes;
 
@@ -47,7 +47,7 @@ fn disk_with_snapshot() -> Recovered {
 fn opens(disk: &Recovered) -> bool {
     let mut nodes = Nodes::stopped(3, 1);
     nodes.disks.insert(ONE, disk.clone());
-    let opened = nodes.start_as(Level::NEWEST, ONE).is_ok();
+    let opened = nodes.start_as(FeatureLevel::NEWEST, ONE).is_ok();
     nodes.pass(Duration::from_millis(2_200));
     opened
 }

@@ -1,10 +1,10 @@
 //! Members with empty disks must not found a second cluster unnoticed.
 
+use super::{ELECTIONS, ONE, SEEDS, THREE, TWO, cluster, commits_everywhere, reporters};
 use crate::nodes::Nodes;
-use crate::{ELECTIONS, ONE, SEEDS, THREE, TWO, cluster, commits_everywhere, reporters};
 use broker_core::event::Event;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use broker_core::time::Duration;
 use std::collections::BTreeSet;
 
@@ -29,7 +29,9 @@ fn alerted(nodes: &Nodes) -> BTreeSet<NodeId> {
 
 #[test]
 fn empty_members_beside_a_survivor_neither_vote_nor_serve() {
-    for (seed, survivor) in (0..SEEDS).zip([Level::NEWEST, Level::OWNED_SESSIONS, Level::FIRST].repeat(3)) {
+    for (seed, survivor) in
+        (0..SEEDS).zip([FeatureLevel::NEWEST, FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST].repeat(3))
+    {
         let mut nodes = Nodes::stopped(3, 100 * seed);
         nodes.start_as(survivor, ONE).unwrap();
         [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
@@ -127,7 +129,9 @@ fn a_founder_that_starts_late_joins_the_cluster() {
 fn upgraded_cluster_gets_an_identity() {
     let upgraded = |seed| {
         let mut nodes = Nodes::stopped(3, seed);
-        [ONE, TWO, THREE].into_iter().for_each(|node| nodes.start_as(Level::OWNED_SESSIONS, node).unwrap());
+        [ONE, TWO, THREE]
+            .into_iter()
+            .for_each(|node| nodes.start_as(FeatureLevel::OWNED_SESSIONS, node).unwrap());
         for node in [ONE, TWO, THREE] {
             nodes.pass(ELECTIONS);
             nodes.end(node);

@@ -1,7 +1,7 @@
 //! Tests of data directories that were copied from a running cluster and restored later.
 
+use super::{ELECTIONS, ONE, SEEDS, THREE, TWO, cluster, commits_everywhere, reporters};
 use crate::nodes::{Nodes, SHARDS};
-use crate::{ELECTIONS, ONE, SEEDS, THREE, TWO, cluster, commits_everywhere, reporters};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use std::collections::BTreeSet;

@@ -8,10 +8,10 @@
 
 use super::{Because, Checker, Verdict};
 use crate::model::{Model, Place};
-use broker_core::cluster::META;
 use broker_core::event::Event;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::level::Level;
+use broker_core::membership::META;
 use broker_core::time::Duration;
 use broker_core::view::health::{GroupHealth, Health};
 use sim::history::{HEALTH_SAMPLE_PERIOD, What};
@@ -120,7 +120,7 @@ struct Truth<'a> {
     link_ends: BTreeSet<(NodeId, NodeId)>,
     /// The latest term of each group, and its winner while that process runs.
     elected: BTreeMap<ShardId, (u64, Option<NodeId>)>,
-    levels: BTreeMap<NodeId, Level>,
+    levels: BTreeMap<NodeId, FeatureLevel>,
     /// The report of each running node.
     reports: BTreeMap<NodeId, &'a Health>,
 }
@@ -161,7 +161,8 @@ impl<'a> Truth<'a> {
             onward.all(|&(_, other)| self.is_linked(one, other))
         });
         let is_judged = |report: &&&Health| {
-            report.is_member() && (is_transitive || self.levels.get(&report.node) == Some(&Level::NEWEST))
+            report.is_member()
+                && (is_transitive || self.levels.get(&report.node) == Some(&FeatureLevel::NEWEST))
         };
         let mut reports = self.reports.values().filter(is_judged);
         reports.find_map(|report| Some(format!("node {} reported {}", report.node, self.error_in(report)?)))

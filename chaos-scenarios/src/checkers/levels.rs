@@ -3,8 +3,8 @@
 use super::{Because, Checker, Verdict};
 use crate::model::{Model, Place};
 use broker_core::event::Event;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use sim::history::{NodeDown, What};
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub(super) const UNDERSTOOD: Checker = Checker {
 struct MemberReport<'a> {
     place: Place,
     node: NodeId,
-    level: Level,
+    level: FeatureLevel,
     members: &'a [NodeId],
 }
 
@@ -95,8 +95,8 @@ pub(super) fn left_behind(model: &Model<'_>, end: Place) -> Option<Because> {
     let is_up = |account: &&MemberReport<'_>| {
         !model.ground.downs.iter().any(|down| down.node == account.node && down.place > account.place)
     };
-    let behind = last.values().filter(is_up).find(|account| account.level < Level::NEWEST)?;
-    let (node, level, newest) = (behind.node, behind.level, Level::NEWEST);
+    let behind = last.values().filter(is_up).find(|account| account.level < FeatureLevel::NEWEST)?;
+    let (node, level, newest) = (behind.node, behind.level, FeatureLevel::NEWEST);
     let what =
         format!("when the time was up node {node} used level {level}, and all members could use {newest}");
     Some(Because::at(model, end, what).after([behind.place]))

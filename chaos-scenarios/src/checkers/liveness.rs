@@ -1,6 +1,7 @@
 //! Nothing is stuck (checkers 37 and 38).
 
-use super::{Because, CONVERGES, Checker, Verdict, levels, owners};
+use super::client::owners;
+use super::{Because, CONVERGES, Checker, Verdict, levels};
 use crate::model::{Conn, Model, Place, Window};
 use broker_core::auth::Action;
 use broker_core::event::Event;

@@ -6,8 +6,8 @@
 //! broker for it. Some checkers also look at more. For example, `NoSilentDrop` reads the recorded
 //! reasons, `Converges` whether the run came to rest, and `Bounded` the configured limits.
 
-mod access;
 mod acknowledgements;
+mod client;
 mod delivery;
 mod divergence;
 mod expiry;
@@ -17,18 +17,13 @@ mod levels;
 mod liveness;
 mod memory;
 mod order;
-mod owners;
 mod qos2;
 mod reasons;
 mod reports;
 mod resend;
 mod retained;
-mod sessions;
 mod shared;
-mod subscriptions;
-mod takeover;
 mod waiting;
-mod wills;
 
 #[cfg(test)]
 pub(crate) mod tale;
@@ -104,34 +99,34 @@ pub const ALL: &[Checker] = &[
     flow::ID_UNIQUE,
     acknowledgements::ACK_ID_MATCHES,
     order::ORDER,
-    takeover::ONE_CONNECTION,
-    takeover::FENCING,
-    sessions::CLEAN_START_DISCARDS,
-    sessions::RESUME,
-    sessions::SESSION_PRESENT_TRUE,
+    client::takeover::ONE_CONNECTION,
+    client::takeover::FENCING,
+    client::sessions::CLEAN_START_DISCARDS,
+    client::sessions::RESUME,
+    client::sessions::SESSION_PRESENT_TRUE,
     delivery::RESUMED_ROUTABLE,
-    sessions::KEEP_UNTIL_EXPIRY,
-    sessions::DISCARD_AT_EXPIRY,
+    client::sessions::KEEP_UNTIL_EXPIRY,
+    client::sessions::DISCARD_AT_EXPIRY,
     delivery::SUBACK_EFFECTIVE,
     delivery::RESUBSCRIBE_NO_LOSS,
-    subscriptions::UNSUBSCRIBE_STOPS,
+    client::subscriptions::UNSUBSCRIBE_STOPS,
     retained::RETAINED_LATEST,
     retained::RETAIN_HANDLING,
-    wills::WILL_SENT,
-    wills::WILL_SUPPRESSED,
+    client::wills::WILL_SENT,
+    client::wills::WILL_SUPPRESSED,
     expiry::MESSAGE_EXPIRY,
     expiry::NO_EXPIRY_INFLIGHT,
     flow::RECEIVE_MAXIMUM,
     shared::SHARED_ONCE,
-    subscriptions::OVERLAP_AND_IDS,
-    access::ACL_ON_REPLAY,
+    client::subscriptions::OVERLAP_AND_IDS,
+    client::access::ACL_ON_REPLAY,
     liveness::KEEP_ALIVE,
     liveness::CONVERGES_CHECKER,
     memory::BOUNDED,
     acknowledgements::WELL_FORMED,
     reports::NODES_TELL,
     levels::LEVEL_OF_ALL,
-    owners::OWNERS_ONLY,
+    client::owners::OWNERS_ONLY,
     levels::UNDERSTOOD,
     delivery::PACKETS_IN_TURN,
     waiting::ANSWERED_IN_TIME,

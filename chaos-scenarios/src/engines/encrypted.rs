@@ -1,12 +1,12 @@
 //! Encrypts what clients and nodes send each other, around the network of an engine.
 
 use broker_core::rng::Rng;
-use real_runtime::address::Address;
-use real_runtime::certs::{DAYS, make};
-use real_runtime::cli::CertsArgs;
+use real_runtime::commands::CertsArgs;
+use real_runtime::commands::certs::{DAYS, make};
 use real_runtime::config::Config;
-use real_runtime::net::Net;
-use real_runtime::tls::{Keys, SecureListener, SecureNet};
+use real_runtime::transport::Net;
+use real_runtime::transport::tls::{Keys, SecureListener, SecureNet};
+use real_runtime::util::address::Address;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;

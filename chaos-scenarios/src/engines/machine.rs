@@ -1,22 +1,22 @@
 //! A node inside this process: a machine with a simulated disk that runs the production runtime.
 
 use super::stage::SharedStage;
+use broker_core::api::{
+    Broker, ClusterSetup, Connected, DiskSpace, Input, MemoryPressure, Output, Recovered, Setup, TimerKind,
+};
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
-use broker_core::face::{
-    Broker, ClusterSetup, Connected, Input, Memory, Output, Recovered, Room, Setup, TimerKind,
-};
 use broker_core::ids::{ConnId, Lsn, NodeId};
-use broker_core::storage::{DataId, Found, RecoveryReport, Wal, WalError, WalOptions};
 use broker_core::time::{Duration, Instant, WallTime};
-use real_runtime::attend::{Ended, Post, Stop, attend};
+use broker_core::wal::{DataId, RecoveryReport, ScannedWal, Wal, WalError, WalOptions};
 use real_runtime::auth::Anonymous;
-use real_runtime::clock::Clock;
-use real_runtime::net::Net;
-use real_runtime::node::{Authenticator, Bounds, Membership, Node, Parts};
-use real_runtime::peers::Secret;
-use real_runtime::peers::handshake::Identity;
-use real_runtime::storage::{DiskBounds, StorageError, TimedStorage};
+use real_runtime::node::run::{NodeHandles, RunError, ShutdownSignal, attend};
+use real_runtime::node::{Authenticator, EventLoopLimits, Membership, Node, NodeParts};
+use real_runtime::peer::Secret;
+use real_runtime::peer::handshake::Identity;
+use real_runtime::storage::{DiskQueueLimits, StorageError, TimedStorage};
+use real_runtime::transport::Net;
+use real_runtime::util::clock::Clock;
 use sans_io_sim::parts::dice::Dice;
 use sans_io_sim::parts::host::Host;
 use sim::conductor::Ground;
@@ -148,13 +148,13 @@ impl Machine {
         let wal = found.settle().map_err(Fate::from)?;
         self.tell_what_was_read(stage, records, wal.report());
         let life = broker.life();
-        let bounds = DiskBounds {
+        let bounds = DiskQueueLimits {
             queue_bytes_max: self.disk_queue_bytes_max,
             sync_delay_max: Duration::from_millis(self.spec.lazy_sync_ms),
         };
         let (machine, ground) = (self.clone(), stage.clone());
         let sync_takes = move || machine.sync_takes(ground.ground(node));
-        let parts = Parts {
+        let parts = NodeParts {
             broker: Box::new(Witness {
                 broker: Box::new(broker),
                 stage: stage.clone(),
@@ -163,7 +163,7 @@ impl Machine {
             storage: Box::new(TimedStorage::new(wal, bounds, sync_takes)),
             authenticator: Authenticator::anonymous(Anonymous::new(Arc::from([]))),
             clock,
-            bounds: Bounds {
+            bounds: EventLoopLimits {
                 connections_max: self.spec.limits.connections_max,
                 outbox_bytes_max: self.spec.limits.outbox_bytes_max,
                 close_timeout: CLOSE_TIMEOUT,
@@ -185,12 +185,13 @@ impl Machine {
                 Some((net.bind(own.peers).await.map_err(cannot)?, membership))
             }
         };
-        let post = Post { node: Node::new(parts), listeners, peers, shutdown_timeout: SHUTDOWN_TIMEOUT };
+        let post =
+            NodeHandles { node: Node::new(parts), listeners, peers, shutdown_timeout: SHUTDOWN_TIMEOUT };
         stage.record(What::NodeUp { node });
         attend(net, post, &mut StopFlag(self.clone())).await.map_err(Fate::from)
     }
 
-    fn read_log(&self) -> Result<(Found<SimDisk>, Recovered), Fate> {
+    fn read_log(&self) -> Result<(ScannedWal<SimDisk>, Recovered), Fate> {
         let data_id = DataId(self.host.borrow_mut().dice.next_u64());
         let options = WalOptions { node: self.spec.node, data_id, segment_bytes: self.spec.segment_bytes };
         Wal::read(SimDisk::from(self.host.borrow().disk.clone()), options).map_err(Fate::from)
@@ -240,10 +241,10 @@ impl From<WalError> for Fate {
     }
 }
 
-impl From<Ended> for Fate {
-    fn from(ended: Ended) -> Self {
+impl From<RunError> for Fate {
+    fn from(ended: RunError) -> Self {
         match ended {
-            Ended::Disk(StorageError::Wal(error)) => Fate::DiskFailed(error.to_string()),
+            RunError::Disk(StorageError::Wal(error)) => Fate::DiskFailed(error.to_string()),
             other => Fate::Bug(other.to_string()),
         }
     }
@@ -252,7 +253,7 @@ impl From<Ended> for Fate {
 /// Asks the node to stop when its machine was told to.
 struct StopFlag(Rc<Machine>);
 
-impl Stop for StopFlag {
+impl ShutdownSignal for StopFlag {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {
         let mut stop = self.0.stop.borrow_mut();
         if std::mem::take(&mut stop.0) {
@@ -301,7 +302,7 @@ impl Broker for Witness {
         self.broker.deadline()
     }
 
-    fn set_room(&mut self, now: Instant, room: Room) {
+    fn set_room(&mut self, now: Instant, room: DiskSpace) {
         self.broker.set_room(now, room);
     }
 
@@ -313,7 +314,7 @@ impl Broker for Witness {
         self.broker.may_stop()
     }
 
-    fn directory(&self) -> Option<&broker_core::cluster::Directory> {
+    fn directory(&self) -> Option<&broker_core::membership::Directory> {
         self.broker.directory()
     }
     fn prove_user(&mut self, conn: ConnId, user: &str) {
@@ -340,7 +341,7 @@ impl Broker for Witness {
         self.broker.set_permissions(conn, permissions);
     }
 
-    fn set_memory(&mut self, now: Instant, memory: Memory) {
+    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
         self.broker.set_memory(now, memory);
     }
 }

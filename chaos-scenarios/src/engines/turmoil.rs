@@ -15,7 +15,7 @@ use broker_core::ids::NodeId;
 use broker_core::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use net::TurmoilNet;
-use real_runtime::net::Net;
+use real_runtime::transport::Net;
 use sim::Outcome;
 use sim::conductor::PeerWeather;
 use sim::history::ClientNo;

@@ -2,7 +2,7 @@
 
 use super::cluster::faults::ClusterFamilies;
 use super::cluster::{found, in_cluster, shift, spread};
-use broker_core::face::Policy;
+use broker_core::api::RoutingPolicy;
 use broker_core::ids::NodeId;
 use broker_core::rng::Rng;
 use sim::scenario::{Architecture, Roams, Scenario};
@@ -22,7 +22,7 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
     scenario.architecture = kind;
     spread(&mut scenario, &mut rng);
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|node| node.node).collect();
-    if federation.policy != Policy::Routes {
+    if federation.policy != RoutingPolicy::Routes {
         let mut homes = BTreeMap::new();
         for client in &mut scenario.clients {
             let home = *homes.entry(client.client_id.clone()).or_insert_with(|| *rng.pick(&nodes));

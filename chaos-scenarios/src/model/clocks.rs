@@ -2,8 +2,8 @@
 
 use super::ground::Ground;
 use broker_core::event::Event;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use broker_core::time::{Duration, Instant};
 use sim::history::History;
 use sim::scenario::{FaultKind, Scenario};
@@ -78,10 +78,11 @@ fn is_noticed(ground: &Ground<'_>, history: &History, node: NodeId, at: Instant)
 /// to do that, and its cluster must have reached the level for it.
 fn able_at(ground: &Ground<'_>, history: &History, node: NodeId, at: Instant) -> Option<Instant> {
     if !ground.is_cluster() {
-        return (ground.program(node, at) >= Level::OWNED_SESSIONS).then_some(at);
+        return (ground.program(node, at) >= FeatureLevel::OWNED_SESSIONS).then_some(at);
     }
     let risen = history.events().find(|(_, whose, event)| {
-        *whose == node && matches!(event, Event::LevelRisen { level } if *level >= Level::OWNED_SESSIONS)
+        *whose == node
+            && matches!(event, Event::LevelRisen { level } if *level >= FeatureLevel::OWNED_SESSIONS)
     });
     risen.map(|(risen_at, ..)| risen_at.max(at))
 }

@@ -2,10 +2,10 @@
 //! clocks may have been.
 
 use super::{Place, clocks};
+use broker_core::api::Durability;
 use broker_core::event::Event;
-use broker_core::face::Durability;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, History, NodeDown, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
@@ -204,14 +204,14 @@ impl<'a> Ground<'a> {
     /// Whether a process of `node` that started at `at` ran an older program, because the node's
     /// upgrade was not over yet.
     pub fn starts_older(&self, node: NodeId, at: Instant) -> bool {
-        self.program(node, at) < Level::NEWEST
+        self.program(node, at) < FeatureLevel::NEWEST
     }
 
     /// The newest level of the program that a process of `node` ran if it started at `at`.
-    pub(crate) fn program(&self, node: NodeId, at: Instant) -> Level {
+    pub(crate) fn program(&self, node: NodeId, at: Instant) -> FeatureLevel {
         let pending =
             self.windows.iter().filter(|window| window.kind.node() == Some(node) && at < window.until);
-        pending.filter_map(|window| window.kind.upgrades_from()).min().unwrap_or(Level::NEWEST)
+        pending.filter_map(|window| window.kind.upgrades_from()).min().unwrap_or(FeatureLevel::NEWEST)
     }
 
     /// Whether a half-open link of `client` began or lasted between the two times.

@@ -2,8 +2,8 @@
 
 use crate::model::{Model, Place};
 use broker_core::event::Event;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use sim::history::What;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,7 +87,7 @@ pub(super) fn downs_while_rising(model: &Model<'_>) -> usize {
 fn rise(model: &Model<'_>) -> Option<(Place, Place)> {
     let mut begun: BTreeMap<NodeId, Place> = BTreeMap::new();
     for (place, record) in model.history.records.iter().enumerate() {
-        if let What::Cluster { node, level: Level::NEWEST, .. } = &record.what {
+        if let What::Cluster { node, level: FeatureLevel::NEWEST, .. } = &record.what {
             begun.entry(*node).or_insert(place);
         }
     }

@@ -1,46 +1,21 @@
 //! Stories for clusters.
 
-mod applied_late;
-mod blackout;
 mod bounds;
-mod broken_link;
 mod busy;
-mod clocks;
-mod clog;
+mod clients;
 mod delayed_refusal;
 pub(crate) mod endurance;
-mod fencing;
+mod failover;
 mod full_member;
-mod gateways;
-mod heard_by_one;
-mod hearer;
-mod identifiers;
 mod in_between;
-mod leaders;
-mod leases;
-mod left_behind;
 mod lost_answer;
 mod many;
 mod members;
 mod passing;
-mod queued;
-mod quorum_loss;
-mod recovered;
 mod refused_duplicates;
-mod refused_will;
-mod restarts;
-mod resumed;
-mod retained;
-mod shared;
-mod splits;
-mod stale_entries;
-mod stand_still;
-mod subscribing;
-mod takeover;
 mod telling;
 mod unequal_disks;
 mod upgrades;
-mod wills;
 
 use super::Story;
 use std::sync::LazyLock;
@@ -48,26 +23,26 @@ use std::sync::LazyLock;
 /// Stories that are made for several nodes, the swarm first.
 const OWN: [Story; 65] = [
     crate::generator::cluster::CLUSTER_SWARM,
-    queued::STORY,
-    gateways::PUBLISHER,
-    gateways::SUBSCRIBER,
-    leaders::KILLED,
-    leaders::UNCOMMITTED,
-    leaders::ISOLATED,
-    takeover::STORY,
-    takeover::IN_A_ROW,
-    resumed::STORY,
-    splits::STORY,
-    stand_still::STORY,
-    blackout::STORY,
-    restarts::STORY,
-    wills::STORY,
-    retained::STORY,
-    shared::STORY,
-    clog::STORY,
+    clients::queued::STORY,
+    clients::gateways::PUBLISHER,
+    clients::gateways::SUBSCRIBER,
+    failover::leaders::KILLED,
+    failover::leaders::UNCOMMITTED,
+    failover::leaders::ISOLATED,
+    clients::takeover::STORY,
+    clients::takeover::IN_A_ROW,
+    clients::resumed::STORY,
+    failover::splits::STORY,
+    failover::stand_still::STORY,
+    failover::blackout::STORY,
+    failover::restarts::STORY,
+    clients::wills::STORY,
+    clients::retained::STORY,
+    clients::shared::STORY,
+    failover::clog::STORY,
     busy::STORY,
-    leases::STORY,
-    leases::SLEEPER,
+    failover::leases::STORY,
+    failover::leases::SLEEPER,
     members::JOIN,
     members::REPLACE,
     members::ROTTEN,
@@ -83,35 +58,35 @@ const OWN: [Story; 65] = [
     bounds::FLOOD,
     bounds::MINUTE,
     upgrades::STORY,
-    clocks::STORY,
+    failover::clocks::STORY,
     full_member::STORY,
-    identifiers::STORY,
+    clients::identifiers::STORY,
     passing::STORY,
-    hearer::STORY,
+    clients::hearer::STORY,
     in_between::STORY,
-    broken_link::STORY,
-    heard_by_one::STORY,
-    subscribing::STORY,
+    failover::broken_link::STORY,
+    clients::heard_by_one::STORY,
+    clients::subscribing::STORY,
     lost_answer::STORY,
-    recovered::SNAPSHOT,
-    recovered::LOG,
-    applied_late::STORY,
-    stale_entries::AFTER_PAUSE,
-    stale_entries::AFTER_PARTITION,
+    failover::recovered::SNAPSHOT,
+    failover::recovered::LOG,
+    failover::applied_late::STORY,
+    failover::stale_entries::AFTER_PAUSE,
+    failover::stale_entries::AFTER_PARTITION,
     refused_duplicates::STORY,
     delayed_refusal::STORY,
-    takeover::BEHIND_A_WILL,
+    clients::takeover::BEHIND_A_WILL,
     unequal_disks::IN_A_SYNC,
-    leases::WITHIN,
-    left_behind::PUBLISH,
-    left_behind::RELEASE,
+    failover::leases::WITHIN,
+    failover::left_behind::PUBLISH,
+    failover::left_behind::RELEASE,
     members::REPLICA_COUNT,
     members::TWO_OF_FIVE,
-    super::backlog_fills_disk::IN_CLUSTER,
-    super::unseen_refusal::IN_CLUSTER,
-    refused_will::STORY,
-    fencing::STORY,
-    quorum_loss::STORY,
+    super::storage::backlog_fills_disk::IN_CLUSTER,
+    super::delivery::unseen_refusal::IN_CLUSTER,
+    clients::refused_will::STORY,
+    clients::fencing::STORY,
+    failover::quorum_loss::STORY,
 ];
 
 /// Single-node stories that say nothing, or take too long, in a cluster.

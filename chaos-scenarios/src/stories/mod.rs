@@ -3,43 +3,19 @@
 
 mod access_list_replay;
 mod another_user;
-mod async_crash;
-mod backlog_fills_disk;
-mod bit_rot;
-mod bridge_resume;
 pub mod by_architecture;
 mod clock_set_right;
 pub mod cluster;
-mod crash_loop;
-mod disk_full;
-mod expiry_over_restart;
+mod delivery;
 mod federated;
-mod flapping_link;
 mod hostile_clients;
-mod id_wrap;
-mod in_one_go;
 mod keep_alive;
-mod lost_pubrel;
 mod parting;
 mod plot;
-mod pubcomp_without_delivery;
-mod qos2_replay;
-mod queued_at_crash;
-mod resubscribe;
-mod retained_power_loss;
 mod right_regained;
-mod room_again;
-mod session_expiry_crash;
-mod shared_redispatch;
 mod shared_rights;
-mod shutdown;
-mod slow_consumer;
-mod suback_route;
-mod subscribe_to_retained;
+mod storage;
 mod takeover_in_flight;
-mod torn_tail;
-mod unseen_refusal;
-mod upgrade;
 mod will_and_takeover;
 mod will_at_node_death;
 
@@ -95,44 +71,44 @@ enum Open {
 /// All stories; the first is the swarm.
 pub const ALL: &[Story] = &[
     generator::SWARM,
-    queued_at_crash::STORY,
-    qos2_replay::STORY,
-    pubcomp_without_delivery::STORY,
-    lost_pubrel::STORY,
-    id_wrap::STORY,
-    shared_redispatch::STORY,
+    storage::queued_at_crash::STORY,
+    delivery::qos2_replay::STORY,
+    delivery::pubcomp_without_delivery::STORY,
+    delivery::lost_pubrel::STORY,
+    delivery::id_wrap::STORY,
+    delivery::shared_redispatch::STORY,
     will_and_takeover::STORY,
     will_at_node_death::STORY,
     takeover_in_flight::STORY,
-    suback_route::STORY,
-    resubscribe::STORY,
-    shutdown::STORY,
-    bridge_resume::STORY,
+    delivery::suback_route::STORY,
+    delivery::resubscribe::STORY,
+    storage::shutdown::STORY,
+    delivery::bridge_resume::STORY,
     access_list_replay::STORY,
     right_regained::STORY,
-    session_expiry_crash::STORY,
-    retained_power_loss::STORY,
-    subscribe_to_retained::STORY,
-    expiry_over_restart::STORY,
-    torn_tail::STORY,
-    crash_loop::STORY,
-    disk_full::STORY,
-    bit_rot::STORY,
-    async_crash::STORY,
-    slow_consumer::STORY,
-    flapping_link::STORY,
+    storage::session_expiry_crash::STORY,
+    storage::retained_power_loss::STORY,
+    delivery::subscribe_to_retained::STORY,
+    storage::expiry_over_restart::STORY,
+    storage::torn_tail::STORY,
+    storage::crash_loop::STORY,
+    storage::disk_full::STORY,
+    storage::bit_rot::STORY,
+    storage::async_crash::STORY,
+    delivery::slow_consumer::STORY,
+    delivery::flapping_link::STORY,
     keep_alive::STORY,
     hostile_clients::STORY,
-    upgrade::STORY,
+    storage::upgrade::STORY,
     another_user::STORY,
     clock_set_right::STORY,
-    room_again::STORY,
-    in_one_go::STORY,
+    storage::room_again::STORY,
+    delivery::in_one_go::STORY,
     parting::HASTE,
     parting::EXPIRY,
     parting::PEACE,
-    backlog_fills_disk::STORY,
-    unseen_refusal::STORY,
+    storage::backlog_fills_disk::STORY,
+    delivery::unseen_refusal::STORY,
     shared_rights::STORY,
 ];
 

@@ -1,10 +1,10 @@
-//! Implementations of the core's `Gatekeeper`, which authenticate a client's credentials and
+//! Implementations of the core's `AuthProvider`, which authenticate a client's credentials and
 //! determine its permissions.
 
 use super::password_cache::PasswordCache;
 use super::{Exchange, Passwords};
 use crate::config::{AclRule, permissions};
-use broker_core::auth::{Credentials, Decision, Gatekeeper, Permissions};
+use broker_core::auth::{AuthProvider, Credentials, Decision, Permissions};
 use bytes::Bytes;
 use std::sync::{Arc, LazyLock};
 
@@ -132,7 +132,7 @@ impl PasswordGate {
     }
 }
 
-impl Gatekeeper for Anonymous {
+impl AuthProvider for Anonymous {
     fn authenticate(&mut self, credentials: &Credentials) -> Decision {
         if self.names_are_proven && credentials.user_name.is_some() {
             return Decision::BadUserNameOrPassword;
@@ -142,7 +142,7 @@ impl Gatekeeper for Anonymous {
     }
 }
 
-impl Gatekeeper for PasswordGate {
+impl AuthProvider for PasswordGate {
     fn authenticate(&mut self, credentials: &Credentials) -> Decision {
         match (&credentials.user_name, &credentials.password) {
             (None, _) if self.anonymous_too => decision(rights(&self.acl, &credentials.client_id, None)),
@@ -173,7 +173,7 @@ pub(crate) fn decision(rights: Option<Arc<Permissions>>) -> Decision {
 
 #[cfg(test)]
 mod tests {
-    use super::{AclRule, Anonymous, Arc, Credentials, Decision, Gatekeeper as _, PasswordGate, Passwords};
+    use super::{AclRule, Anonymous, Arc, AuthProvider as _, Credentials, Decision, PasswordGate, Passwords};
     use broker_core::auth::{Action, Password};
     use broker_core::topic::TopicName;
     use bytestring::ByteString;

@@ -6,7 +6,7 @@
 
 use super::hashes::StoredHash;
 use super::scram::{Exchange, METHOD, Verifier};
-use crate::text_file;
+use crate::util::text_file;
 use argon2::Argon2;
 use argon2::password_hash::PasswordHasher as _;
 use argon2::password_hash::phc::PasswordHash;

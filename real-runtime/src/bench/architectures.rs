@@ -8,8 +8,8 @@ use crate::{Options, failed, probe};
 use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
 use real_runtime::config::ArchitectureOption;
-use real_runtime::failure::Failure;
-use real_runtime::measure::{BenchClient, Door};
+use real_runtime::error::Failure;
+use real_runtime::loadgen::{BenchClient, Endpoint};
 use std::io;
 use std::time::Duration;
 use tokio::runtime::LocalRuntime;
@@ -80,7 +80,7 @@ async fn measure(nodes: &[Running], workload: Workload, deliveries: u64) -> Resu
 }
 
 /// Connects a client, retrying until the node accepts it.
-pub(crate) async fn connect_when_ready(door: &Door) -> io::Result<BenchClient> {
+pub(crate) async fn connect_when_ready(door: &Endpoint) -> io::Result<BenchClient> {
     let attempts = async {
         loop {
             match BenchClient::connect(door, "ready".to_owned(), true).await {
@@ -94,7 +94,7 @@ pub(crate) async fn connect_when_ready(door: &Door) -> io::Result<BenchClient> {
 
 /// Waits until a message published at `first` reaches a new subscriber at `last`. By then, the
 /// earlier subscriptions have propagated too.
-pub(crate) async fn wait_for_propagation(first: &Door, last: &Door) -> io::Result<()> {
+pub(crate) async fn wait_for_propagation(first: &Endpoint, last: &Endpoint) -> io::Result<()> {
     let mut subscriber = BenchClient::connect(last, "hears".to_owned(), true).await?;
     subscriber.subscribe("ready", QoS::AtMostOnce).await?;
     let mut publisher = BenchClient::connect(first, "says".to_owned(), true).await?;

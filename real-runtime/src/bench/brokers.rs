@@ -1,8 +1,8 @@
 //! The brokers under test. Each runs as a separate process in its own temporary directory.
 
 use crate::failed;
-use real_runtime::failure::Failure;
-use real_runtime::measure::Door;
+use real_runtime::error::Failure;
+use real_runtime::loadgen::Endpoint;
 use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -56,7 +56,7 @@ impl Subject {
         let program = self.program().ok_or_else(|| failed("start", self.name()))?;
         let folder = new_folder()?;
         let address = free_addresses(1)?[0];
-        let mut door = Door::from(address);
+        let mut door = Endpoint::from(address);
         if self == Subject::QuorateTls {
             let certs = folder.path().join("certs");
             let names = ["broker,127.0.0.1"];
@@ -65,7 +65,7 @@ impl Subject {
             if !made.map_err(|error| failed("make certificates", error))?.success() {
                 return Err(failed("make certificates", "`quorate certs` failed"));
             }
-            door = Door::encrypted(address, &certs.join("ca.crt"))?;
+            door = Endpoint::encrypted(address, &certs.join("ca.crt"))?;
         }
         let mut command = Command::new(program);
         self.configure(&mut command, folder.path(), address)?;
@@ -132,7 +132,7 @@ impl Subject {
 pub(crate) struct Running {
     name: &'static str,
     child: Child,
-    door: Door,
+    door: Endpoint,
     folder: tempfile::TempDir,
 }
 
@@ -150,14 +150,14 @@ impl Running {
         fs::write(&file, text).map_err(|error| failed("write a configuration", error))?;
         let mut command = Command::new(quorate()?);
         command.args(["serve", "--config"]).arg(file);
-        Running::begin(name, command, Door::from(address), folder)
+        Running::begin(name, command, Endpoint::from(address), folder)
     }
 
     /// Spawns a broker process that keeps its files in `folder`.
     fn begin(
         name: &'static str,
         mut command: Command,
-        door: Door,
+        door: Endpoint,
         folder: tempfile::TempDir,
     ) -> Result<Self, Failure> {
         let child = command
@@ -179,7 +179,7 @@ impl Running {
     }
 
     /// The broker's client endpoint.
-    pub(crate) fn door(&self) -> &Door {
+    pub(crate) fn door(&self) -> &Endpoint {
         &self.door
     }
 

@@ -8,7 +8,7 @@ use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
 use bytes::Bytes;
 use bytestring::ByteString;
-use real_runtime::measure::{BenchClient, Door};
+use real_runtime::loadgen::{BenchClient, Endpoint};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
@@ -143,8 +143,8 @@ impl Load {
     /// Connects the publishers and subscribers of `workload` to their endpoints, which may be the
     /// same.
     pub(crate) async fn prepare(
-        publishers_at: &Door,
-        subscribers_at: &Door,
+        publishers_at: &Endpoint,
+        subscribers_at: &Endpoint,
         workload: Workload,
     ) -> io::Result<Self> {
         let payload = Bytes::from_static(&[b'x'; PAYLOAD_BYTES]);

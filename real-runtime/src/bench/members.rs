@@ -8,7 +8,7 @@ use crate::report::row;
 use crate::{Options, failed, probe};
 use broker_core::codec::QoS;
 use real_runtime::config::ArchitectureOption;
-use real_runtime::failure::Failure;
+use real_runtime::error::Failure;
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::fs;

@@ -10,8 +10,8 @@ use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
 use bytes::Bytes;
 use clients::Misuse;
-use real_runtime::failure::Failure;
-use real_runtime::measure::{BenchClient, Door};
+use real_runtime::error::Failure;
+use real_runtime::loadgen::{BenchClient, Endpoint};
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -90,7 +90,7 @@ fn measure(runtime: &LocalRuntime, misuse: Option<Misuse>) -> Result<Seen, Failu
 
 /// Runs the bystander, which publishes to its own subscription. Returns each message's round-trip
 /// time.
-async fn stand_by(door: &Door) -> io::Result<Vec<Duration>> {
+async fn stand_by(door: &Endpoint) -> io::Result<Vec<Duration>> {
     let begun = Instant::now();
     let mut client = BenchClient::connect(door, "bystander".to_owned(), true).await?;
     client.subscribe("bystander", QoS::AtLeastOnce).await?;

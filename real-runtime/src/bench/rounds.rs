@@ -4,8 +4,8 @@ use crate::brokers::Subject;
 use crate::load::{Load, Shape, Workload};
 use crate::probe::{self, Trace};
 use crate::{Options, failed};
-use real_runtime::failure::Failure;
-use real_runtime::measure::{BenchClient, Door};
+use real_runtime::error::Failure;
+use real_runtime::loadgen::{BenchClient, Endpoint};
 use tokio::runtime::LocalRuntime;
 
 /// The number of deliveries in a run under strace. It is small because strace slows the broker
@@ -140,7 +140,7 @@ fn connection(runtime: &LocalRuntime, subject: Subject, connections: usize) -> R
     })
 }
 
-async fn prepare(cost: &Cost, door: &Door) -> Result<Load, Failure> {
+async fn prepare(cost: &Cost, door: &Endpoint) -> Result<Load, Failure> {
     Load::prepare(door, door, cost.workload).await.map_err(|error| failed(&doing(cost), error))
 }
 

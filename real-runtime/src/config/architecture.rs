@@ -1,6 +1,6 @@
 //! The `cluster.architecture` option: how work and state are distributed among the members.
 
-use broker_core::face::{Federation, Forward, Policy, WhileApart};
+use broker_core::api::{Federation, Forward, PartitionPolicy, RoutingPolicy};
 use serde::{Deserialize, Serialize};
 
 /// The value of `cluster.architecture`.
@@ -42,11 +42,11 @@ impl ArchitectureOption {
 
     /// The core's settings for forwarding publishes between nodes. `None` if the architecture is
     /// not federated.
-    pub fn federation(self, forward: Forward, apart: WhileApart) -> Option<Federation> {
+    pub fn federation(self, forward: Forward, apart: PartitionPolicy) -> Option<Federation> {
         let policy = match self {
-            ArchitectureOption::Flooding => Policy::Flooding,
-            ArchitectureOption::Routes => Policy::Routes,
-            ArchitectureOption::Tree => Policy::Tree,
+            ArchitectureOption::Flooding => RoutingPolicy::Flooding,
+            ArchitectureOption::Routes => RoutingPolicy::Routes,
+            ArchitectureOption::Tree => RoutingPolicy::Tree,
             ArchitectureOption::Centralized
             | ArchitectureOption::Ownership
             | ArchitectureOption::SingleLog => return None,

@@ -1,9 +1,9 @@
 //! Helpers for validating the configuration: range checks and error construction.
 
-use super::file::Complaint;
+use super::file::InvalidOption;
 use std::ops::RangeInclusive;
 
-pub(super) fn within(key: &str, value: u64, bounds: RangeInclusive<u64>) -> Result<(), Complaint> {
+pub(super) fn within(key: &str, value: u64, bounds: RangeInclusive<u64>) -> Result<(), InvalidOption> {
     if bounds.contains(&value) {
         return Ok(());
     }
@@ -15,6 +15,6 @@ pub(super) fn within(key: &str, value: u64, bounds: RangeInclusive<u64>) -> Resu
     Err(complaint(key, format!("`{key}` cannot be {value}; {remedy}")))
 }
 
-pub(super) fn complaint(key: &str, sentence: String) -> Complaint {
-    Complaint { key: key.to_owned(), sentence }
+pub(super) fn complaint(key: &str, sentence: String) -> InvalidOption {
+    InvalidOption { key: key.to_owned(), sentence }
 }

@@ -1,16 +1,16 @@
 //! Validates the configuration, rejecting contradictory or unsafe values.
 
 use super::Config;
-use super::alerts;
 use super::bounds::{complaint, within};
-use super::cluster;
-use super::file::Complaint;
+use super::file::InvalidOption;
 use super::listen_conflicts;
-use super::monitoring;
-use super::tls;
-use super::websocket;
+use super::sections::alerts;
+use super::sections::cluster;
+use super::sections::monitoring;
+use super::sections::tls;
+use super::sections::websocket;
 use broker_core::codec::PACKET_BYTES_MAX;
-use broker_core::session::feed::INFLIGHT_MOST;
+use broker_core::gateway::outbound::delivery_cursor::INFLIGHT_MOST;
 
 /// Lower bound of `limits.packet_bytes_max`. It easily fits a CONNECT with the longest client
 /// identifier that every broker must accept. \[MQTT-3.1.3-5\]
@@ -22,7 +22,7 @@ const SEGMENT_BYTES_MAX: u64 = 4 << 30;
 const CONCURRENT_CHECKS_MAX: u64 = 1_024;
 
 /// Validates all sections and returns the first error.
-pub(super) fn check(config: &Config) -> Result<(), Complaint> {
+pub(super) fn check(config: &Config) -> Result<(), InvalidOption> {
     check_listen(config)?;
     tls::check(config)?;
     websocket::check(config)?;
@@ -36,7 +36,7 @@ pub(super) fn check(config: &Config) -> Result<(), Complaint> {
 }
 
 /// Rejects access rules with an invalid topic filter.
-pub(super) fn check_acl(config: &Config) -> Result<(), Complaint> {
+pub(super) fn check_acl(config: &Config) -> Result<(), InvalidOption> {
     for (index, rule) in config.acl.iter().enumerate() {
         rule.check().map_err(|why| {
             let filter = &rule.filter;
@@ -52,7 +52,7 @@ pub(super) fn check_acl(config: &Config) -> Result<(), Complaint> {
     Ok(())
 }
 
-fn check_listen(config: &Config) -> Result<(), Complaint> {
+fn check_listen(config: &Config) -> Result<(), InvalidOption> {
     let listen = config.listens_on();
     if listen.is_empty() && config.tls.is_none() && config.websocket.listen.is_empty() {
         let sentence = "`listen` is empty; give at least one address, like \"127.0.0.1:1883\"";
@@ -76,7 +76,7 @@ fn check_listen(config: &Config) -> Result<(), Complaint> {
 
 /// Rejects contradictory client identifier options, and options that rely on user names when those
 /// are not authenticated.
-fn check_client_ids(config: &Config) -> Result<(), Complaint> {
+fn check_client_ids(config: &Config) -> Result<(), InvalidOption> {
     let prefixes = &config.client_id_prefixes;
     let replaced = config.user_name_as_client_id;
     let key = if replaced { "user_name_as_client_id" } else { "client_id_prefixes" };
@@ -108,7 +108,7 @@ fn check_client_ids(config: &Config) -> Result<(), Complaint> {
     Ok(())
 }
 
-fn check_limits(config: &Config) -> Result<(), Complaint> {
+fn check_limits(config: &Config) -> Result<(), InvalidOption> {
     let (limits, auth, storage) = (&config.limits, &config.auth, &config.storage);
     let at_least_one = [
         ("limits.receive_max", u64::from(limits.receive_max)),

@@ -1,6 +1,6 @@
 //! The `cluster.discover` option: how a joining node finds existing members.
 
-use crate::address::{Address, NoAddress};
+use crate::util::address::{Address, ParseAddressError};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
@@ -20,17 +20,19 @@ pub enum Discovery {
 
 /// The error returned when parsing a `Discovery` fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NoDiscovery;
+pub struct ParseDiscoveryError;
 
 impl FromStr for Discovery {
-    type Err = NoDiscovery;
+    type Err = ParseDiscoveryError;
 
-    fn from_str(text: &str) -> Result<Self, NoDiscovery> {
+    fn from_str(text: &str) -> Result<Self, ParseDiscoveryError> {
         match text.split_once(':') {
-            Some(("dns", address)) => address.parse().map(Discovery::Dns).map_err(|NoAddress| NoDiscovery),
+            Some(("dns", address)) => {
+                address.parse().map(Discovery::Dns).map_err(|ParseAddressError| ParseDiscoveryError)
+            }
             None if text == "mdns" => Ok(Discovery::Multicast),
             None if text.is_empty() => Ok(Discovery::Listed),
-            _ => Err(NoDiscovery),
+            _ => Err(ParseDiscoveryError),
         }
     }
 }
@@ -45,13 +47,13 @@ impl fmt::Display for Discovery {
     }
 }
 
-impl fmt::Display for NoDiscovery {
+impl fmt::Display for ParseDiscoveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("no way to find members; write \"dns:NAME:PORT\" or \"mdns\"")
     }
 }
 
-impl std::error::Error for NoDiscovery {}
+impl std::error::Error for ParseDiscoveryError {}
 
 impl Serialize for Discovery {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

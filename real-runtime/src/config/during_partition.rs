@@ -1,61 +1,61 @@
 //! Deserializes `cluster.during_partition`: either one policy for all client requests, or a table
 //! with a policy for each request type.
 
-use broker_core::face::{Service, WhileApart};
+use broker_core::api::{Availability, PartitionPolicy};
 use serde::de::value::{MapAccessDeserializer, StrDeserializer};
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt;
 
 /// Deserializes either the string form or the table form.
-pub(super) fn for_all_or_each<'de, D: Deserializer<'de>>(from: D) -> Result<WhileApart, D::Error> {
+pub(super) fn for_all_or_each<'de, D: Deserializer<'de>>(from: D) -> Result<PartitionPolicy, D::Error> {
     from.deserialize_any(AllOrEach)
 }
 
 struct AllOrEach;
 
 impl<'de> Visitor<'de> for AllOrEach {
-    type Value = WhileApart;
+    type Value = PartitionPolicy;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("\"serve\", \"refuse\", or a table with one of them for register, publish, subscribe and unsubscribe")
     }
 
-    fn visit_str<E: Error>(self, word: &str) -> Result<WhileApart, E> {
-        Service::deserialize(StrDeserializer::new(word)).map(WhileApart::all)
+    fn visit_str<E: Error>(self, word: &str) -> Result<PartitionPolicy, E> {
+        Availability::deserialize(StrDeserializer::new(word)).map(PartitionPolicy::all)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<WhileApart, A::Error> {
-        WhileApart::deserialize(MapAccessDeserializer::new(map))
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<PartitionPolicy, A::Error> {
+        PartitionPolicy::deserialize(MapAccessDeserializer::new(map))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::for_all_or_each;
-    use broker_core::face::{Service, WhileApart};
+    use broker_core::api::{Availability, PartitionPolicy};
     use serde::Deserialize;
 
     #[derive(Debug, Deserialize)]
     struct Section {
         #[serde(default, deserialize_with = "for_all_or_each")]
-        during_partition: WhileApart,
+        during_partition: PartitionPolicy,
     }
 
-    fn read(value: &str) -> Result<WhileApart, String> {
+    fn read(value: &str) -> Result<PartitionPolicy, String> {
         let section = toml::from_str(&format!("during_partition = {value}"));
         section.map(|section: Section| section.during_partition).map_err(|error| error.to_string())
     }
 
     #[test]
     fn string_applies_to_all_request_types() {
-        assert_eq!(read("\"refuse\""), Ok(WhileApart::all(Service::Refuse)));
-        assert_eq!(read("\"serve\""), Ok(WhileApart::default()));
+        assert_eq!(read("\"refuse\""), Ok(PartitionPolicy::all(Availability::Refuse)));
+        assert_eq!(read("\"serve\""), Ok(PartitionPolicy::default()));
     }
 
     #[test]
     fn table_sets_request_types_individually() {
-        let expected = WhileApart { publish: Service::Refuse, ..WhileApart::default() };
+        let expected = PartitionPolicy { publish: Availability::Refuse, ..PartitionPolicy::default() };
         assert_eq!(read("{ publish = \"refuse\", subscribe = \"serve\" }"), Ok(expected));
     }
 

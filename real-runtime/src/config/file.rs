@@ -3,8 +3,8 @@
 use super::host_names::{Names, Wrong};
 use super::hostname_node_id::HostnameNodeId;
 use super::{Config, options, paths};
-use crate::failure::Failure;
-use crate::text_file;
+use crate::error::Failure;
+use crate::util::text_file;
 use serde::de::Deserialize as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub struct Source {
 
 /// A validation error for one configuration key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Complaint {
+pub struct InvalidOption {
     /// The dotted key, including its section.
     pub key: String,
     /// A message that states the problem and the remedy.
@@ -98,7 +98,7 @@ impl Source {
 
     /// Converts `complaint` to a `Failure` that names the file and, if the file sets the key, its
     /// line.
-    pub fn failure(&self, complaint: &Complaint) -> Failure {
+    pub fn failure(&self, complaint: &InvalidOption) -> Failure {
         let line = DeTable::parse(&self.text)
             .ok()
             .and_then(|table| span_of(table.get_ref(), &complaint.key))
@@ -212,7 +212,7 @@ fn suggestion(section: &str, name: &str) -> Option<&'static options::OptionDoc> 
 
 #[cfg(test)]
 mod tests {
-    use super::{Complaint, Config, Source};
+    use super::{Config, InvalidOption, Source};
     use std::path::Path;
 
     fn source(text: &str) -> Source {
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn validation_error_points_at_the_line_that_sets_the_key() {
         let source = source("data = \"x\"\n[limits]\n# more\nreceive_max = 0\n");
-        let complaint = |key: &str| Complaint { key: key.to_owned(), sentence: "no".to_owned() };
+        let complaint = |key: &str| InvalidOption { key: key.to_owned(), sentence: "no".to_owned() };
         assert_eq!(source.failure(&complaint("limits.receive_max")).to_string(), "q.toml:4: no");
         assert_eq!(source.failure(&complaint("listen")).to_string(), "q.toml: no");
     }

@@ -3,7 +3,7 @@
 //! table before deserialization, and stored in separate fields afterwards.
 
 use super::Config;
-use crate::address::Address;
+use crate::util::address::Address;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use toml::Spanned;
@@ -118,7 +118,7 @@ mod tests {
              members = [{ address = \"192.0.2.1:7001\", node = 1 }, { address = \"b:7001\", node = 2 }]",
         )
         .expect("it is valid");
-        let texts = |addresses: Vec<crate::address::Address>| {
+        let texts = |addresses: Vec<crate::util::address::Address>| {
             addresses.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         assert_eq!(texts(config.listens_on()), ["192.0.2.1:1883", "localhost:1883"]);

@@ -2,12 +2,12 @@
 
 use super::Config;
 use super::bounds::complaint;
-use super::file::Complaint;
-use crate::address::Address;
+use super::file::InvalidOption;
+use crate::util::address::Address;
 
 /// Rejects an address that is listed twice, or that overlaps with `0.0.0.0` or `[::]` on the same
 /// port.
-pub(super) fn check(config: &Config) -> Result<(), Complaint> {
+pub(super) fn check(config: &Config) -> Result<(), InvalidOption> {
     let doors = doors(config);
     for (index, (key, address)) in doors.iter().enumerate() {
         let Some((other_key, other)) = doors[..index].iter().find(|(_, other)| is_same(address, other))

@@ -5,47 +5,43 @@
 //! give file, line, key and remedy. [`check`] rejects contradictory or unsafe values.
 
 mod acl;
-mod alerts;
 mod architecture;
 mod bounds;
 mod check;
-mod cluster;
 mod discovery;
 mod during_partition;
 mod file;
 mod host_names;
 mod hostname_node_id;
 mod listen_conflicts;
-mod log;
-mod monitoring;
 mod options;
 mod paths;
-mod protection;
-mod proxy;
-mod tls;
-mod websocket;
+#[cfg(not(madsim))]
+pub(crate) mod replica_count;
+mod sections;
+pub(crate) mod webhook_url;
 
 pub(crate) use acl::permissions;
 #[cfg(not(madsim))]
 pub(crate) use acl::{ANONYMOUS, shadowed_rules};
 pub use acl::{AclAccess, AclAction, AclRule};
-pub use alerts::AlertOptions;
 pub use architecture::ArchitectureOption;
-pub use cluster::{ClusterOptions, MemberOption};
-pub use discovery::{Discovery, NoDiscovery};
-pub use file::{Complaint, Source};
+pub use discovery::{Discovery, ParseDiscoveryError};
+pub use file::{InvalidOption, Source};
 pub use host_names::MemberNames;
-pub use log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
-pub use monitoring::{MONITORING_PORT, MonitoringOptions};
 pub use options::{markdown, template};
-pub use protection::ProtectionOptions;
-pub use proxy::{Network, NoNetwork, ProxyOptions};
-pub use tls::TlsOptions;
-pub use websocket::WebSocketOptions;
+pub use sections::alerts::AlertOptions;
+pub use sections::cluster::{ClusterOptions, MemberOption};
+pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
+pub use sections::monitoring::{MONITORING_PORT, MonitoringOptions};
+pub use sections::protection::ProtectionOptions;
+pub use sections::proxy::{Network, ParseNetworkError, ProxyOptions};
+pub use sections::tls::TlsOptions;
+pub use sections::websocket::WebSocketOptions;
 
-use crate::address::Address;
+use crate::util::address::Address;
+use broker_core::api::Durability;
 use broker_core::auth::ClientIds;
-use broker_core::face::Durability;
 use broker_core::limits::Limits;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -181,7 +177,7 @@ impl Config {
     ///
     /// # Errors
     /// If values are contradictory or unsafe. The error gives the key and a remedy.
-    pub fn check(&self) -> Result<(), Complaint> {
+    pub fn check(&self) -> Result<(), InvalidOption> {
         check::check(self)
     }
 
@@ -195,7 +191,7 @@ impl Config {
     ///
     /// # Errors
     /// If a rule has an invalid topic filter.
-    pub fn check_acl(&self) -> Result<(), Complaint> {
+    pub fn check_acl(&self) -> Result<(), InvalidOption> {
         check::check_acl(self)
     }
 

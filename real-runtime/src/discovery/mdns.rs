@@ -5,8 +5,8 @@
 //! `cluster.listen`.
 
 use super::Place;
-use crate::address::Address;
 use crate::config::ClusterOptions;
+use crate::util::address::Address;
 use mdns_sd::{IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -8,16 +8,16 @@ mod mdns;
 
 pub(crate) use mdns::Announcement;
 
-use crate::address::Address;
+use crate::commands::members::request_from_any_node;
 use crate::config::{ClusterOptions, Discovery};
-use crate::members::request_from_any_node;
-use crate::net::Net;
 use crate::node::SharedNode;
-use crate::peers::Secret;
-use crate::peers::handshake::{Identity, OPERATOR};
-use crate::peers::operator::{Answer, Question};
-use broker_core::cluster::Directory;
+use crate::peer::Secret;
+use crate::peer::admin_protocol::{AdminRequest, AdminResponse};
+use crate::peer::handshake::{Identity, OPERATOR};
+use crate::transport::Net;
+use crate::util::address::Address;
 use broker_core::ids::NodeId;
+use broker_core::membership::Directory;
 use mdns::Browser;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -107,8 +107,8 @@ async fn fetch_directory<N: Net>(
 ) -> Result<Directory, String> {
     let mut why = "there is none".to_owned();
     for (address, number) in places {
-        match request_from_any_node(net, identity, &address, number, &Question::Members).await {
-            Ok(Answer::Members(directory)) => return Ok(*directory),
+        match request_from_any_node(net, identity, &address, number, &AdminRequest::Members).await {
+            Ok(AdminResponse::Members(directory)) => return Ok(*directory),
             Ok(_) => why = format!("{number}: it does not say who the members are"),
             Err(trouble) => why = format!("{number}: {trouble}"),
         }

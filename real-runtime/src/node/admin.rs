@@ -2,15 +2,17 @@
 //! by invitation.
 
 use super::{Node, SharedNode};
-use crate::monitoring::request::AdminRequest;
-use crate::net::Stream;
-use crate::peers::frames::read_frame;
-use crate::peers::handshake::INVITED;
-use crate::peers::operator::{Answer, Papers, Question, decode, encode, has_name, is_feasible};
-use broker_core::cluster::{Change, Directory, Refusal};
-use broker_core::face::Input;
+use crate::admin_api::request::ApiRequest;
+use crate::peer::admin_protocol::{
+    AdminRequest, AdminResponse, JoinBundle, decode, encode, has_name, is_feasible,
+};
+use crate::peer::frames::read_frame;
+use crate::peer::handshake::INVITED;
+use crate::transport::Stream;
+use broker_core::api::Input;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
+use broker_core::membership::{Change, Directory, Refusal};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,7 +31,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 const DECISION_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Loads the secrets that a joining node needs, or returns an error message.
-pub(crate) type JoinBundleSource = Box<dyn Fn() -> Result<Papers, String>>;
+pub(crate) type JoinBundleSource = Box<dyn Fn() -> Result<JoinBundle, String>>;
 
 /// Pending membership changes, and the source of the secrets for invited nodes.
 #[derive(Default)]
@@ -66,7 +68,7 @@ impl<S: Stream> Node<S> {
     /// support host names.
     fn can_dial(&self, change: &Change) -> bool {
         let level = self.broker.directory().map(Directory::level).unwrap_or_default();
-        level > Level::FIRST || !has_name(change)
+        level > FeatureLevel::FIRST || !has_name(change)
     }
 
     /// Sets the source of the secrets handed to invited nodes. Without one, they get nothing.
@@ -75,12 +77,15 @@ impl<S: Stream> Node<S> {
     }
 
     /// Answers a node that has authenticated with an invitation.
-    fn answer_invited(&mut self, from: SocketAddr) -> Answer {
+    fn answer_invited(&mut self, from: SocketAddr) -> AdminResponse {
         let papers = self.operators.papers.as_ref().map(|read| read());
         let (outcome, answer) = match papers {
-            Some(Ok(papers)) => ("it got the cluster's secret".to_owned(), Answer::Papers(papers)),
-            Some(Err(why)) => (why, Answer::NotUnderstood),
-            None => ("this member does not encrypt, so it tells no secret".to_owned(), Answer::NotUnderstood),
+            Some(Ok(papers)) => ("it got the cluster's secret".to_owned(), AdminResponse::Papers(papers)),
+            Some(Err(why)) => (why, AdminResponse::NotUnderstood),
+            None => (
+                "this member does not encrypt, so it tells no secret".to_owned(),
+                AdminResponse::NotUnderstood,
+            ),
         };
         self.audit.tell("invited", json!({ "address": from.to_string(), "result": outcome }));
         tracing::info!(name: "invited", target: "peers", %from, "a machine came with an invitation: {outcome}");
@@ -108,12 +113,12 @@ pub(super) async fn serve_admin<S: Stream>(
         while let Some(frame) = in_time(read_frame(&mut stream)).await? {
             let question = decode(&frame);
             let answer = match question.clone() {
-                Some(Question::Papers) if who == INVITED => shared.borrow_mut().answer_invited(from),
+                Some(AdminRequest::Papers) if who == INVITED => shared.borrow_mut().answer_invited(from),
                 // An invited node may only fetch the secret. With that it can reconnect as an
                 // admin.
-                Some(_) if who == INVITED => Answer::NotUnderstood,
+                Some(_) if who == INVITED => AdminResponse::NotUnderstood,
                 Some(question) => answer(&shared, from, question).await,
-                None => Answer::NotUnderstood,
+                None => AdminResponse::NotUnderstood,
             };
             in_time(stream.write_all(&encode(&answer))).await?;
             in_time(stream.flush()).await?;
@@ -135,19 +140,24 @@ async fn in_time<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T
     timeout(SILENCE_MAX, future).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn answer<S: Stream>(shared: &SharedNode<S>, from: SocketAddr, question: Question) -> Answer {
+async fn answer<S: Stream>(
+    shared: &SharedNode<S>,
+    from: SocketAddr,
+    question: AdminRequest,
+) -> AdminResponse {
     match question {
-        Question::Members => {
+        AdminRequest::Members => {
             let node = shared.borrow();
             let directory = node.broker.directory().cloned();
-            directory.map_or(Answer::NotUnderstood, |directory| Answer::Members(Box::new(directory)))
+            directory
+                .map_or(AdminResponse::NotUnderstood, |directory| AdminResponse::Members(Box::new(directory)))
         }
-        Question::Links => Answer::Links(shared.borrow().lost_members()),
-        Question::Look(path) => {
-            let looked = AdminRequest::parse(&path).and_then(|inquiry| shared.borrow_mut().look(&inquiry));
-            Answer::Seen(looked.map(|seen| seen.to_string()))
+        AdminRequest::Links => AdminResponse::Links(shared.borrow().lost_members()),
+        AdminRequest::Look(path) => {
+            let looked = ApiRequest::parse(&path).and_then(|inquiry| shared.borrow_mut().look(&inquiry));
+            AdminResponse::Seen(looked.map(|seen| seen.to_string()))
         }
-        Question::Change(change) if is_feasible(&change) && shared.borrow().can_dial(&change) => {
+        AdminRequest::Change(change) if is_feasible(&change) && shared.borrow().can_dial(&change) => {
             let request = shared.borrow_mut().request_change(change.clone());
             let decision = timeout(DECISION_TIMEOUT, decision(shared, request)).await;
             shared.borrow_mut().operators.asked.remove(&request);
@@ -164,9 +174,9 @@ async fn answer<S: Stream>(shared: &SharedNode<S>, from: SocketAddr, question: Q
                 name: "members_change_asked", target: "peers",
                 %from, ?change, "an operator asked for a change of the members: {outcome}"
             );
-            decision.map_or(Answer::Undecided, Answer::Changed)
+            decision.map_or(AdminResponse::Undecided, AdminResponse::Changed)
         }
-        Question::Change(_) | Question::Papers => Answer::NotUnderstood,
+        AdminRequest::Change(_) | AdminRequest::Papers => AdminResponse::NotUnderstood,
     }
 }
 

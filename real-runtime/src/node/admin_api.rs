@@ -1,17 +1,17 @@
 //! Answers admin API requests about this node.
 
 use super::Node;
+use crate::admin_api::request::ApiRequest;
+use crate::admin_api::trace_buffers::Traces;
 #[cfg(not(madsim))]
-use crate::alerts::AlertTracker;
-use crate::clock;
-use crate::log::{Line, recent};
-use crate::monitoring::host_stats::Machine;
-use crate::monitoring::request::AdminRequest;
-use crate::monitoring::trace_buffers::Traces;
-use crate::net::Stream;
+use crate::observability::alerts::AlertTracker;
+use crate::observability::log::{Line, recent};
+use crate::os::host_stats::Machine;
+use crate::transport::Stream;
+use crate::util::clock;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
-use broker_core::view::{LATENCY_BOUNDS_US, Latency, NodeView, SessionView, TraceOf, View, Wanted};
+use broker_core::view::{LATENCY_BOUNDS_US, Latency, ListQuery, NodeView, SessionView, TraceFilter, View};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -68,26 +68,26 @@ impl<S: Stream> Node<S> {
     ///
     /// # Errors
     /// A message that explains why the request cannot be answered.
-    pub(crate) fn look(&mut self, inquiry: &AdminRequest) -> Result<Value, String> {
-        if let AdminRequest::Trace(of, after) = inquiry {
+    pub(crate) fn look(&mut self, inquiry: &ApiRequest) -> Result<Value, String> {
+        if let ApiRequest::Trace(of, after) = inquiry {
             return self.read_trace(of, *after);
         }
         let Some(view) = self.broker.view() else { return Err("this node shows nothing".to_owned()) };
         Ok(match inquiry {
-            AdminRequest::Node => self.report(),
-            AdminRequest::Health => json!(self.health()),
-            AdminRequest::Clients(wanted, order) => json!(view.clients(wanted, *order)),
-            AdminRequest::Sessions(wanted) => sessions(view, wanted),
-            AdminRequest::Topics(wanted) => json!(view.topics(wanted)),
-            AdminRequest::Events(after) => events(*after),
-            AdminRequest::Trace(..) => unreachable!("it was answered above"),
+            ApiRequest::Node => self.report(),
+            ApiRequest::Health => json!(self.health()),
+            ApiRequest::Clients(wanted, order) => json!(view.clients(wanted, *order)),
+            ApiRequest::Sessions(wanted) => sessions(view, wanted),
+            ApiRequest::Topics(wanted) => json!(view.topics(wanted)),
+            ApiRequest::Events(after) => events(*after),
+            ApiRequest::Trace(..) => unreachable!("it was answered above"),
         })
     }
 
     fn report(&self) -> Value {
         let NodeMetrics { view, synced, machine, uptime_s } = self.numbers();
         let held = || view.shards.iter().filter_map(|shard| shard.held.as_ref());
-        let sum = |number: fn(&broker_core::view::ShardHeld) -> u64| held().map(number).sum::<u64>();
+        let sum = |number: fn(&broker_core::view::ShardStats) -> u64| held().map(number).sum::<u64>();
         let counters = &view.counters;
         let report = json!({
             "time_ms": clock::wall().as_millis(),
@@ -154,7 +154,7 @@ impl<S: Stream> Node<S> {
         self.mark();
     }
 
-    fn read_trace(&mut self, of: &TraceOf, after: u64) -> Result<Value, String> {
+    fn read_trace(&mut self, of: &TraceFilter, after: u64) -> Result<Value, String> {
         let (seen, is_new) = self.looked.traces.read(of, after, self.clock.now())?;
         if is_new {
             self.broker.trace(self.looked.traces.wanted());
@@ -172,7 +172,7 @@ impl<S: Stream> Node<S> {
 }
 
 /// Lists sessions, each with its user if this node leads the session's shard.
-fn sessions(view: &dyn View, wanted: &Wanted) -> Value {
+fn sessions(view: &dyn View, wanted: &ListQuery) -> Value {
     let with_user = |session: SessionView| {
         let mut row = json!(session);
         if let Some(home) = &session.home {

@@ -4,9 +4,9 @@
 use super::{Node, SharedNode};
 use crate::auth::{Anonymous, Exchange, PasswordGate, Passwords, decision};
 use crate::config::AclRule;
-use crate::net::Stream;
-use crate::tasks::spawn_blocking;
-use broker_core::auth::{AuthAnswer, AuthRequest, Credentials, Decision, Gatekeeper as _, Permissions};
+use crate::transport::Stream;
+use crate::util::tasks::spawn_blocking;
+use broker_core::auth::{AuthAnswer, AuthProvider as _, AuthRequest, Credentials, Decision, Permissions};
 use broker_core::ids::ConnId;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Authenticator {
     gate: Gate,
-    bounds: CheckBounds,
+    bounds: AuthLimits,
     /// Number of password checks in progress.
     running: u32,
     /// Clients waiting for a password check.
@@ -32,7 +32,7 @@ pub struct Authenticator {
 
 /// Limits on password checks.
 #[derive(Clone, Copy, Debug)]
-pub struct CheckBounds {
+pub struct AuthLimits {
     /// Maximum number of concurrent checks.
     pub at_once_max: u32,
     /// Maximum number of running and queued checks combined.
@@ -56,15 +56,15 @@ enum When {
 impl Authenticator {
     /// Lets clients connect without a password.
     pub fn anonymous(gate: Anonymous) -> Self {
-        Self::with(Gate::Anonymous(gate), CheckBounds { at_once_max: 0, waiting_max: 0 })
+        Self::with(Gate::Anonymous(gate), AuthLimits { at_once_max: 0, waiting_max: 0 })
     }
 
     /// Checks passwords with `gate`.
-    pub fn passwords(gate: PasswordGate, bounds: CheckBounds) -> Self {
+    pub fn passwords(gate: PasswordGate, bounds: AuthLimits) -> Self {
         Self::with(Gate::Passwords(gate), bounds)
     }
 
-    fn with(gate: Gate, bounds: CheckBounds) -> Self {
+    fn with(gate: Gate, bounds: AuthLimits) -> Self {
         Authenticator {
             gate,
             bounds,

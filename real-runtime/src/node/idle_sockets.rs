@@ -2,7 +2,7 @@
 //!
 //! Most devices are idle most of the time. For each active socket, tokio keeps a task and an I/O
 //! registration, which take as much memory as all the node's other state for that client. So an
-//! idle socket is parked on a [`Shelf`], and unparked when it becomes readable or there is
+//! idle socket is parked on a [`IdleSockets`], and unparked when it becomes readable or there is
 //! something to write.
 //!
 //! ```text
@@ -16,9 +16,9 @@
 
 use super::link::{Link, LinkTask};
 use super::{Node, SharedNode};
-use crate::alarm::Alarm;
-use crate::net::Stream;
-use broker_core::face::Input;
+use crate::transport::Stream;
+use crate::util::deadline_timer::DeadlineTimer;
+use broker_core::api::Input;
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use std::collections::VecDeque;
@@ -36,9 +36,9 @@ const NEW_IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
 /// Holds parked sockets and detects when they become readable.
-pub trait Shelf<S> {
+pub trait IdleSockets<S> {
     /// Tries to park a socket.
-    fn put(&mut self, conn: ConnId, stream: S) -> Put<S>;
+    fn put(&mut self, conn: ConnId, stream: S) -> ParkOutcome<S>;
     /// Unparks a socket, if it is parked here. An error means that the operating system lacks the
     /// resources to register it again.
     fn take(&mut self, conn: ConnId) -> Option<std::io::Result<S>>;
@@ -47,7 +47,7 @@ pub trait Shelf<S> {
 }
 
 /// The outcome of an attempt to park a socket.
-pub enum Put<S> {
+pub enum ParkOutcome<S> {
     /// The socket is parked.
     Done,
     /// The socket cannot be parked and is returned.
@@ -60,7 +60,7 @@ pub enum Put<S> {
 
 /// A node's parked sockets, and the idle-check schedule of its active connections.
 pub(super) struct Silent<S> {
-    shelf: Option<Box<dyn Shelf<S>>>,
+    shelf: Option<Box<dyn IdleSockets<S>>>,
     /// Connections with the time of their last idle check. Both queues are ordered by that time.
     new: VecDeque<(ConnId, Instant)>,
     others: VecDeque<(ConnId, Instant)>,
@@ -98,20 +98,20 @@ pub(super) enum Seen {
 }
 
 /// The task that parks idle sockets and unparks readable ones.
-pub struct Rounds<S> {
+pub struct ParkingTask<S> {
     node: SharedNode<S>,
-    alarm: Alarm,
+    alarm: DeadlineTimer,
 }
 
-impl<S: Stream> Rounds<S> {
+impl<S: Stream> ParkingTask<S> {
     /// Enables parking on `node`, using `shelf`.
-    pub fn new(node: SharedNode<S>, shelf: Box<dyn Shelf<S>>) -> Self {
+    pub fn new(node: SharedNode<S>, shelf: Box<dyn IdleSockets<S>>) -> Self {
         node.borrow_mut().silent.shelf = Some(shelf);
-        Rounds { node, alarm: Alarm::new() }
+        ParkingTask { node, alarm: DeadlineTimer::new() }
     }
 }
 
-impl<S: Stream> Future for Rounds<S> {
+impl<S: Stream> Future for ParkingTask<S> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -172,13 +172,13 @@ impl<S: Stream> Node<S> {
         self.links.remove(&conn)?;
         let stays = match Rc::try_unwrap(link) {
             Ok(link) => match shelf.put(conn, link.into_stream()) {
-                Put::Done => return None,
-                Put::Lost => {
+                ParkOutcome::Done => return None,
+                ParkOutcome::Lost => {
                     self.lose(conn);
                     return None;
                 }
-                Put::Refused(stream) => Rc::new(Link::new(conn, stream)),
-                Put::NotYet(stream) => {
+                ParkOutcome::Refused(stream) => Rc::new(Link::new(conn, stream)),
+                ParkOutcome::NotYet(stream) => {
                     self.silent.others.push_back((conn, self.clock.now()));
                     Rc::new(Link::new(conn, stream))
                 }

@@ -15,8 +15,8 @@
 use super::idle_sockets::Seen;
 use super::outbox::Outbox;
 use super::read_budget::ReadBudget;
-use super::{Node, SharedNode, Spread};
-use crate::net::Stream;
+use super::{Node, OffloadPool, SharedNode};
+use crate::transport::Stream;
 use broker_core::ids::ConnId;
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -93,7 +93,7 @@ impl<S> Io<S> {
 
     /// Offers the socket to the I/O threads after a read or write. Returns true if it was
     /// offloaded.
-    fn offer(&mut self, threads: &mut Option<Box<dyn Spread<S>>>) -> bool {
+    fn offer(&mut self, threads: &mut Option<Box<dyn OffloadPool<S>>>) -> bool {
         if self.uses < USES_BEFORE_OFFLOAD {
             self.uses += 1;
             return false;
@@ -125,7 +125,7 @@ impl<S: Stream> Link<S> {
         self.conn
     }
 
-    pub(super) fn is_served_by(&self, threads: &dyn Spread<S>) -> bool {
+    pub(super) fn is_served_by(&self, threads: &dyn OffloadPool<S>) -> bool {
         threads.serves(&self.io.borrow().stream)
     }
 
@@ -191,7 +191,7 @@ impl<S: Stream> Link<S> {
 
     /// Writes the outbox at the end of a turn. Returns the number of bytes to report to the core as
     /// sent.
-    pub(super) fn flush(&self, threads: &mut Option<Box<dyn Spread<S>>>) -> usize {
+    pub(super) fn flush(&self, threads: &mut Option<Box<dyn OffloadPool<S>>>) -> usize {
         let mut io = self.io.borrow_mut();
         let io = &mut *io;
         io.touched = false;

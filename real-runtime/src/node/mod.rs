@@ -1,8 +1,8 @@
 //! The node's event loop, which connects the sans-IO core to sockets and storage.
 //!
 //! Everything runs on one thread, except password checks ([`auth`]), disk writes, and sockets that
-//! a busy node offloads to I/O threads ([`Spread`]). Each connection's task reads bytes and passes
-//! them directly to the core. The [`Turns`] task then executes the core's outputs in one batch, an
+//! a busy node offloads to I/O threads ([`OffloadPool`]). Each connection's task reads bytes and passes
+//! them directly to the core. The [`TurnTask`] task then executes the core's outputs in one batch, an
 //! *event-loop turn*, for all connections that were ready at the same time:
 //!
 //! ```text
@@ -14,6 +14,7 @@
 //! ([`peers`]). Each admin connection is served by its own task ([`admin`]). Messages do not
 //! pass through channels, and there is no task wake-up per message.
 
+pub mod accept_loop;
 mod admin;
 mod admin_api;
 mod auth;
@@ -25,31 +26,33 @@ mod peers;
 mod read_budget;
 mod read_buffer;
 mod revocation;
+pub mod run;
 mod turn;
 
 pub(crate) use admin::JoinBundleSource;
 pub(crate) use admin_api::NodeMetrics;
-pub use auth::{Authenticator, CheckBounds};
-pub use idle_sockets::{Put, Rounds, Shelf};
-pub use offload::Spread;
+pub use auth::{AuthLimits, Authenticator};
+pub use idle_sockets::{IdleSockets, ParkOutcome, ParkingTask};
+pub use offload::OffloadPool;
 pub use peers::Membership;
-pub use turn::Turns;
+pub use turn::TurnTask;
 
-use crate::audit::Audit;
 use crate::auth::Passwords;
-use crate::clock::{self, Clock};
 use crate::config::AclRule;
-use crate::log::EventLog;
-use crate::net::{Stream, Unserved};
+use crate::observability::audit::Audit;
+use crate::observability::log::EventLog;
 use crate::storage::{Storage, StorageError};
+use crate::transport::{RejectedConnection, Stream};
+use crate::util::clock;
+use crate::util::clock::Clock;
 use admin::Operators;
 use admin_api::AdminState;
 use auth::ask;
+use broker_core::api::{Broker, Connected, DiskSpace, Input, MemoryPressure, Output};
 use broker_core::auth::{Credentials, Decision};
-use broker_core::cluster::Directory;
 use broker_core::event::Event;
-use broker_core::face::{Broker, Connected, Input, Memory, Output, Room};
 use broker_core::ids::ConnId;
+use broker_core::membership::Directory;
 use broker_core::time::Instant;
 use bytes::Bytes;
 use idle_sockets::Silent;
@@ -77,7 +80,7 @@ const CONNECTIONS_TO_REFUSE_MAX: usize = 64;
 const BY_CLIENT: u8 = 0x00;
 
 /// The components from which a node is built.
-pub struct Parts {
+pub struct NodeParts {
     /// The sans-IO broker core.
     pub broker: Box<dyn Broker>,
     /// The storage backend.
@@ -87,12 +90,12 @@ pub struct Parts {
     /// The clock the core was opened with.
     pub clock: Clock,
     /// Limits of the event loop.
-    pub bounds: Bounds,
+    pub bounds: EventLoopLimits,
 }
 
 /// Limits of the event loop. The broker's own limits are configured in the core.
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
+pub struct EventLoopLimits {
     /// Maximum number of client connections that the core accepts.
     pub connections_max: u32,
     /// Backpressure threshold: a connection is not read while its outbox holds more bytes than
@@ -107,7 +110,7 @@ pub struct Node<S> {
     broker: Box<dyn Broker>,
     storage: Box<dyn Storage>,
     /// The available disk space last reported to the core.
-    room: Room,
+    room: DiskSpace,
     authenticator: Authenticator,
     clock: Clock,
     events: EventLog,
@@ -134,7 +137,7 @@ pub struct Node<S> {
     touched: Vec<Rc<Link<S>>>,
     peers: Peers<S>,
     operators: Operators,
-    spread: Option<Box<dyn Spread<S>>>,
+    spread: Option<Box<dyn OffloadPool<S>>>,
     silent: Silent<S>,
     questions: Vec<(ConnId, Credentials)>,
     looked: AdminState,
@@ -142,13 +145,13 @@ pub struct Node<S> {
 
 impl<S: Stream> Node<S> {
     /// Creates a node without connections.
-    pub fn new(parts: Parts) -> SharedNode<S> {
-        let Parts { broker, storage, authenticator, clock, bounds } = parts;
+    pub fn new(parts: NodeParts) -> SharedNode<S> {
+        let NodeParts { broker, storage, authenticator, clock, bounds } = parts;
         let node = |me: &Weak<RefCell<Node<S>>>| Node {
             me: me.clone(),
             broker,
             storage,
-            room: Room::AMPLE,
+            room: DiskSpace::AMPLE,
             authenticator,
             clock,
             events: EventLog::default(),
@@ -208,7 +211,7 @@ impl<S: Stream> Node<S> {
     }
 
     /// Reports the available memory to the core.
-    pub(crate) fn set_memory(&mut self, memory: Memory) {
+    pub(crate) fn set_memory(&mut self, memory: MemoryPressure) {
         let now = self.clock.now();
         self.broker.set_memory(now, memory);
         self.mark();
@@ -226,7 +229,7 @@ impl<S: Stream> Node<S> {
     /// should back off.
     pub(crate) fn not_accepted(&mut self, whose: &'static str, error: io::Error) -> bool {
         let now = self.clock.now();
-        match error.downcast::<Unserved>() {
+        match error.downcast::<RejectedConnection>() {
             Ok(unserved) => {
                 let details = json!({ "address": unserved.peer.to_string(), "why": unserved.why });
                 self.audit.tell("refused", details);
@@ -240,7 +243,7 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    /// Starts a graceful shutdown. The [`Turns`] task ends once all client connections are closed.
+    /// Starts a graceful shutdown. The [`TurnTask`] task ends once all client connections are closed.
     pub fn shut_down(&mut self) {
         self.stopping = true;
         self.handle(Input::Shutdown);

@@ -2,11 +2,11 @@
 
 use super::Node;
 use super::link::Link;
-use crate::net::Stream;
+use crate::transport::Stream;
 use broker_core::time::Instant;
 
 /// A pool of I/O threads to which a busy node can offload sockets.
-pub trait Spread<S> {
+pub trait OffloadPool<S> {
     /// Called in each event-loop turn to decide how many sockets to migrate next.
     fn look(&mut self, now: Instant);
     /// Called after each read or write on a connection. If the socket is offloaded, replaces
@@ -24,7 +24,7 @@ pub trait Spread<S> {
 
 impl<S: Stream> Node<S> {
     /// Enables offloading of sockets to `threads`.
-    pub fn spread_over(&mut self, threads: Box<dyn Spread<S>>) {
+    pub fn spread_over(&mut self, threads: Box<dyn OffloadPool<S>>) {
         self.spread = Some(threads);
     }
 

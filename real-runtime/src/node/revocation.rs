@@ -1,7 +1,7 @@
 //! Disconnects a client whose certificate is no longer accepted.
 
 use super::Node;
-use crate::net::Stream;
+use crate::transport::Stream;
 
 impl<S: Stream> Node<S> {
     /// Returns a closure that disconnects the client of the next [`Node::open_as`] call as not

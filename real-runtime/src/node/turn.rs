@@ -2,9 +2,9 @@
 //! read together, not once per message.
 
 use super::SharedNode;
-use crate::alarm::Alarm;
-use crate::net::Stream;
 use crate::storage::StorageError;
+use crate::transport::Stream;
+use crate::util::deadline_timer::DeadlineTimer;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -14,15 +14,15 @@ use std::task::{Context, Poll};
 ///
 /// The task ends when the node is shutting down and all client connections are closed, or when
 /// storage fails.
-pub struct Turns<S> {
+pub struct TurnTask<S> {
     node: SharedNode<S>,
-    alarm: Alarm,
+    alarm: DeadlineTimer,
 }
 
-impl<S: Stream> Turns<S> {
+impl<S: Stream> TurnTask<S> {
     /// Creates the turn task of `node`. Each node must have exactly one.
     pub fn new(node: SharedNode<S>) -> Self {
-        Turns { node, alarm: Alarm::new() }
+        TurnTask { node, alarm: DeadlineTimer::new() }
     }
 
     /// Arms the timer that wakes this task at the core's deadline.
@@ -35,7 +35,7 @@ impl<S: Stream> Turns<S> {
     }
 }
 
-impl<S: Stream> Future for Turns<S> {
+impl<S: Stream> Future for TurnTask<S> {
     type Output = Result<(), StorageError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {

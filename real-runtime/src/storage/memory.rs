@@ -1,6 +1,6 @@
 //! An in-memory disk for tests.
 
-use broker_core::storage::disk::{Disk, DiskError, DiskErrorKind};
+use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};

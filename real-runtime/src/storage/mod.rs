@@ -1,17 +1,20 @@
 //! The interface through which the event loop persists the core's records and snapshots.
 
+pub mod data_dir_identity;
+pub mod dir_lock;
+pub mod file_disk;
 #[cfg(test)]
 pub(crate) mod memory;
 mod thread;
 mod timed;
 
-pub use thread::{DiskBounds, DiskQueue, DiskThread};
+pub use thread::{DiskQueue, DiskQueueLimits, DiskThread};
 pub use timed::TimedStorage;
 
-use broker_core::face::{Record, Room, Snapshot};
+use broker_core::api::{DiskSpace, Record, Snapshot};
 use broker_core::ids::{Lsn, WriteId};
-use broker_core::storage::WalError;
 use broker_core::view::Latency;
+use broker_core::wal::WalError;
 use std::fmt;
 use std::task::Context;
 
@@ -29,7 +32,7 @@ pub trait Storage {
     ///
     /// # Errors
     /// If the disk has failed. Unreported writes must then never be acknowledged.
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Reports, StorageError>;
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError>;
 
     /// The backpressure signal: whether the write queue is so long that the node should stop
     /// reading from clients and members.
@@ -37,8 +40,8 @@ pub trait Storage {
 
     /// The disk space available after all queued writes. [`Storage::poll`] wakes its context when
     /// the space grows.
-    fn room(&self) -> Room {
-        Room::AMPLE
+    fn room(&self) -> DiskSpace {
+        DiskSpace::AMPLE
     }
 
     /// Histogram of fsync latency.
@@ -55,14 +58,14 @@ pub trait Storage {
 
 /// The writes and snapshots that have become durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reports {
+pub struct Completions {
     /// The latest durable write. All earlier writes are durable too.
     pub persisted: Option<WriteId>,
     /// The stored snapshots, each identified by the last LSN that it covers.
     pub snapshots: Vec<Lsn>,
 }
 
-impl Reports {
+impl Completions {
     /// Whether there is nothing to report.
     pub fn is_empty(&self) -> bool {
         self.persisted.is_none() && self.snapshots.is_empty()

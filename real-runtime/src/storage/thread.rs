@@ -11,12 +11,12 @@
 //! Writes that do not fit on the disk stay queued in order, and the thread checks for free space
 //! every second. The rest of the node keeps running.
 
-use super::{Reports, Storage, StorageError};
-use broker_core::face::{Record, Room, Snapshot};
+use super::{Completions, Storage, StorageError};
+use broker_core::api::{DiskSpace, Record, Snapshot};
 use broker_core::ids::{Lsn, WriteId};
-use broker_core::storage::disk::Disk;
-use broker_core::storage::{Backlog, SnapshotJob, Wal};
 use broker_core::view::Latency;
+use broker_core::wal::disk::Disk;
+use broker_core::wal::{Backlog, SnapshotJob, Wal};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -33,7 +33,7 @@ pub(super) const LAZY_SHARE: u64 = 4;
 
 /// Limits of the disk write queue.
 #[derive(Clone, Copy, Debug)]
-pub struct DiskBounds {
+pub struct DiskQueueLimits {
     /// Queued bytes above which [`Storage::is_full`] signals backpressure.
     pub queue_bytes_max: u64,
     /// How long a write that is not urgent may stay unsynced.
@@ -55,7 +55,7 @@ pub struct DiskThread {
 
 #[derive(Debug)]
 struct Shared {
-    bounds: DiskBounds,
+    bounds: DiskQueueLimits,
     state: Mutex<ThreadState>,
     work: Condvar,
 }
@@ -71,13 +71,13 @@ struct ThreadState {
     /// Bytes in `writes`, and bytes that the thread has taken but not written yet.
     bytes: u64,
     /// The log's available space at the last check, before subtracting `bytes`.
-    room: Room,
+    room: DiskSpace,
     given_up: Option<Lsn>,
     full: bool,
     closing: bool,
     /// Whether the thread is waiting on the condition variable and must be notified of new work.
     asleep: bool,
-    reports: Reports,
+    reports: Completions,
     synced: Latency,
     failed: Option<StorageError>,
     waker: Waker,
@@ -101,7 +101,7 @@ impl DiskThread {
     /// If the thread cannot be spawned.
     pub fn start<D: Disk + Send + 'static>(
         wal: Wal<D>,
-        bounds: DiskBounds,
+        bounds: DiskQueueLimits,
     ) -> io::Result<(DiskQueue, DiskThread)> {
         let state = ThreadState {
             writes: Backlog::default(),
@@ -114,7 +114,7 @@ impl DiskThread {
             full: false,
             closing: false,
             asleep: false,
-            reports: Reports::default(),
+            reports: Completions::default(),
             synced: Latency::default(),
             failed: None,
             waker: Waker::noop().clone(),
@@ -183,7 +183,7 @@ impl Storage for DiskQueue {
         self.shared.work.notify_one();
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Reports, StorageError> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError> {
         let mut state = self.shared.lock();
         if !state.waker.will_wake(context.waker()) {
             state.waker.clone_from(context.waker());
@@ -198,7 +198,7 @@ impl Storage for DiskQueue {
         self.shared.lock().full
     }
 
-    fn room(&self) -> Room {
+    fn room(&self) -> DiskSpace {
         let state = self.shared.lock();
         state.room.less(state.bytes)
     }
@@ -270,7 +270,7 @@ impl Shared {
 
     /// Records a completed batch: `bytes` bytes up to write `last` are durable, `room` is the
     /// remaining disk space, and the fsync took `synced`.
-    fn written(&self, last: Option<WriteId>, bytes: u64, room: Room, synced: Duration) {
+    fn written(&self, last: Option<WriteId>, bytes: u64, room: DiskSpace, synced: Duration) {
         let mut state = self.lock();
         state.synced.add(synced);
         state.bytes -= bytes;

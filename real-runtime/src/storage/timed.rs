@@ -6,12 +6,12 @@
 //! takes effect at the end of its simulated duration.
 
 use super::thread::{DISK_SPACE_CHECK_INTERVAL, IDLE_AFTER, LAZY_SHARE};
-use super::{DiskBounds, Reports, Storage, StorageError};
-use crate::alarm::Alarm;
-use broker_core::face::{Record, Room, Snapshot};
+use super::{Completions, DiskQueueLimits, Storage, StorageError};
+use crate::util::deadline_timer::DeadlineTimer;
+use broker_core::api::{DiskSpace, Record, Snapshot};
 use broker_core::ids::{Lsn, WriteId};
-use broker_core::storage::disk::Disk;
-use broker_core::storage::{Backlog, SnapshotJob, Wal, WalError};
+use broker_core::wal::disk::Disk;
+use broker_core::wal::{Backlog, SnapshotJob, Wal, WalError};
 use std::collections::VecDeque;
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -22,9 +22,9 @@ pub struct TimedStorage<D> {
     wal: Wal<D>,
     /// Writes that are waiting for the current sync to finish, or for disk space.
     backlog: Backlog,
-    bounds: DiskBounds,
+    bounds: DiskQueueLimits,
     sync_takes: Box<dyn FnMut() -> Duration>,
-    alarm: Alarm,
+    alarm: DeadlineTimer,
     /// The operation in progress, and when it completes.
     under_way: Option<(TimedWork, Instant)>,
     /// The latest appended write that no sync covers yet.
@@ -44,7 +44,7 @@ pub struct TimedStorage<D> {
     /// When to check the free disk space again. Set while space is low.
     look_at: Option<Instant>,
     given_up: Option<Lsn>,
-    reports: Reports,
+    reports: Completions,
     failed: Option<WalError>,
     waker: Waker,
 }
@@ -58,13 +58,13 @@ enum TimedWork {
 impl<D: Disk> TimedStorage<D> {
     /// Writes to `wal`. `sync_takes` returns how long the next sync, or the next part of a
     /// snapshot, takes.
-    pub fn new(wal: Wal<D>, bounds: DiskBounds, sync_takes: impl FnMut() -> Duration + 'static) -> Self {
+    pub fn new(wal: Wal<D>, bounds: DiskQueueLimits, sync_takes: impl FnMut() -> Duration + 'static) -> Self {
         TimedStorage {
             wal,
             backlog: Backlog::default(),
             bounds,
             sync_takes: Box::new(sync_takes),
-            alarm: Alarm::new(),
+            alarm: DeadlineTimer::new(),
             under_way: None,
             waiting: None,
             urgent: false,
@@ -76,7 +76,7 @@ impl<D: Disk> TimedStorage<D> {
             rest_at: None,
             look_at: None,
             given_up: None,
-            reports: Reports::default(),
+            reports: Completions::default(),
             failed: None,
             waker: Waker::noop().clone(),
         }
@@ -214,7 +214,7 @@ impl<D: Disk> Storage for TimedStorage<D> {
         self.waker.wake_by_ref();
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Reports, StorageError> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError> {
         self.waker.clone_from(context.waker());
         if self.failed.is_none() {
             self.failed = self.go_on(context).err();
@@ -229,7 +229,7 @@ impl<D: Disk> Storage for TimedStorage<D> {
         self.full
     }
 
-    fn room(&self) -> Room {
+    fn room(&self) -> DiskSpace {
         self.wal.room().less(self.backlog.bytes())
     }
 

@@ -1,8 +1,8 @@
 //! Tests that certificates are rejected if they are expired or revoked, their CA was removed, or
 //! their name is ambiguous.
 
-use super::support::{Client, Running, quorate, run};
 use super::{Stream, certify, client_config, encrypt, encrypt_with, lab, serve};
+use crate::support::{Client, Running, quorate, run};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod,
     KeyPair, RevokedCertParams, date_time_ymd,

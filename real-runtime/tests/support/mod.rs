@@ -1,5 +1,4 @@
 //! Test helpers: runs the `quorate` binary as a child process, and provides a minimal MQTT client.
-#![allow(dead_code, reason = "each test binary uses its own part")]
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, ErrorKind, Read, Write};

@@ -1,6 +1,6 @@
 //! Tests `quorate health` against a mock node.
 
-use crate::node::Node;
+use super::node::Node;
 use crate::support::{Ended, quorate, run};
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};

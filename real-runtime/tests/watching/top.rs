@@ -1,6 +1,6 @@
 //! Tests `quorate top` in a tmux terminal.
 
-use crate::node::Node;
+use super::node::Node;
 use crate::support::{LONG, quorate, run};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;

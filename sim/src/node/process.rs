@@ -10,13 +10,13 @@ use crate::moment;
 use crate::run::Opener;
 use crate::scenario::Scenario;
 use crate::stage::{Happening, Life, NodeIx, Stage};
+use broker_core::api::{Broker, DiskSpace, Input, Output, Setup, Snapshot};
 use broker_core::auth::Credentials;
 use broker_core::event::Event;
-use broker_core::face::{Broker, Input, Output, Room, Setup, Snapshot};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{ConnId, NodeId, ShardId};
-use broker_core::level::Level;
-use broker_core::storage::{Backlog, DataId, Wal, WalError, WalOptions};
 use broker_core::time::{Duration, Instant};
+use broker_core::wal::{Backlog, DataId, Wal, WalError, WalOptions};
 use sans_io_sim::parts::clock::Clock;
 use sans_io_sim::parts::panics;
 use std::collections::{BTreeMap, VecDeque};
@@ -39,7 +39,7 @@ pub(crate) enum Failure {
 /// A running process.
 pub(super) struct Process {
     pub(super) life: Life,
-    pub(super) program: Level,
+    pub(super) program: FeatureLevel,
     pub(super) inbox: VecDeque<Input>,
     pub(super) turn_planned: bool,
     broker: Box<dyn Broker>,
@@ -47,7 +47,7 @@ pub(super) struct Process {
     /// The writes that wait for the end of a sync, or for room in the log.
     backlog: Backlog,
     /// The room that the core was last told about.
-    room: Room,
+    room: DiskSpace,
     /// Whether a look for room is scheduled.
     looks: bool,
     flush: Flush,
@@ -70,7 +70,7 @@ impl Process {
         node: &mut Node,
         stage: &mut Stage,
         opener: &dyn Opener,
-        program: Level,
+        program: FeatureLevel,
     ) -> Result<Self, Failure> {
         let data_id = DataId(node.host.dice.next_u64());
         let options = WalOptions { node: node.spec.node, data_id, segment_bytes: node.spec.segment_bytes };
@@ -112,7 +112,7 @@ impl Process {
             broker,
             wal,
             backlog: Backlog::default(),
-            room: Room::AMPLE,
+            room: DiskSpace::AMPLE,
             looks: false,
             flush: Flush::default(),
             snapshot: None,

@@ -3,8 +3,8 @@
 
 use crate::history::ClientNo;
 use crate::scenario::Scenario;
+use broker_core::api::{Broker, Input};
 use broker_core::auth::{Credentials, Decision};
-use broker_core::face::{Broker, Input};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use std::collections::{BTreeMap, VecDeque};

@@ -5,8 +5,8 @@ mod machines;
 mod reach;
 
 use crate::history::{ClientNo, FaultId};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::level::Level;
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -343,7 +343,7 @@ pub enum FaultKind {
         /// Whether the old program is told to stop and shuts down cleanly. If not, it is killed.
         orderly: bool,
         /// The newest level of the old program.
-        level: Level,
+        level: FeatureLevel,
     },
     /// A share of the packets from one node to another is lost. TCP retransmits them, so the
     /// traffic stalls for times that double with each further loss.

@@ -6,7 +6,7 @@ use crate::history::{ClientNo, Closer, NodeDown};
 use crate::link::{Link, Piece};
 use crate::scenario::Direction;
 use crate::stage::NodeIx;
-use broker_core::face::{Input, Output};
+use broker_core::api::{Input, Output};
 use broker_core::ids::ConnId;
 use bytes::Bytes;
 

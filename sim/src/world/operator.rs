@@ -5,9 +5,9 @@ use super::World;
 use crate::history::NodeDown;
 use crate::scenario::FaultKind;
 use crate::stage::{Happening, NodeIx};
-use broker_core::cluster::{Change, Member};
-use broker_core::face::Input;
+use broker_core::api::Input;
 use broker_core::ids::NodeId;
+use broker_core::membership::{Change, Member};
 use broker_core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 

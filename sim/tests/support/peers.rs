@@ -3,8 +3,8 @@
 //! Every frame names the life of its sender, the link in that life, and the number of the frame on
 //! that link.
 
+use broker_core::api::{Broker, ClusterSetup, Input, Output, Setup, TimerKind};
 use broker_core::event::Event;
-use broker_core::face::{Broker, ClusterSetup, Input, Output, Setup, TimerKind};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
@@ -18,18 +18,18 @@ const EVERY: Duration = Duration::from_millis(20);
 
 /// A frame: the sender's life, its link in that life, the number of the frame on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Words {
+pub(crate) struct Words {
     /// How often the sender had started.
-    pub(super) life: u32,
+    pub(crate) life: u32,
     /// How often it had had a link to this peer in that life.
-    pub(super) link: u32,
+    pub(crate) link: u32,
     /// How many frames it had sent before over it.
-    pub(super) number: u32,
+    pub(crate) number: u32,
 }
 
 /// What one process heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(crate) enum Heard {
     /// A link.
     Up,
     /// The link is gone.
@@ -40,21 +40,21 @@ pub(super) enum Heard {
 
 /// One thing that was heard: the node that heard it, the node's life, the time by its clock, the
 /// peer, and what was heard.
-pub(super) type Entry = (NodeId, u32, Instant, NodeId, Heard);
+pub(crate) type Entry = (NodeId, u32, Instant, NodeId, Heard);
 
 /// What all processes heard, and how often each node started.
 #[derive(Debug, Default)]
-pub(super) struct Log {
+pub(crate) struct Log {
     /// In the order of hearing.
-    pub(super) heard: Vec<Entry>,
+    pub(crate) heard: Vec<Entry>,
     /// Starts by node.
-    pub(super) lives: BTreeMap<NodeId, u32>,
+    pub(crate) lives: BTreeMap<NodeId, u32>,
     /// What each node was told about its cluster.
-    pub(super) setups: Vec<ClusterSetup>,
+    pub(crate) setups: Vec<ClusterSetup>,
 }
 
 /// An opener of stand-ins, and the log that they write.
-pub(super) fn talkers() -> (impl Opener, Rc<RefCell<Log>>) {
+pub(crate) fn talkers() -> (impl Opener, Rc<RefCell<Log>>) {
     let log = Rc::new(RefCell::new(Log::default()));
     let shared = Rc::clone(&log);
     let open = move |setup: Setup, _recovered, now| {

@@ -11,7 +11,7 @@ use sim::scenario::{
 const NODE: NodeId = NodeId(1);
 
 /// A few generated clients under a few faults, all drawn from `seed`.
-pub(super) fn storm(seed: u64) -> Scenario {
+pub(crate) fn storm(seed: u64) -> Scenario {
     let mut rng = Rng::from_seed(seed).fork("storm");
     let mut scenario = Scenario::single_node("storm", seed);
     let clients = rng.between(3, 6);

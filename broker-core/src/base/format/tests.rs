@@ -1,5 +1,5 @@
 use super::{
-    Level, MARK, PINNED_EXCESS_BYTES_MAX, SCRATCH_BYTES_MAX, UNMARKED, Unreadable, Versions, encode,
+    FeatureLevel, FormatError, MARK, PINNED_EXCESS_BYTES_MAX, SCRATCH_BYTES_MAX, UNMARKED, Versions, encode,
     encode_marked, exactly, shared, sharing, split_marked,
 };
 use bytes::Bytes;
@@ -102,13 +102,18 @@ fn hex_of(chunks: &[Bytes]) -> String {
     chunks.iter().map(hex).collect::<Vec<_>>().join(",")
 }
 
-const VERSIONS: Versions = Versions(&[(3, Level::FIRST), (7, Level::new(3))]);
+const VERSIONS: Versions = Versions(&[(3, FeatureLevel::FIRST), (7, FeatureLevel::new(3))]);
 
 #[test]
 fn value_uses_oldest_sufficient_version() {
-    assert_eq!([1, 2, 3, 4].map(|level| VERSIONS.of(Level::new(level))), [3, 3, 7, 7]);
-    assert!(VERSIONS.is_readable_by(Level::new(2), 3) && VERSIONS.is_readable_by(Level::new(3), 3));
-    assert!(!VERSIONS.is_readable_by(Level::new(2), 7) && !VERSIONS.is_readable_by(Level::new(9), 8));
+    assert_eq!([1, 2, 3, 4].map(|level| VERSIONS.of(FeatureLevel::new(level))), [3, 3, 7, 7]);
+    assert!(
+        VERSIONS.is_readable_by(FeatureLevel::new(2), 3) && VERSIONS.is_readable_by(FeatureLevel::new(3), 3)
+    );
+    assert!(
+        !VERSIONS.is_readable_by(FeatureLevel::new(2), 7)
+            && !VERSIONS.is_readable_by(FeatureLevel::new(9), 8)
+    );
 }
 
 #[test]
@@ -119,7 +124,7 @@ fn no_varint_starts_with_version_marker() {
         let marked = encode_marked(4, &number);
         assert_eq!(split_marked(&marked), Ok((4, &bytes[..])));
     }
-    assert_eq!(split_marked(&MARK), Err(Unreadable::Malformed));
+    assert_eq!(split_marked(&MARK), Err(FormatError::Malformed));
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use super::snapshot::{SnapshotGroup, SnapshotHeader};
 use crate::base::ids::{NodeId, ShardId};
-use crate::cluster::{Directory, Introduction};
+use crate::membership::{Directory, Introduction};
 use crate::replication::replica::HardState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

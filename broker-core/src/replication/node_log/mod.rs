@@ -12,13 +12,13 @@ mod snapshot;
 mod tests;
 
 use super::local::Write;
-use super::replica::{Base, HardState, LogEntry, Replica, pieces};
+use super::replica::{HardState, LogEntry, Replica, SnapshotMeta, pieces};
+use crate::api::{Record, Recovered, Snapshot};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Index, Lsn, NodeId, ShardId, WriteId};
-use crate::base::level::Level;
 use crate::base::time::{ClockOffset, Instant};
-use crate::cluster::identity::{Affiliation, IDENTITY_SLOT};
-use crate::cluster::{Directory, Introduction, Stranger};
-use crate::face::{Record, Recovered, Snapshot};
+use crate::membership::identity::{Affiliation, IDENTITY_SLOT};
+use crate::membership::{Directory, IdentityMismatch, Introduction};
 use bytes::Bytes;
 use record::Body;
 pub use record::NodeLogError;
@@ -76,14 +76,18 @@ impl NodeLog {
     /// # Errors
     /// If the snapshot or a record cannot be decoded, or the records are inconsistent.
     pub fn open(recovered: &Recovered, now: Instant) -> Result<Opened, NodeLogError> {
-        NodeLog::open_as(Level::NEWEST, recovered, now)
+        NodeLog::open_as(FeatureLevel::NEWEST, recovered, now)
     }
 
     /// Opens the log as a binary whose highest feature level is `program` would.
     ///
     /// # Errors
     /// As [`NodeLog::open`].
-    pub fn open_as(program: Level, recovered: &Recovered, now: Instant) -> Result<Opened, NodeLogError> {
+    pub fn open_as(
+        program: FeatureLevel,
+        recovered: &Recovered,
+        now: Instant,
+    ) -> Result<Opened, NodeLogError> {
         let found = recovery::read(program, recovered)?;
         let log = NodeLog {
             life: found.life,
@@ -220,7 +224,7 @@ impl NodeLog {
     ///
     /// # Errors
     /// If the peer cannot be that member. Nothing is recorded in that case.
-    pub fn meet(&mut self, member: NodeId, as_whom: Introduction) -> Result<(), Stranger> {
+    pub fn meet(&mut self, member: NodeId, as_whom: Introduction) -> Result<(), IdentityMismatch> {
         let known = self.met.get(&member);
         known.map_or(Ok(()), |known| as_whom.follows(known))?;
         if known != Some(&as_whom) {
@@ -263,7 +267,7 @@ impl NodeLog {
     pub fn directory(&mut self, directory: &Directory) {
         self.directory = Some(directory.clone());
         self.push(&match directory.level() {
-            Level::FIRST => Body::Directory(directory.clone()),
+            FeatureLevel::FIRST => Body::Directory(directory.clone()),
             _ => Body::Cluster(directory.encode()),
         });
     }
@@ -287,7 +291,7 @@ impl NodeLog {
 
     /// Records an update of a group: its hard state, if changed, and new entries, which replace its
     /// log from `first` on.
-    pub(super) fn turn(
+    pub(crate) fn turn(
         &mut self,
         group: ShardId,
         hard: Option<HardState>,
@@ -308,7 +312,7 @@ impl NodeLog {
     }
 
     /// Records that a group restarts from the snapshot `machine` at `base`, with an empty log.
-    pub(super) fn base(&mut self, group: ShardId, base: &Base, machine: &[Bytes]) -> Lsn {
+    pub(crate) fn base(&mut self, group: ShardId, base: &SnapshotMeta, machine: &[Bytes]) -> Lsn {
         self.groups.insert(group);
         self.given_up.remove(&group);
         for piece in machine {

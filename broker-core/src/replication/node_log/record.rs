@@ -1,13 +1,14 @@
 //! The WAL record format of a cluster node: a version byte, then a postcard-encoded [`Body`].
 
-use crate::base::format::{self, Unreadable, Versions};
+use crate::api::Record;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format;
+use crate::base::format::{FormatError, Versions};
 use crate::base::ids::{Index, Lsn, NodeId, ShardId};
-use crate::base::level::Level;
 use crate::base::time::ClockOffset;
-use crate::cluster::{Directory, Introduction};
-use crate::face::Record;
+use crate::membership::{Directory, Introduction};
 use crate::replication::local;
-use crate::replication::replica::{Base, HardState, LogEntry};
+use crate::replication::replica::{HardState, LogEntry, SnapshotMeta};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -15,7 +16,8 @@ use std::fmt;
 
 /// The format versions of [`Body`] and of node snapshots. They are disjoint from the record
 /// versions of a standalone node, so that the two kinds of log can be distinguished.
-pub(super) const VERSIONS: Versions = Versions(&[(7, Level::FIRST), (9, Level::OWNED_SESSIONS)]);
+pub(super) const VERSIONS: Versions =
+    Versions(&[(7, FeatureLevel::FIRST), (9, FeatureLevel::OWNED_SESSIONS)]);
 
 /// The content of a WAL record. The variant order is part of the format: add new variants at the
 /// end, and assign them a feature level.
@@ -36,7 +38,7 @@ pub(super) enum Body {
     Machine { group: ShardId, piece: Bytes },
     /// The group restarts with an empty log, from the snapshot in its last `pieces` `Machine`
     /// records.
-    Base { group: ShardId, base: Base, pieces: u32 },
+    Base { group: ShardId, base: SnapshotMeta, pieces: u32 },
     /// The group's replica was removed from this node. Its hard state is kept.
     GivenUp { group: ShardId },
     /// This node's copy of the cluster directory, in the format of feature level 1.
@@ -54,9 +56,9 @@ pub(super) enum Body {
 
 impl Body {
     /// The feature level required to read this record.
-    fn level(&self) -> Level {
+    fn level(&self) -> FeatureLevel {
         match self {
-            Body::Cluster(_) | Body::Clocks(_) => Level::OWNED_SESSIONS,
+            Body::Cluster(_) | Body::Clocks(_) => FeatureLevel::OWNED_SESSIONS,
             Body::Life(_)
             | Body::Turn { .. }
             | Body::Machine { .. }
@@ -64,7 +66,7 @@ impl Body {
             | Body::GivenUp { .. }
             | Body::Directory(_)
             | Body::Folder(_)
-            | Body::Met { .. } => Level::FIRST,
+            | Body::Met { .. } => FeatureLevel::FIRST,
         }
     }
 
@@ -76,7 +78,7 @@ impl Body {
     ///
     /// # Errors
     /// If the record has an unsupported version or is malformed.
-    pub(super) fn decode(program: Level, record: &Record) -> Result<Body, NodeLogError> {
+    pub(super) fn decode(program: FeatureLevel, record: &Record) -> Result<Body, NodeLogError> {
         let malformed = NodeLogError::Malformed(record.lsn);
         match record.body.split_first() {
             Some((&version, body)) if VERSIONS.is_readable_by(program, version) => {
@@ -113,7 +115,7 @@ pub enum NodeLogError {
     /// The snapshot cannot be decoded.
     SnapshotMalformed,
     /// The cluster directory in a record or in the snapshot cannot be decoded.
-    Directory(Unreadable),
+    Directory(FormatError),
 }
 
 impl fmt::Display for NodeLogError {
@@ -146,12 +148,12 @@ impl fmt::Display for NodeLogError {
 impl std::error::Error for NodeLogError {}
 
 fn write_version_advice(f: &mut fmt::Formatter<'_>, version: u8) -> fmt::Result {
-    if local::VERSIONS.is_readable_by(Level::NEWEST, version) {
+    if local::VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) {
         f.write_str(
             ", that of a node that is no member of a cluster; start it without one, or as a member with an empty data folder",
         )
     } else {
-        let newest = VERSIONS.newest(Level::NEWEST);
+        let newest = VERSIONS.newest(FeatureLevel::NEWEST);
         write!(f, ", and this program reads versions up to {newest}; use the program that wrote it")
     }
 }

@@ -2,11 +2,11 @@
 
 use super::record::{Body, NodeLogError};
 use super::snapshot;
+use crate::api::Recovered;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{COUNTER_MAX, Index, Lsn, NodeId, ShardId};
-use crate::base::level::Level;
 use crate::base::time::ClockOffset;
-use crate::cluster::{Directory, Introduction};
-use crate::face::Recovered;
+use crate::membership::{Directory, Introduction};
 use crate::replication::replica::{HardState, Replica};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ pub(super) struct RecoveredNodeState {
 
 /// Loads the snapshot and replays the records after it, as a binary whose highest feature level is
 /// `program` would.
-pub(super) fn read(program: Level, recovered: &Recovered) -> Result<RecoveredNodeState, NodeLogError> {
+pub(super) fn read(program: FeatureLevel, recovered: &Recovered) -> Result<RecoveredNodeState, NodeLogError> {
     let mut found = RecoveredNodeState::default();
     if let Some(snapshot) = &recovered.snapshot {
         let held = snapshot::decode(program, &snapshot.chunks)?;

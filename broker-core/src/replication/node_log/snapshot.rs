@@ -3,13 +3,13 @@
 
 use super::legacy::SnapshotHeaderV7;
 use super::record::{NodeLogError, VERSIONS};
+use crate::api::Snapshot;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, UNMARKED};
 use crate::base::ids::{Lsn, NodeId, ShardId};
-use crate::base::level::Level;
 use crate::base::time::ClockOffset;
-use crate::cluster::{Directory, Introduction};
-use crate::face::Snapshot;
-use crate::replication::replica::{Base, HardState, LogEntry, Replica, pieces};
+use crate::membership::{Directory, Introduction};
+use crate::replication::replica::{HardState, LogEntry, Replica, SnapshotMeta, pieces};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -67,7 +67,7 @@ impl NodeSnapshot {
 pub(super) struct SnapshotGroup {
     group: ShardId,
     hard: HardState,
-    base: Base,
+    base: SnapshotMeta,
     /// The number of state machine chunks. They are followed by `entries` chunks of log entries.
     machine: u32,
     entries: u32,
@@ -76,7 +76,7 @@ pub(super) struct SnapshotGroup {
 /// Encodes the node's state as chunks.
 pub(super) fn encode(held: NodeRecord) -> Vec<Bytes> {
     let NodeRecord { life, directory, given_up, folder, met, clocks, replicas } = held;
-    let level = directory.as_ref().map_or(Level::FIRST, Directory::level);
+    let level = directory.as_ref().map_or(FeatureLevel::FIRST, Directory::level);
     let mut groups = Vec::new();
     // Reserve a slot for the header, which can only be built after all groups.
     let mut chunks = vec![Bytes::new()];
@@ -94,7 +94,7 @@ pub(super) fn encode(held: NodeRecord) -> Vec<Bytes> {
         chunks.extend(entries);
     }
     let version = VERSIONS.of(level);
-    chunks[0] = if level == Level::FIRST {
+    chunks[0] = if level == FeatureLevel::FIRST {
         format::encode(version, &SnapshotHeaderV7 { life, directory, given_up, folder, met, groups })
     } else {
         let directory = directory.as_ref().map(Directory::encode);
@@ -104,13 +104,13 @@ pub(super) fn encode(held: NodeRecord) -> Vec<Bytes> {
 }
 
 /// Decodes a node snapshot, as a binary whose highest feature level is `program` would.
-pub(super) fn decode(program: Level, chunks: &[Bytes]) -> Result<NodeRecord, NodeLogError> {
+pub(super) fn decode(program: FeatureLevel, chunks: &[Bytes]) -> Result<NodeRecord, NodeLogError> {
     let (first, rest) = chunks.split_first().ok_or(NodeLogError::SnapshotMalformed)?;
     let contents: Option<SnapshotHeader> = match first.split_first() {
         Some((&version, _)) if !VERSIONS.is_readable_by(program, version) => {
             return Err(NodeLogError::SnapshotVersion(version));
         }
-        Some((&version, contents)) if version == VERSIONS.of(Level::FIRST) => {
+        Some((&version, contents)) if version == VERSIONS.of(FeatureLevel::FIRST) => {
             format::exactly(contents).map(SnapshotHeaderV7::into_header)
         }
         Some((_, contents)) => format::exactly(contents),

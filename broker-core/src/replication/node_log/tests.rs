@@ -1,16 +1,16 @@
 use super::record::{Body, VERSIONS};
 use super::snapshot::{self, NodeRecord};
 use super::{
-    Base, HardState, Index, Introduction, LogEntry, Lsn, NodeLog, NodeLogError, Opened, Record, Recovered,
-    Replica, ShardId, Stranger,
+    HardState, IdentityMismatch, Index, Introduction, LogEntry, Lsn, NodeLog, NodeLogError, Opened, Record,
+    Recovered, Replica, ShardId, SnapshotMeta,
 };
+use crate::api::Snapshot;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::format::tests::{check_golden_bytes, check_golden_nested, hold};
 use crate::base::ids::{NodeId, Term};
-use crate::base::level::Level;
 use crate::base::time::{ClockOffset, Instant, WallTime};
-use crate::cluster::directory::MetaOp;
-use crate::cluster::{Directory, Member};
-use crate::face::Snapshot;
+use crate::membership::directory::MetaOp;
+use crate::membership::{Directory, Member};
 use crate::replication::local;
 use crate::replication::replica::EntryKind;
 use bytes::Bytes;
@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 
 const GROUP: ShardId = ShardId(3);
 
-fn base() -> Base {
-    Base::of_new_group(&[NodeId(2), NodeId(1), NodeId(3)])
+fn base() -> SnapshotMeta {
+    SnapshotMeta::of_new_group(&[NodeId(2), NodeId(1), NodeId(3)])
 }
 
 fn entry(term: u64, data: &'static str) -> LogEntry {
@@ -101,7 +101,7 @@ fn node_snapshot_replaces_earlier_records() {
     written.log.base(GROUP, &base(), &[]);
     written.log.turn(GROUP, Some(hard(2, 3)), Index(2), &[entry(2, "a"), entry(2, "b"), entry(2, "c")]);
     written.store();
-    let at = Base { index: Index(3), term: Term(2), ..base() };
+    let at = SnapshotMeta { index: Index(3), term: Term(2), ..base() };
     let machine = vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")];
     let now = Replica { hard: hard(2, 3), base: at, machine, entries: vec![entry(2, "c")] };
     let other = Replica::at(base(), vec![]);
@@ -138,7 +138,7 @@ fn large_append_spans_records_and_may_be_torn() {
 fn incomplete_snapshot_is_ignored_on_recovery() {
     let mut written = Written::new();
     written.log.base(GROUP, &base(), &[]);
-    let later = Base { index: Index(9), term: Term(4), ..base() };
+    let later = SnapshotMeta { index: Index(9), term: Term(4), ..base() };
     let pieces = [Bytes::from_static(b"left"), Bytes::from_static(b"right")];
     written.log.base(GROUP, &later, &pieces);
     written.store();
@@ -169,13 +169,16 @@ fn unreadable_log_is_rejected_with_specific_error() {
     assert_eq!(refused(vec![whole[1].clone()]), Some(NodeLogError::UnknownGroup(Lsn(2), GROUP)));
     let with = |body: &[u8]| vec![Record { lsn: Lsn(1), body: Bytes::copy_from_slice(body) }];
     assert_eq!(refused(with(&[1, 0])), Some(NodeLogError::Version(Lsn(1), 1)));
-    assert_eq!(refused(with(&[VERSIONS.newest(Level::NEWEST), 77])), Some(NodeLogError::Malformed(Lsn(1))));
+    assert_eq!(
+        refused(with(&[VERSIONS.newest(FeatureLevel::NEWEST), 77])),
+        Some(NodeLogError::Malformed(Lsn(1)))
+    );
     assert_eq!(refused(with(&[])), Some(NodeLogError::Malformed(Lsn(1))));
     let mut longer = whole[0].body.to_vec();
     longer.push(0);
     assert_eq!(refused(with(&longer)), Some(NodeLogError::Malformed(Lsn(1))));
     assert!(
-        NodeLogError::Version(Lsn(1), local::VERSIONS.newest(Level::NEWEST))
+        NodeLogError::Version(Lsn(1), local::VERSIONS.newest(FeatureLevel::NEWEST))
             .to_string()
             .contains("without one")
     );
@@ -198,14 +201,18 @@ fn peer_identities_are_recovered_and_mismatches_rejected() {
     for disk in disks {
         let mut log = NodeLog::open(&disk, Instant::ZERO).expect("it can be read").log;
         assert_eq!(log.folder(79), 77);
-        assert_eq!(log.meet(peer, met(6, 9, 11)), Err(Stranger::OtherFolder));
-        assert_eq!(log.meet(peer, met(5, 2, 11)), Err(Stranger::OlderFolder));
-        assert_eq!(log.meet(peer, met(5, 3, 11)), Err(Stranger::OlderFolder), "a copy, started again");
+        assert_eq!(log.meet(peer, met(6, 9, 11)), Err(IdentityMismatch::OtherFolder));
+        assert_eq!(log.meet(peer, met(5, 2, 11)), Err(IdentityMismatch::OlderFolder));
+        assert_eq!(
+            log.meet(peer, met(5, 3, 11)),
+            Err(IdentityMismatch::OlderFolder),
+            "a copy, started again"
+        );
         assert!(log.is_idle(), "nothing is recorded of strangers");
         assert_eq!(log.meet(peer, met(5, 3, 10)), Ok(()));
         assert!(log.is_idle(), "nor of who is known");
         assert_eq!(log.meet(peer, met(5, 4, 12)), Ok(()));
-        assert_eq!(log.meet(peer, met(5, 3, 10)), Err(Stranger::OlderFolder));
+        assert_eq!(log.meet(peer, met(5, 3, 10)), Err(IdentityMismatch::OlderFolder));
     }
 }
 
@@ -228,12 +235,12 @@ fn removed_replica_keeps_its_hard_state() {
     let Opened { mut log, directory: found, .. } = reopen(&disk);
     assert_eq!((log.voted(GROUP), found), (hard(5, 1), Some(directory)));
     // A recreated replica has no entries, but keeps its vote.
-    log.base(GROUP, &Base::of_joining(), &[]);
+    log.base(GROUP, &SnapshotMeta::of_joining(), &[]);
     assert!(!log.has_given_up(GROUP));
     let records = log.take_write(Instant::ZERO).expect("something was recorded").records;
     let Opened { replicas, .. } = reopen(&Recovered { records, ..disk });
     let joining = &replicas[&GROUP];
-    assert_eq!((joining.hard, &joining.base), (hard(5, 0), &Base::of_joining()));
+    assert_eq!((joining.hard, &joining.base), (hard(5, 0), &SnapshotMeta::of_joining()));
 }
 
 #[test]
@@ -268,9 +275,9 @@ fn log_is_idle_once_synced() {
 fn raised() -> Directory {
     let members = [1, 2].map(|node| (NodeId(node), Member::plain(NodeId(node), "192.0.2.1:7001")));
     let mut directory = Directory::found(2, 2, BTreeMap::from(members));
-    let raise = MetaOp::Raise { version: directory.version(), level: Level::OWNED_SESSIONS };
+    let raise = MetaOp::Raise { version: directory.version(), level: FeatureLevel::OWNED_SESSIONS };
     directory.apply(&raise).expect("a rise is never refused");
-    assert_eq!(directory.level(), Level::OWNED_SESSIONS);
+    assert_eq!(directory.level(), FeatureLevel::OWNED_SESSIONS);
     directory
 }
 
@@ -281,17 +288,18 @@ fn clocks() -> BTreeMap<ShardId, ClockOffset> {
 
 #[test]
 fn record_encoding_is_stable() {
-    let read = |body: &Bytes| Body::decode(Level::NEWEST, &Record { lsn: Lsn(1), body: body.clone() }).ok();
+    let read =
+        |body: &Bytes| Body::decode(FeatureLevel::NEWEST, &Record { lsn: Lsn(1), body: body.clone() }).ok();
     let new = [("Cluster", Body::Cluster(raised().encode())), ("Clocks", Body::Clocks(clocks()))];
     check_golden_bytes("Body", read, Body::encode, &new);
     check_golden_nested::<HardState>("HardState", &[]);
-    check_golden_nested::<Base>("Base", &[]);
+    check_golden_nested::<SnapshotMeta>("Base", &[]);
     check_golden_nested::<LogEntry>("LogEntry", &[]);
 }
 
 #[test]
 fn snapshot_encoding_is_stable_and_preserves_feature_level() {
-    let read = |chunks: &[Bytes]| snapshot::decode(Level::NEWEST, chunks).ok();
+    let read = |chunks: &[Bytes]| snapshot::decode(FeatureLevel::NEWEST, chunks).ok();
     let write = |held: &NodeRecord| snapshot::encode(held.clone());
     let held = NodeRecord {
         life: 3,
@@ -310,8 +318,9 @@ fn older_binary_rejects_log_of_upgraded_cluster() {
     written.store();
     let opened = NodeLog::open(&written.disk, Instant::ZERO).expect("this program knows the level");
     assert_eq!(opened.directory, Some(raised()));
-    let refused = NodeLog::open_as(Level::FIRST, &written.disk, Instant::ZERO).map(|opened| opened.directory);
-    assert_eq!(refused, Err(NodeLogError::Version(Lsn(1), VERSIONS.newest(Level::NEWEST))));
+    let refused =
+        NodeLog::open_as(FeatureLevel::FIRST, &written.disk, Instant::ZERO).map(|opened| opened.directory);
+    assert_eq!(refused, Err(NodeLogError::Version(Lsn(1), VERSIONS.newest(FeatureLevel::NEWEST))));
 }
 
 #[test]
@@ -334,7 +343,7 @@ fn boot_epoch_near_overflow_is_rejected() {
 fn snapshot_index_near_overflow_is_rejected() {
     let read = |index| {
         let mut written = Written::new();
-        written.log.base(GROUP, &Base { index: Index(index), ..base() }, &[]);
+        written.log.base(GROUP, &SnapshotMeta { index: Index(index), ..base() }, &[]);
         written.store();
         written.read().map(|(_, replicas)| replicas[&GROUP].last())
     };

@@ -26,7 +26,7 @@ pub enum GroupState {
 #[serde(default)]
 #[non_exhaustive]
 pub struct GroupHealth {
-    /// The shard, or [`META`](crate::cluster::META).
+    /// The shard, or [`META`](crate::membership::META).
     pub group: ShardId,
     /// Whether the group can commit entries.
     pub state: GroupState,

@@ -1,10 +1,10 @@
 //! Tests of the health model on synthetic observations.
 
 use super::{GroupHealth, GroupState, Health, HealthLog};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
-use crate::base::level::Level;
-use crate::cluster::{META, Stranger};
 use crate::event::{DropReason, Event};
+use crate::membership::{IdentityMismatch, META};
 
 fn nodes(numbers: &[u32]) -> Vec<NodeId> {
     numbers.iter().copied().map(NodeId).collect()
@@ -107,7 +107,7 @@ fn leaders_own_report_overrides_peers() {
 
 #[test]
 fn a_refused_node_is_not_ready_until_the_link_ends() {
-    let why = Stranger::OtherFolder;
+    let why = IdentityMismatch::OtherFolder;
     let mut log = logged(&[1, 2].map(|peer| Event::TakenForStranger { peer: NodeId(peer), why }));
     let stranger = observed(3, 3, &[1, 2], None).with_log(&log);
     assert_eq!((stranger.problems.len(), stranger.shards_without_quorum()), (1, 1));
@@ -124,7 +124,8 @@ fn a_refused_node_is_not_ready_until_the_link_ends() {
 
 #[test]
 fn a_linked_voter_with_a_problem_counts_as_failed() {
-    let mut log = logged(&[Event::ProgramTooOld { level: Level::NEWEST, newest: Level::FIRST }]);
+    let mut log =
+        logged(&[Event::ProgramTooOld { level: FeatureLevel::NEWEST, newest: FeatureLevel::FIRST }]);
     log.on_peer_down(NodeId(1));
     let health = observed(3, 3, &[1, 2], Some(1)).with_log(&log);
     assert_eq!((&*health.problems[0].kind, tolerated(&health)), ("program_too_old", Some((1, 0))));

@@ -1,7 +1,7 @@
 use crate::checkers::Verdict;
 use crate::checkers::tale::{QOS0, QOS1, QOS2, Tale};
+use broker_core::api::Durability;
 use broker_core::event::{DropReason, Event};
-use broker_core::face::Durability;
 use broker_core::ids::{NodeId, WriteId};
 use sim::history::{Closer, NodeDown, Publish, Subscription, What};
 

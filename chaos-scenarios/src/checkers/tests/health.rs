@@ -1,8 +1,8 @@
 use crate::checkers::tale::Tale;
-use broker_core::cluster::{Directory, Member, Stranger};
 use broker_core::event::Event;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
+use broker_core::membership::{Directory, IdentityMismatch, Member};
 use broker_core::view::health::{GroupState, Health};
 use sim::history::{NodeDown, What};
 
@@ -27,7 +27,7 @@ fn reports(tale: &mut Tale, health: Health) {
 fn healthy() -> Tale {
     let mut tale = Tale::of_cluster();
     for node in NODES {
-        tale.push(What::Cluster { node, level: Level::NEWEST, members: NODES.to_vec() });
+        tale.push(What::Cluster { node, level: FeatureLevel::NEWEST, members: NODES.to_vec() });
         for peer in NODES.into_iter().filter(|peer| *peer != node) {
             tale.push(What::PeerUp { node, peer });
         }
@@ -81,7 +81,7 @@ fn a_dead_node_that_is_still_reported_or_counted_is_found() {
 #[test]
 fn a_refused_node_that_reports_no_problem_is_found() {
     let mut tale = healthy();
-    let event = Event::TakenForStranger { peer: LEADER, why: Stranger::OtherFolder };
+    let event = Event::TakenForStranger { peer: LEADER, why: IdentityMismatch::OtherFolder };
     tale.push(What::Broker { node: NODES[2], event });
     assert!(after_ms(tale, 5_000).violation(48).what.contains("no problem"));
 }

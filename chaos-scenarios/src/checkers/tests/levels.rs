@@ -1,7 +1,7 @@
 use crate::checkers::tale::Tale;
 use broker_core::event::Event;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use sim::history::{NodeDown, What};
 use sim::scenario::FaultKind;
 
@@ -9,7 +9,7 @@ const HERE: NodeId = NodeId(1);
 const ELSEWHERE: NodeId = NodeId(3);
 
 /// The node reports that its cluster has this level and these members.
-fn knows(tale: &mut Tale, node: NodeId, level: Level, members: &[u32]) {
+fn knows(tale: &mut Tale, node: NodeId, level: FeatureLevel, members: &[u32]) {
     let members = members.iter().copied().map(NodeId).collect();
     tale.push(What::Cluster { node, level, members });
 }
@@ -18,7 +18,7 @@ fn knows(tale: &mut Tale, node: NodeId, level: Level, members: &[u32]) {
 fn founded() -> Tale {
     let mut tale = Tale::of_cluster();
     for node in [HERE, ELSEWHERE] {
-        knows(&mut tale, node, Level::FIRST, &[1, 2, 3]);
+        knows(&mut tale, node, FeatureLevel::FIRST, &[1, 2, 3]);
     }
     tale
 }
@@ -28,13 +28,13 @@ fn a_level_that_rises_before_every_member_knows_it_is_found() {
     for early in [false, true] {
         let mut tale = founded();
         if early {
-            knows(&mut tale, HERE, Level::NEWEST, &[1, 2, 3]);
+            knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
         }
         tale.fault(FaultKind::Upgrade { node: ELSEWHERE, orderly: true }, 50);
         if early {
             assert!(tale.violation(42).what.contains("program of node 3"));
         } else {
-            knows(&mut tale, HERE, Level::NEWEST, &[1, 2, 3]);
+            knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
             tale.holds(&[42]);
         }
     }
@@ -42,8 +42,8 @@ fn a_level_that_rises_before_every_member_knows_it_is_found() {
 
 #[test]
 fn a_level_may_rise_as_far_as_the_oldest_program_knows() {
-    let level = Level::OWNED_SESSIONS;
-    for (rises_to, holds) in [(level, true), (Level::NEWEST, false)] {
+    let level = FeatureLevel::OWNED_SESSIONS;
+    for (rises_to, holds) in [(level, true), (FeatureLevel::NEWEST, false)] {
         let mut tale = founded();
         knows(&mut tale, HERE, rises_to, &[1, 2, 3]);
         tale.fault(FaultKind::UpgradeFrom { node: ELSEWHERE, orderly: true, level }, 50);
@@ -55,7 +55,7 @@ fn a_level_may_rise_as_far_as_the_oldest_program_knows() {
 fn who_leaves_before_the_level_rises_or_joins_after_it_is_not_asked() {
     for rises_to in [&[1, 2][..], &[1, 2, 3, 4]] {
         let mut tale = founded();
-        knows(&mut tale, HERE, Level::NEWEST, rises_to);
+        knows(&mut tale, HERE, FeatureLevel::NEWEST, rises_to);
         let node = if rises_to.contains(&3) { NodeId(4) } else { NodeId(3) };
         tale.fault(FaultKind::Upgrade { node, orderly: true }, 50);
         tale.holds(&[42]);
@@ -72,11 +72,11 @@ fn a_level_falls_back_only_where_writes_may_be_lost() {
         (NodeDown::PowerLost, 4, true),
     ] {
         let mut tale = founded();
-        knows(&mut tale, HERE, Level::NEWEST, &[1, 2, 3]);
+        knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
         tale.wait_ms(after_ms - 1);
         tale.goes_down(why, &[]);
         tale.starts();
-        knows(&mut tale, HERE, Level::FIRST, &[1, 2, 3]);
+        knows(&mut tale, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
         assert_eq!(tale.verdict(42).violation().is_none(), may_fall);
     }
 }
@@ -84,12 +84,12 @@ fn a_level_falls_back_only_where_writes_may_be_lost() {
 #[test]
 fn a_member_that_is_left_behind_is_found() {
     let mut tale = founded();
-    knows(&mut tale, HERE, Level::NEWEST, &[1, 2, 3]);
+    knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
     tale.ends();
     assert!(tale.violation(38).what.contains("node 3 used level 1"));
     let mut tale = founded();
-    knows(&mut tale, HERE, Level::NEWEST, &[1, 2, 3]);
-    knows(&mut tale, ELSEWHERE, Level::NEWEST, &[1, 2, 3]);
+    knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+    knows(&mut tale, ELSEWHERE, FeatureLevel::NEWEST, &[1, 2, 3]);
     tale.ends();
     tale.is_fine();
 }

@@ -1,7 +1,7 @@
 use crate::checkers::Verdict;
 use crate::checkers::tale::{QOS1, Tale};
+use broker_core::api::Durability;
 use broker_core::event::{Event, SessionEnd};
-use broker_core::face::Durability;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use sim::history::{Closer, ConnAck, Connect, Disconnect, NodeDown, Packet, What};

@@ -4,9 +4,9 @@
 //! A line appears a moment after the event that it reports. Lines about links are written at most
 //! once a second for each member.
 
-use broker_core::cluster::Stranger;
 use broker_core::event::{DropReason, Event, SessionEnd};
 use broker_core::ids::{ConnId, Lsn, NodeId, ShardId};
+use broker_core::membership::IdentityMismatch;
 use bytes::Bytes;
 use bytestring::ByteString;
 use serde_json::Value;
@@ -77,7 +77,7 @@ impl Fields<'_> {
                 Event::GatewayDropped { shard: self.shard()?, node: self.node("gateway")? }
             }
             refused if refused.starts_with("the node that says it is this member is refused") => {
-                let all = [Stranger::OtherFolder, Stranger::OlderFolder];
+                let all = [IdentityMismatch::OtherFolder, IdentityMismatch::OlderFolder];
                 let why = all.into_iter().find(|why| refused.contains(&why.to_string()))?;
                 Event::StrangerRefused { peer: self.node("peer")?, why }
             }
@@ -130,7 +130,7 @@ fn session_end(name: &str) -> Option<SessionEnd> {
 mod tests {
     use super::*;
     use broker_core::time::Instant;
-    use real_runtime::log::EventLog;
+    use real_runtime::observability::log::EventLog;
     use std::io::{self, Write};
     use std::sync::{Arc, Mutex};
 
@@ -171,7 +171,7 @@ mod tests {
             Event::ReplicaGivenUp { shard },
             Event::StateTaken { shard, from: node },
             Event::Snapshot { upto: Lsn(5) },
-            Event::StrangerRefused { peer: node, why: Stranger::OlderFolder },
+            Event::StrangerRefused { peer: node, why: IdentityMismatch::OlderFolder },
             Event::NoRoom,
             Event::RoomAgain,
         ];

@@ -9,7 +9,7 @@ use crate::engines::stage::SharedStage;
 use broker_core::ids::NodeId;
 use broker_core::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use real_runtime::child::{Child, News};
+use real_runtime::os::child::{Child, ChildEvent};
 use sim::conductor::Cue;
 use sim::history::{NodeDown, What};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
@@ -314,8 +314,8 @@ async fn hear(
 ) {
     loop {
         match poll_fn(|context| child.borrow_mut().poll_news(context)).await {
-            News::Said(line) => berth.said(&stage, &line),
-            News::Logged(line) => match account::read(berth.spec.node, &line) {
+            ChildEvent::Said(line) => berth.said(&stage, &line),
+            ChildEvent::Logged(line) => match account::read(berth.spec.node, &line) {
                 Ok(Some(what)) => {
                     if let What::PeerDown { node, peer } = what
                         && let Some(words) = links.borrow_mut().lost(stage.now(), node, peer)
@@ -332,7 +332,7 @@ async fn hear(
                     words.drain(..words.len().saturating_sub(LAST_WORDS));
                 }
             },
-            News::Ended(how) => {
+            ChildEvent::Ended(how) => {
                 if let Some(words) = berth.ended(&stage, &how) {
                     finding.borrow_mut().get_or_insert(words);
                 }

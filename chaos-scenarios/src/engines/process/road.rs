@@ -6,8 +6,8 @@ use broker_core::ids::NodeId;
 use broker_core::rng::Rng;
 use broker_core::time::Duration;
 use bytes::{Buf as _, Bytes};
-use real_runtime::alarm::Alarm;
-use real_runtime::net::{Listener, Net as _, TokioNet};
+use real_runtime::transport::{Listener, Net as _, TokioNet};
+use real_runtime::util::deadline_timer::DeadlineTimer;
 use sim::conductor::{PeerWeather, retransmission_delay};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -137,7 +137,7 @@ impl Link {
             return;
         }
         let Ok(mut far) = TokioNet.connect(address).await else { return };
-        let mut alarm = Alarm::new();
+        let mut alarm = DeadlineTimer::new();
         poll_fn(|context| link.poll(&mut near, &mut far, &mut alarm, context)).await;
     }
 
@@ -149,7 +149,7 @@ impl Link {
         &mut self,
         near: &mut TcpStream,
         far: &mut TcpStream,
-        alarm: &mut Alarm,
+        alarm: &mut DeadlineTimer,
         context: &mut Context<'_>,
     ) -> Poll<()> {
         loop {

@@ -2,7 +2,7 @@
 //! allows.
 
 use crate::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
-use broker_core::face::{Durability, Forward, WhileApart};
+use broker_core::api::{Durability, Forward, PartitionPolicy};
 use broker_core::ids::NodeId;
 use real_runtime::config::{
     ArchitectureOption, ClusterOptions, Config, Discovery, DurabilityOption, LogFormat, LogLevel, LogOptions,
@@ -100,7 +100,7 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
                 node: spec.node.0,
                 architecture: ArchitectureOption::Ownership,
                 forward: Forward::default(),
-                during_partition: WhileApart::default(),
+                during_partition: PartitionPolicy::default(),
                 listen: members_address(net, spec.node),
                 joins: spec.joins,
                 members: members.collect(),

@@ -2,13 +2,13 @@
 //! on.
 
 use super::{Scenario, shuffled};
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use broker_core::rng::Rng;
 use sim::scenario::FaultKind;
 
 /// The newest level of each released program.
-const RELEASED: [Level; 2] = [Level::FIRST, Level::OWNED_SESSIONS];
+const RELEASED: [FeatureLevel; 2] = [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS];
 
 /// Lets half of the scenarios for several nodes start with older programs. Everything else in these
 /// scenarios stays the same.
@@ -53,22 +53,22 @@ pub(crate) fn upgrade(seed: u64, node: NodeId, orderly: bool) -> FaultKind {
         rng = rng.fork(&format!("node {node}"));
     }
     match *rng.pick(&RELEASED) {
-        Level::FIRST => FaultKind::Upgrade { node, orderly },
+        FeatureLevel::FIRST => FaultKind::Upgrade { node, orderly },
         level => FaultKind::UpgradeFrom { node, orderly, level },
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Level, NodeId, RELEASED, upgrade};
+    use super::{FeatureLevel, NodeId, RELEASED, upgrade};
     use std::collections::BTreeSet;
 
     #[test]
     fn clusters_start_from_each_released_level_and_from_both_at_once() {
-        let levels = |seed| -> BTreeSet<Level> {
+        let levels = |seed| -> BTreeSet<FeatureLevel> {
             (1..=3).filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from()).collect()
         };
-        let drawn: BTreeSet<Vec<Level>> = (0..50).map(|seed| Vec::from_iter(levels(seed))).collect();
+        let drawn: BTreeSet<Vec<FeatureLevel>> = (0..50).map(|seed| Vec::from_iter(levels(seed))).collect();
         let [first, second] = RELEASED;
         assert_eq!(drawn, BTreeSet::from([vec![first], vec![second], vec![first, second]]));
     }

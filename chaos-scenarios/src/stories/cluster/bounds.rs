@@ -8,9 +8,9 @@
 use crate::generator::cluster;
 use crate::stories::Story;
 use crate::stories::plot::{NOTHING, Plot, RELIABLE};
-use broker_core::cluster::Placement;
-use broker_core::face::GroupLimits;
+use broker_core::api::GroupLimits;
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::membership::Placement;
 use broker_core::time::Instant;
 use broker_core::topic::TopicName;
 use sim::history::{ClientNo, Qos, Subscription};

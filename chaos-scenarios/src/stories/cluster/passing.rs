@@ -3,7 +3,7 @@
 
 use crate::stories::Story;
 use crate::stories::plot::{NOTHING, Plot};
-use broker_core::cluster::Placement;
+use broker_core::membership::Placement;
 use broker_core::topic::TopicName;
 use sim::history::Qos;
 use sim::scenario::{Architecture, FaultKind, Scenario, Weights};

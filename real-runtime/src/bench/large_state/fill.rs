@@ -7,7 +7,7 @@ use broker_core::codec::packet::{
 use broker_core::codec::{Packet, QoS};
 use broker_core::ids::PacketId;
 use bytes::Bytes;
-use real_runtime::measure::{BenchClient, Door};
+use real_runtime::loadgen::{BenchClient, Endpoint};
 use std::io;
 
 /// The number of queued messages per offline client.
@@ -48,7 +48,13 @@ pub(super) async fn publish_matched(nodes: &Nodes, messages: usize, count: usize
 
 /// Creates offline persistent sessions that subscribe to `filters`, with `each` filters per
 /// session.
-async fn subscribe(who: &str, door: &Door, each: usize, filters: Vec<String>, qos: QoS) -> io::Result<()> {
+async fn subscribe(
+    who: &str,
+    door: &Endpoint,
+    each: usize,
+    filters: Vec<String>,
+    qos: QoS,
+) -> io::Result<()> {
     for (number, filters) in filters.chunks(each).enumerate() {
         let mut client = BenchClient::connect(door, format!("{who}-{number}"), false).await?;
         let mut packets = Vec::new();
@@ -73,7 +79,7 @@ pub(super) struct Publisher {
 }
 
 impl Publisher {
-    pub(super) async fn connect(door: &Door) -> io::Result<Self> {
+    pub(super) async fn connect(door: &Endpoint) -> io::Result<Self> {
         static NUMBER: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
         let number = NUMBER.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         Ok(Publisher { client: BenchClient::connect(door, format!("publisher-{number}"), true).await? })

@@ -6,8 +6,8 @@ use crate::brokers::{cluster_table, free_addresses, new_folder, quorate};
 use crate::members::taken;
 use crate::{failed, probe};
 use broker_core::codec::QoS;
-use real_runtime::failure::Failure;
-use real_runtime::measure::Door;
+use real_runtime::error::Failure;
+use real_runtime::loadgen::Endpoint;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use std::time::Duration;
 pub(super) struct Nodes {
     program: PathBuf,
     folder: tempfile::TempDir,
-    doors: Vec<Door>,
+    doors: Vec<Endpoint>,
     children: Vec<Child>,
 }
 
@@ -54,7 +54,7 @@ impl Nodes {
                 .and_then(|()| fs::write(place.join("quorate.toml"), text))
                 .map_err(|error| failed("write a configuration", error))?;
         }
-        let doors = clients.iter().copied().map(Door::from).collect();
+        let doors = clients.iter().copied().map(Endpoint::from).collect();
         let mut nodes = Nodes { program, folder, doors, children: Vec::new() };
         nodes.start_again()?;
         Ok(nodes)
@@ -82,7 +82,7 @@ impl Nodes {
     }
 
     /// The client endpoint of the first node.
-    pub(super) fn first(&self) -> &Door {
+    pub(super) fn first(&self) -> &Endpoint {
         &self.doors[0]
     }
 

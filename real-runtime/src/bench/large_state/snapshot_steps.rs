@@ -5,7 +5,7 @@ use broker_core::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
 use broker_core::limits::Limits;
 use broker_core::message::Message;
 use broker_core::shard::entry::{Expected, OldConnection};
-use broker_core::shard::{Attach, Attachment, Entry, Machine, Op, Publish, QueueLimits, Verdict};
+use broker_core::shard::{Attach, Attachment, Entry, Op, Publish, QueueLimits, ShardState, Verdict};
 use broker_core::time::WallTime;
 use broker_core::topic::{TopicFilter, TopicName};
 use bytes::Bytes;
@@ -47,8 +47,8 @@ pub(super) fn longest(messages: usize) -> Duration {
     pieces.into_iter().max().unwrap_or_default()
 }
 
-fn filled(messages: usize) -> Machine {
-    let mut machine = Machine::sole();
+fn filled(messages: usize) -> ShardState {
+    let mut machine = ShardState::sole();
     let retained_messages_max = u32::try_from(messages).unwrap_or(u32::MAX);
     let limits = Limits { retained_messages_max, retained_bytes_max: u64::MAX, ..Limits::default() };
     ask(&mut machine, Op::Boot(QueueLimits::from(&limits)));
@@ -69,7 +69,7 @@ fn filled(messages: usize) -> Machine {
     machine
 }
 
-fn attach(machine: &mut Machine, client_id: String) -> Attachment {
+fn attach(machine: &mut ShardState, client_id: String) -> Attachment {
     let attach = Attach {
         client_id: client_id.into(),
         clean_start: false,
@@ -85,7 +85,7 @@ fn attach(machine: &mut Machine, client_id: String) -> Attachment {
     }
 }
 
-fn publish(machine: &mut Machine, session: Attachment, topic: String, retain: bool) {
+fn publish(machine: &mut ShardState, session: Attachment, topic: String, retain: bool) {
     let message = Message {
         topic: TopicName::parse(topic.into()).expect("a valid topic"),
         payload: Bytes::from_static(&[b'x'; 64]),
@@ -99,6 +99,6 @@ fn publish(machine: &mut Machine, session: Attachment, topic: String, retain: bo
     assert!(matches!(verdict, Verdict::Accepted { .. }), "{verdict:?}");
 }
 
-fn ask(machine: &mut Machine, op: Op) -> Verdict {
+fn ask(machine: &mut ShardState, op: Op) -> Verdict {
     machine.apply(&Entry { at: WallTime::from_millis(1), stamp: None, op }, &mut Vec::new())
 }

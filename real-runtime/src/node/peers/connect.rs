@@ -3,12 +3,12 @@
 
 use super::Peers;
 use super::connection::{Connection, serve};
-use crate::address::Address;
-use crate::alarm::Alarm;
-use crate::net::{Listener, Net, Stream, connect_to_any};
 use crate::node::{Node, SharedNode};
-use crate::peers::handshake::{Identity, member_nonce, now_s};
-use crate::peers::links::{ConnectionId, Ending, Links};
+use crate::peer::handshake::{Identity, member_nonce, now_s};
+use crate::peer::links::{ConnectionId, Ending, Links};
+use crate::transport::{Listener, Net, Stream, connect_to_any};
+use crate::util::address::Address;
+use crate::util::deadline_timer::DeadlineTimer;
 use broker_core::ids::NodeId;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -75,7 +75,11 @@ impl<S: Stream> Node<S> {
     }
 
     /// Drives the timer of the link state machine. Ready with the next dial to spawn a task for.
-    fn poll_dial(&mut self, alarm: &mut Alarm, context: &mut Context<'_>) -> Poll<(ConnectionId, Address)> {
+    fn poll_dial(
+        &mut self,
+        alarm: &mut DeadlineTimer,
+        context: &mut Context<'_>,
+    ) -> Poll<(ConnectionId, Address)> {
         self.drive_links(Links::on_timer);
         if let Some(dial) = self.peers.dials.pop_front() {
             return Poll::Ready(dial);
@@ -105,7 +109,7 @@ impl<S: Stream> Node<S> {
 
 /// Spawns a task for each dial. Never returns.
 async fn start_dials<N: Net + Clone + 'static>(net: N, node: SharedNode<N::Stream>) {
-    let mut alarm = Alarm::new();
+    let mut alarm = DeadlineTimer::new();
     loop {
         let (id, address) = poll_fn(|context| node.borrow_mut().poll_dial(&mut alarm, context)).await;
         let (net, node) = (net.clone(), node.clone());
@@ -126,7 +130,7 @@ async fn dial<N: Net>(net: &N, node: &SharedNode<N::Stream>, id: ConnectionId, a
         let stream = connect_to_any(net, address, &numbers).await?;
         Ok((stream, member_nonce()?))
     });
-    let mut alarm = Alarm::new();
+    let mut alarm = DeadlineTimer::new();
     poll_fn(|context| {
         let Poll::Ready(connected) = connecting.as_mut().poll(context) else {
             return node.borrow_mut().poll_connection(id, &mut alarm, context).map(drop);

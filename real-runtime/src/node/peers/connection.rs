@@ -1,14 +1,14 @@
 //! One connection with a member: its socket, its send queue, and its I/O task.
 
-use crate::alarm::Alarm;
-use crate::net::Stream;
 use crate::node::admin::serve_admin;
 use crate::node::outbox::Outbox;
 use crate::node::read_budget::ReadBudget;
 use crate::node::{Node, SharedNode};
-use crate::peers::frames::{KEEP_ALIVE, put_header, take_all};
-use crate::peers::handshake::{READ_BYTES_MAX, in_time};
-use crate::peers::links::{ConnectionId, Ending, Interest, Release};
+use crate::peer::frames::{KEEP_ALIVE, put_header, take_all};
+use crate::peer::handshake::{READ_BYTES_MAX, in_time};
+use crate::peer::links::{ConnectionId, Ending, Interest, Release};
+use crate::transport::Stream;
+use crate::util::deadline_timer::DeadlineTimer;
 use bytes::{Bytes, BytesMut};
 use std::future::poll_fn;
 use std::io;
@@ -132,7 +132,7 @@ impl<S: Stream> Connection<S> {
 /// The task of a connection: performs I/O until the link state machine releases the connection,
 /// then closes it or serves it as an admin connection.
 pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
-    let mut alarm = Alarm::new();
+    let mut alarm = DeadlineTimer::new();
     let how = poll_fn(|context| node.borrow_mut().poll_connection(id, &mut alarm, context)).await;
     let connection = node.borrow_mut().peers.connections.remove(&id).expect("only its task removes it");
     let Connection { stream: Some(mut stream), from, mut outbox, .. } = connection else { return };
@@ -162,7 +162,7 @@ impl<S: Stream> Node<S> {
     pub(super) fn poll_connection(
         &mut self,
         id: ConnectionId,
-        alarm: &mut Alarm,
+        alarm: &mut DeadlineTimer,
         context: &mut Context<'_>,
     ) -> Poll<Release> {
         let connection = self.peer_connection(id);

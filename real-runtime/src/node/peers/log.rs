@@ -1,10 +1,10 @@
 //! Logging of link events. Rate-limited, because a misconfigured member would otherwise repeat the
 //! same line forever.
 
-use crate::address::Address;
-use crate::log::Seldom;
-use crate::peers::handshake::HandshakeError;
-use crate::peers::links::Ending;
+use crate::observability::log::Seldom;
+use crate::peer::handshake::HandshakeError;
+use crate::peer::links::Ending;
+use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use std::net::SocketAddr;

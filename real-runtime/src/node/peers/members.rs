@@ -5,10 +5,10 @@
 //! it can still receive the notice of its removal.
 
 use super::{Member, Peers};
-use crate::address::Address;
-use crate::net::Stream;
 use crate::node::Node;
-use crate::peers::links::Links;
+use crate::peer::links::Links;
+use crate::transport::Stream;
+use crate::util::address::Address;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};

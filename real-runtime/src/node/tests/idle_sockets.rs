@@ -1,9 +1,9 @@
-//! Tests the parking of idle sockets with a mock `Shelf`.
+//! Tests the parking of idle sockets with a mock `IdleSockets`.
 
 use super::{Bench, LONG};
-use crate::node::{Put, Rounds, Shelf};
-use crate::tasks::run_in_virtual_time;
-use broker_core::face::{Input, Output};
+use crate::node::{IdleSockets, ParkOutcome, ParkingTask};
+use crate::util::tasks::run_in_virtual_time;
+use broker_core::api::{Input, Output};
 use broker_core::ids::ConnId;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -43,10 +43,10 @@ impl MockShelf {
     }
 }
 
-impl Shelf<DuplexStream> for MockShelf {
-    fn put(&mut self, conn: ConnId, stream: DuplexStream) -> Put<DuplexStream> {
+impl IdleSockets<DuplexStream> for MockShelf {
+    fn put(&mut self, conn: ConnId, stream: DuplexStream) -> ParkOutcome<DuplexStream> {
         self.0.borrow_mut().streams.insert(conn, stream);
-        Put::Done
+        ParkOutcome::Done
     }
 
     fn take(&mut self, conn: ConnId) -> Option<io::Result<DuplexStream>> {
@@ -70,7 +70,7 @@ fn idle_client_is_parked_and_unparked_on_read_or_write() {
             }
         });
         let drawer = MockShelf::default();
-        tokio::task::spawn_local(Rounds::new(bench.node.clone(), Box::new(drawer.clone())));
+        tokio::task::spawn_local(ParkingTask::new(bench.node.clone(), Box::new(drawer.clone())));
         let ((mut first, far), (mut second, other_far)) = (duplex(100), duplex(100));
         assert!(bench.open(far) && bench.open(other_far));
         let mut heard = [0; 1];
@@ -98,7 +98,7 @@ fn active_client_is_never_parked() {
     run_in_virtual_time(async {
         let bench = Bench::new(super::echo);
         let drawer = MockShelf::default();
-        tokio::task::spawn_local(Rounds::new(bench.node.clone(), Box::new(drawer.clone())));
+        tokio::task::spawn_local(ParkingTask::new(bench.node.clone(), Box::new(drawer.clone())));
         let (mut near, far) = duplex(100);
         assert!(bench.open(far));
         for _ in 0..1_000 {

@@ -1,7 +1,7 @@
 //! Tests when sockets are offered to I/O threads, and when those threads are woken.
 
 use super::{Bench, Bytes, ConnId, DuplexStream, Input, Instant, Output, duplex, run};
-use crate::node::Spread;
+use crate::node::OffloadPool;
 use crate::node::link::USES_BEFORE_OFFLOAD;
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
@@ -15,7 +15,7 @@ struct Exchange {
     is_done: bool,
 }
 
-impl Spread<DuplexStream> for Exchange {
+impl OffloadPool<DuplexStream> for Exchange {
     fn look(&mut self, _: Instant) {}
 
     fn take(&mut self, stream: &mut DuplexStream) -> bool {
@@ -57,7 +57,7 @@ struct EverySecond {
     had_news: Rc<RefCell<Vec<Vec<bool>>>>,
 }
 
-impl Spread<DuplexStream> for EverySecond {
+impl OffloadPool<DuplexStream> for EverySecond {
     fn look(&mut self, _: Instant) {}
 
     fn take(&mut self, _: &mut DuplexStream) -> bool {

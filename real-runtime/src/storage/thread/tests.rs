@@ -1,10 +1,10 @@
 //! Tests the disk thread with an in-memory disk.
 
-use super::{DiskBounds, DiskQueue, DiskThread, Reports, Storage, StorageError};
+use super::{Completions, DiskQueue, DiskQueueLimits, DiskThread, Storage, StorageError};
 use crate::storage::memory::Memory;
-use broker_core::face::{Record, Snapshot};
+use broker_core::api::{Record, Snapshot};
 use broker_core::ids::{Lsn, NodeId, WriteId};
-use broker_core::storage::{DataId, Wal, WalOptions};
+use broker_core::wal::{DataId, Wal, WalOptions};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,7 +40,7 @@ impl Bench {
 
     fn with_delay(disk: Memory, queue_bytes_max: u64, sync_delay_max: Duration) -> Self {
         let wal = Wal::open(disk, options()).expect("a good disk").0;
-        let bounds = DiskBounds { queue_bytes_max, sync_delay_max };
+        let bounds = DiskQueueLimits { queue_bytes_max, sync_delay_max };
         let (queue, thread) = DiskThread::start(wal, bounds).expect("a thread");
         let (sender, bell) = channel();
         Bench { queue, thread, waker: Waker::from(Arc::new(Ring(sender))), bell, next: 0 }
@@ -54,7 +54,7 @@ impl Bench {
     }
 
     /// Polls after each wake-up until there is a report, and returns it.
-    fn report(&mut self) -> Result<Reports, StorageError> {
+    fn report(&mut self) -> Result<Completions, StorageError> {
         let begun = Instant::now();
         loop {
             let reports = self.queue.poll(&mut Context::from_waker(&self.waker))?;

@@ -1,11 +1,11 @@
 //! Tests `TimedStorage` with an in-memory disk and a simulated clock.
 
-use super::{DiskBounds, Reports, Storage, StorageError, TimedStorage};
+use super::{Completions, DiskQueueLimits, Storage, StorageError, TimedStorage};
 use crate::storage::memory::Memory;
-use crate::tasks::run_in_virtual_time;
-use broker_core::face::{Record, Snapshot};
+use crate::util::tasks::run_in_virtual_time;
+use broker_core::api::{Record, Snapshot};
 use broker_core::ids::{Lsn, NodeId, WriteId};
-use broker_core::storage::{DataId, Wal, WalOptions};
+use broker_core::wal::{DataId, Wal, WalOptions};
 use bytes::Bytes;
 use std::future::poll_fn;
 use std::sync::atomic::Ordering;
@@ -25,7 +25,7 @@ impl Bench {
     fn new(disk: Memory, queue_bytes_max: u64) -> Self {
         let options = WalOptions { node: NodeId(1), data_id: DataId(1), segment_bytes: 4096 };
         let wal = Wal::open(disk, options).expect("a good disk").0;
-        let bounds = DiskBounds { queue_bytes_max, sync_delay_max: LAZY };
+        let bounds = DiskQueueLimits { queue_bytes_max, sync_delay_max: LAZY };
         Bench { storage: TimedStorage::new(wal, bounds, || SYNC), next: 0 }
     }
 
@@ -36,7 +36,7 @@ impl Bench {
     }
 
     /// The next report.
-    async fn report(&mut self) -> Result<Reports, StorageError> {
+    async fn report(&mut self) -> Result<Completions, StorageError> {
         poll_fn(|context| match self.storage.poll(context) {
             Ok(reports) if reports.is_empty() => Poll::Pending,
             result => Poll::Ready(result),

@@ -2,8 +2,8 @@
 
 use super::FaultKind;
 use crate::history::ClientNo;
+use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::level::Level;
 use sans_io_sim::Node;
 
 impl FaultKind {
@@ -206,9 +206,9 @@ impl FaultKind {
     }
 
     /// The newest level of the old program, if the fault is an upgrade.
-    pub const fn upgrades_from(&self) -> Option<Level> {
+    pub const fn upgrades_from(&self) -> Option<FeatureLevel> {
         match self {
-            FaultKind::Upgrade { .. } => Some(Level::FIRST),
+            FaultKind::Upgrade { .. } => Some(FeatureLevel::FIRST),
             FaultKind::UpgradeFrom { level, .. } => Some(*level),
             _ => None,
         }

@@ -2,13 +2,13 @@
 
 use super::memory::{Line, Memory};
 use super::{LONG, Member, Told, addresses, count, identity, port, run};
-use crate::net::Net as _;
-use crate::peers::frames::read_frame;
-use crate::peers::handshake::{OPERATOR, dial};
-use crate::peers::operator::{Answer, Question, decode, encode};
-use broker_core::cluster::Change;
-use broker_core::face::Output;
+use crate::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode};
+use crate::peer::frames::read_frame;
+use crate::peer::handshake::{OPERATOR, dial};
+use crate::transport::Net as _;
+use broker_core::api::Output;
 use broker_core::ids::NodeId;
+use broker_core::membership::Change;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -90,18 +90,18 @@ fn admin_connection_is_served_until_a_malformed_request() {
         let one = Member::start(&net, 1, 1, &addresses(1)).await;
         let mut line = net.connect(addresses(1)[&NodeId(1)]).await.expect("it listens");
         dial(&mut line, &identity(OPERATOR.0, 0), NodeId(1), [0; 32], 0).await.expect("it may ask");
-        line.write_all(&encode(&Question::Change(Change::Drain(NodeId(7))))).await.expect("room");
+        line.write_all(&encode(&AdminRequest::Change(Change::Drain(NodeId(7))))).await.expect("room");
         one.until("the change", |told| told.contains(&Told::Asked(1))).await;
         let decided = Output::MembersChanged { request: 1, result: Ok(5) };
         one.core.outputs.borrow_mut().push(decided);
         one.node.borrow_mut().mark();
         let frame = read_frame(&mut line).await.expect("a frame").expect("an answer");
-        assert_eq!(decode(&frame), Some(Answer::Changed(Ok(5))));
+        assert_eq!(decode(&frame), Some(AdminResponse::Changed(Ok(5))));
         // This core has no directory, and the second frame is malformed.
-        for question in [&encode(&Question::Members)[..], b"\x01\0\0\0x"] {
+        for question in [&encode(&AdminRequest::Members)[..], b"\x01\0\0\0x"] {
             line.write_all(question).await.expect("room");
             let frame = read_frame(&mut line).await.expect("a frame").expect("an answer");
-            assert_eq!(decode(&frame), Some(Answer::NotUnderstood));
+            assert_eq!(decode(&frame), Some(AdminResponse::NotUnderstood));
         }
         let end = timeout(LONG, read_frame(&mut line)).await.expect("in time");
         assert!(matches!(end, Ok(None)), "{end:?}");

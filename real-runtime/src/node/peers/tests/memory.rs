@@ -1,7 +1,7 @@
 //! An in-memory network that can cut connections, drop written bytes, and block writes.
 
 use super::port;
-use crate::net::{Listener, Net};
+use crate::transport::{Listener, Net};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;

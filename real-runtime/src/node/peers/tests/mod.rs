@@ -7,17 +7,17 @@ mod unpaired;
 
 use super::{Membership, Node, SharedNode};
 use crate::auth::Anonymous;
-use crate::clock::Clock;
-use crate::net::{Listener, Net, Stream, TokioNet};
-use crate::node::{Authenticator, Bounds, Parts, Turns};
-use crate::peers::Secret;
-use crate::peers::frames::{FRAME_BYTES_MAX, read_frame};
-use crate::peers::handshake::{Identity, answer, dial};
-use crate::peers::links::SILENCE_MAX;
-use crate::storage::{Reports, Storage, StorageError};
-use crate::tasks::{run, run_in_virtual_time};
+use crate::node::{Authenticator, EventLoopLimits, NodeParts, TurnTask};
+use crate::peer::Secret;
+use crate::peer::frames::{FRAME_BYTES_MAX, read_frame};
+use crate::peer::handshake::{Identity, answer, dial};
+use crate::peer::links::SILENCE_MAX;
+use crate::storage::{Completions, Storage, StorageError};
+use crate::transport::{Listener, Net, Stream, TokioNet};
+use crate::util::clock::Clock;
+use crate::util::tasks::{run, run_in_virtual_time};
+use broker_core::api::{Broker, Input, Output, Record, Snapshot, TimerKind};
 use broker_core::event::Event;
-use broker_core::face::{Broker, Input, Output, Record, Snapshot, TimerKind};
 use broker_core::ids::{NodeId, ShardId, WriteId};
 use broker_core::time::Instant;
 use bytes::Bytes;
@@ -94,9 +94,9 @@ impl Storage for Disk {
 
     fn snapshot(&mut self, _: Snapshot) {}
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Reports, StorageError> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError> {
         *self.waker.borrow_mut() = Some(context.waker().clone());
-        Ok(Reports::default())
+        Ok(Completions::default())
     }
 
     fn is_full(&self) -> bool {
@@ -133,16 +133,19 @@ impl<S: Stream> Member<S> {
         N: Net<Stream = S> + Clone + 'static,
     {
         let (core, disk) = (Core::default(), Disk::default());
-        let bounds =
-            Bounds { connections_max: 0, outbox_bytes_max: 0, close_timeout: Duration::from_millis(1) };
-        let node = Node::new(Parts {
+        let bounds = EventLoopLimits {
+            connections_max: 0,
+            outbox_bytes_max: 0,
+            close_timeout: Duration::from_millis(1),
+        };
+        let node = Node::new(NodeParts {
             broker: Box::new(core.clone()),
             storage: Box::new(disk.clone()),
             authenticator: Authenticator::anonymous(Anonymous::new(Arc::from([]))),
             clock: Clock::start(),
             bounds,
         });
-        let turns = spawn_local(Turns::new(node.clone()));
+        let turns = spawn_local(TurnTask::new(node.clone()));
         let membership = Membership {
             identity: identity(number, life),
             addresses: addresses.clone(),

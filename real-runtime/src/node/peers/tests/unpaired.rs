@@ -2,9 +2,9 @@
 
 use super::memory::{Line, Memory};
 use super::{LONG, Member, Told, addresses, identity, run_in_virtual_time};
-use crate::net::{Listener, Net as _};
-use crate::peers::frames::read_frame;
-use crate::peers::handshake::{answer, dial};
+use crate::peer::frames::read_frame;
+use crate::peer::handshake::{answer, dial};
+use crate::transport::{Listener, Net as _};
 use broker_core::ids::NodeId;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;

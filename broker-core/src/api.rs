@@ -1,0 +1,446 @@
+//! The API between the sans-IO core and its driver: inputs, outputs and configuration.
+//!
+//! A driver passes in inputs with the current time, drains the outputs at the end of each
+//! event-loop turn, and passes in [`Input::Wake`] when [`Broker::deadline`] is due. All protocol
+//! decisions are made in the core.
+
+use crate::auth::{AuthAnswer, AuthRequest, Credentials, Decision, Permissions};
+use crate::base::ids::{ConnId, Lsn, NodeId, ShardId, WriteId};
+use crate::base::limits::Limits;
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::event::Event;
+pub use crate::limits::GroupLimits;
+use crate::membership::{Change, Directory, Member, Refusal};
+use crate::view::{TraceBatch, TraceFilter, View};
+pub use crate::wal::{DiskSpace, Record, Recovered, Snapshot};
+use bytes::Bytes;
+use bytestring::ByteString;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The configuration that a node is opened with.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The node's identifier in its cluster.
+    pub node: NodeId,
+    /// The seed of all randomness in the core.
+    pub seed: u64,
+    /// Resource limits.
+    pub limits: Limits,
+    /// Whether acknowledgements wait for fsync.
+    pub durability: Durability,
+    /// A snapshot is taken once the WAL records emitted since the previous snapshot reach this many
+    /// bytes, and at least twice the size of that snapshot.
+    pub snapshot_log_bytes: u64,
+    /// The interval at which the node publishes its statistics as retained messages under
+    /// `$SYS/brokers/NODE/`. `None` disables them.
+    pub report_every: Option<Duration>,
+    /// The wall-clock time at startup.
+    pub wall: WallTime,
+    /// The cluster configuration, or `None` for a standalone node.
+    pub cluster: Option<ClusterSetup>,
+}
+
+/// The cluster configuration of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterSetup {
+    /// The founding members, including this node. Used only at a node's first start, and must be
+    /// identical on all founders. If empty, the node joins an existing cluster once that cluster
+    /// has been asked to add it.
+    pub founders: BTreeMap<NodeId, Member>,
+    /// The number of shards, from 1 to [`SHARDS_MAX`]. Must be the same on all nodes and never
+    /// change.
+    pub shards: u16,
+    /// The replication factor of each shard. With fewer members, every member holds a replica. Must
+    /// be the same on all nodes and never change.
+    pub replicas: u8,
+    /// Limits on the data that each replica on this node buffers and sends at a time.
+    pub groups: GroupLimits,
+}
+
+/// The configuration of a federation: independent brokers that forward publishes to each other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Federation {
+    /// Which nodes a publish is forwarded to.
+    pub policy: RoutingPolicy,
+    /// Whether messages for an unreachable node are queued or dropped.
+    pub forward: Forward,
+    /// Which client requests are served during a network partition.
+    pub apart: PartitionPolicy,
+}
+
+/// The partition policy: whether a node serves each kind of client request while some peer is
+/// unreachable. Refusing favours consistency; serving favours availability.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct PartitionPolicy {
+    /// The policy for CONNECT.
+    pub register: Availability,
+    /// The policy for PUBLISH.
+    pub publish: Availability,
+    /// The policy for SUBSCRIBE.
+    pub subscribe: Availability,
+    /// The policy for UNSUBSCRIBE.
+    pub unsubscribe: Availability,
+}
+
+impl PartitionPolicy {
+    /// Uses the same policy for all kinds of request.
+    pub const fn all(service: Availability) -> Self {
+        PartitionPolicy { register: service, publish: service, subscribe: service, unsubscribe: service }
+    }
+}
+
+/// Whether a node serves a kind of client request during a network partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Availability {
+    /// The request is served normally.
+    #[default]
+    Serve,
+    /// The request is refused; the client should retry later or on another node.
+    Refuse,
+}
+
+/// Which nodes of a federation a publish is forwarded to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RoutingPolicy {
+    /// Forward directly to all other nodes. Messages received from a node are not forwarded again.
+    #[default]
+    Flooding,
+    /// Forward to the nodes that have a matching subscriber; retained messages go to all nodes.
+    /// Messages received from a node are not forwarded again.
+    Routes,
+    /// Forward to the neighbours in a spanning tree, which forward in turn. Messages for an
+    /// unreachable node are not queued, as with [`Forward::Memory`].
+    Tree,
+    /// Forward to all peers, which forward to all their peers except the sender, as MQTT bridges
+    /// do. If the nodes form a cycle, a message loops forever; this policy exists to demonstrate
+    /// that.
+    Bridges,
+}
+
+/// How a federation handles messages for an unreachable node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Forward {
+    /// They are queued on disk, subject to the queue limits. A publish is acknowledged once it is
+    /// queued.
+    #[default]
+    Durable,
+    /// They are dropped; the unreachable node never receives them.
+    Memory,
+}
+
+/// The maximum number of shards in a cluster. Each shard takes a range of the packet identifier
+/// space.
+pub const SHARDS_MAX: u16 = 64;
+
+/// Whether acknowledgements wait for fsync.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Durability {
+    /// Data is synced to disk (fdatasync) before it is acknowledged.
+    #[default]
+    Sync,
+    /// Data is written in the background. A crash may lose recently acknowledged messages.
+    Async,
+}
+
+/// An input from the driver to the core.
+#[derive(Debug)]
+pub enum Input {
+    /// A deadline is due.
+    Wake,
+    /// A connection was accepted.
+    ClientOpened {
+        /// The connection's identifier, which must not have been used before.
+        conn: ConnId,
+        /// The remote address, for logs and authentication.
+        peer: String,
+    },
+    /// Bytes were received from a client.
+    ClientBytes {
+        /// The connection.
+        conn: ConnId,
+        /// The next chunk of the byte stream; it need not end at a packet boundary.
+        bytes: Bytes,
+    },
+    /// Bytes were written to a client's socket, which frees space in the connection's send buffer.
+    ClientSent {
+        /// The connection.
+        conn: ConnId,
+        /// The number of bytes written.
+        bytes: usize,
+    },
+    /// A connection ended: by a reset, by end of stream, or because the driver is shutting down.
+    ClientClosed {
+        /// The connection.
+        conn: ConnId,
+    },
+    /// The response to [`Output::Authenticate`].
+    Authenticated {
+        /// The connection. The input is ignored if the connection is already closed.
+        conn: ConnId,
+        /// The authentication result.
+        decision: Decision,
+    },
+    /// A WAL write and all earlier writes are durable.
+    Persisted {
+        /// The identifier of the write.
+        write: WriteId,
+    },
+    /// A snapshot emitted by [`Output::Snapshot`] is durable.
+    SnapshotStored {
+        /// The last WAL record that the snapshot includes.
+        upto: Lsn,
+    },
+    /// A bidirectional link to a peer was established. Earlier frames for the peer that have not
+    /// arrived are lost.
+    PeerUp {
+        /// The peer.
+        peer: NodeId,
+    },
+    /// A frame was received from a peer. Frames arrive in the order in which they were sent.
+    PeerFrame {
+        /// The sender.
+        peer: NodeId,
+        /// A whole frame.
+        frame: Bytes,
+    },
+    /// The link to a peer was lost.
+    PeerDown {
+        /// The peer.
+        peer: NodeId,
+    },
+    /// An operator requests a membership change. [`Output::MembersChanged`] reports the outcome. If
+    /// there is no response within 5 s, the outcome is unknown and the request can be retried
+    /// through any member.
+    ChangeMembers {
+        /// Correlates the response with this request. Must be unique since the process started.
+        request: u64,
+        /// The requested change.
+        change: Change,
+    },
+    /// Starts a graceful shutdown: clients are disconnected (0x8B), pending writes are persisted,
+    /// and shard leadership is transferred to other members. The process must not exit before
+    /// [`Broker::may_stop`] returns true.
+    Shutdown,
+}
+
+/// An action that the driver must perform. Outputs must be executed in order.
+#[derive(Debug)]
+pub enum Output {
+    /// Send these bytes, after those of earlier outputs for the same connection.
+    SendClient {
+        /// The connection.
+        conn: ConnId,
+        /// Whole packets or parts of them.
+        bytes: Bytes,
+    },
+    /// Close the connection once its pending bytes are written, or after a timeout if the client
+    /// does not read them. The core has already dropped its state, so no `ClientClosed` is needed.
+    CloseClient {
+        /// The connection.
+        conn: ConnId,
+    },
+    /// Pause or resume reading from the connection. This applies backpressure, for example to a
+    /// publisher that is faster than the disk. Bytes that were already read may still be passed in.
+    /// Reading is enabled when a connection opens.
+    ReadClient {
+        /// The connection.
+        conn: ConnId,
+        /// Whether to read.
+        on: bool,
+    },
+    /// Send a frame to a peer, after earlier frames for the same peer. The frame is dropped if
+    /// there is no link.
+    SendPeer {
+        /// The recipient.
+        peer: NodeId,
+        /// A whole frame.
+        frame: Bytes,
+    },
+    /// Authenticate a client and respond with [`Input::Authenticated`].
+    Authenticate {
+        /// The connection.
+        conn: ConnId,
+        /// The credentials that the client presented.
+        credentials: Credentials,
+    },
+    /// Append `records` to the write-ahead log, fsync, and respond with [`Input::Persisted`].
+    Persist {
+        /// The identifier of this write.
+        write: WriteId,
+        /// The records. Their sequence numbers continue from the previous write.
+        records: Vec<Record>,
+        /// False if nothing is waiting for the fsync, so it may be deferred and batched with a
+        /// later write.
+        urgent: bool,
+    },
+    /// Store this snapshot and respond with [`Input::SnapshotStored`]. WAL records up to the older
+    /// of the stored snapshots may then be deleted.
+    Snapshot(Snapshot),
+    /// The current cluster membership as known to this node. The driver must maintain links to
+    /// exactly these peers.
+    Members {
+        /// The version of the cluster directory; 0 until the directory is known.
+        version: u64,
+        /// The address of each member.
+        members: BTreeMap<NodeId, String>,
+    },
+    /// The response to [`Input::ChangeMembers`].
+    MembersChanged {
+        /// The identifier of the request.
+        request: u64,
+        /// The directory version in which the change is in effect, or the reason for refusing it.
+        result: Result<u64, Refusal>,
+    },
+    /// An event for logs and metrics.
+    Event(Event),
+}
+
+/// The reason for a timer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TimerKind {
+    /// A new connection has not completed its handshake in time.
+    ConnectTimeout(ConnId),
+    /// A client has been silent for 1.5 times its keep alive. \[MQTT-3.1.2-22\]
+    KeepAlive(ConnId),
+    /// A rate-limited client may be read from again.
+    Rate(ConnId),
+    /// A timer of the routing layer: session expiry, will delay and message expiry; in a cluster
+    /// also elections, heartbeats and leases.
+    Expiry,
+    /// The delivery progress of subscribers is due to be persisted.
+    Progress,
+    /// The node's `$SYS` statistics are due to be published.
+    Report,
+}
+
+/// Per-client rate limits; 0 means unlimited. A client that exceeds them is throttled by pausing
+/// reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RateLimits {
+    /// PUBLISH packets per second.
+    pub publishes_per_s: u32,
+    /// Bytes per second, over all packet types.
+    pub bytes_per_s: u32,
+}
+
+/// The memory pressure of the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MemoryPressure {
+    /// No memory pressure.
+    #[default]
+    Ample,
+    /// Memory is low: the core refuses new sessions and subscriptions.
+    Short,
+    /// Memory is exhausted: the core also refuses messages that it would have to store, and
+    /// disconnects the clients with the largest backlogs.
+    Full,
+}
+
+/// The identity of a connected client, from which its permissions are derived.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Connected {
+    /// Its connection.
+    pub conn: ConnId,
+    /// Its client identifier.
+    pub client_id: ByteString,
+    /// Its user name, if it gave one.
+    pub user: Option<ByteString>,
+}
+
+/// The interface through which a driver runs the core.
+pub trait Broker {
+    /// Handles one input at time `now`. Never fails: malformed input closes only the offending
+    /// connection.
+    fn handle(&mut self, now: Instant, input: Input);
+    /// Ends the event-loop turn: appends the turn's WAL write and all releasable outputs to `out`.
+    fn drain(&mut self, out: &mut Vec<Output>);
+    /// Reports the wall-clock time at `now`. Call this in every event-loop turn, before draining.
+    /// It is the only place where a clock step is detected, and the step must be logged before the
+    /// next restart, which would otherwise mistake it for downtime.
+    fn set_wall(&mut self, now: Instant, wall: WallTime) {
+        let _ = (now, wall);
+    }
+    /// Reports that the client on `conn` has authenticated as `user` with a certificate. This
+    /// overrides the user name in CONNECT. Call it after [`Input::ClientOpened`] and before passing
+    /// in any bytes.
+    fn prove_user(&mut self, conn: ConnId, user: &str) {
+        let _ = (conn, user);
+    }
+    /// Returns the user set by [`Broker::prove_user`] for `conn`, while the connection exists.
+    fn proven_user(&self, conn: ConnId) -> Option<&str> {
+        let _ = conn;
+        None
+    }
+    /// Takes the enhanced authentication steps that clients have sent since the last call. Call
+    /// this at the end of each event-loop turn, and respond promptly.
+    fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
+        Vec::new()
+    }
+    /// Responds to an enhanced authentication step. If a connecting client is authenticated,
+    /// [`Output::Authenticate`] follows, with its user name and without a password.
+    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthAnswer) {
+        let _ = (now, conn, answer);
+    }
+    /// Lists the connected clients, so that the driver can recompute their permissions.
+    fn connected(&self) -> Vec<Connected> {
+        Vec::new()
+    }
+    /// Replaces a client's permissions. `None` disconnects the client (0x87).
+    fn set_permissions(&mut self, conn: ConnId, permissions: Option<Arc<Permissions>>) {
+        let _ = (conn, permissions);
+    }
+    /// Reports the memory pressure. Call this repeatedly while memory is exhausted: each call sheds
+    /// more load.
+    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
+        let _ = (now, memory);
+    }
+    /// Returns the time and reason of the next [`Input::Wake`].
+    fn deadline(&self) -> Option<(Instant, TimerKind)>;
+    /// Reports the disk space left for the WAL, after subtracting all drained writes. Call this at
+    /// the end of an event-loop turn whenever the value has changed. When space is low the core
+    /// refuses new data; the driver may have to queue, in order, writes that the core accepted
+    /// before the report.
+    fn set_room(&mut self, now: Instant, room: DiskSpace) {
+        let _ = (now, room);
+    }
+    /// Reports that a snapshot was discarded for lack of disk space. The core takes another one
+    /// later.
+    fn snapshot_given_up(&mut self, now: Instant, upto: Lsn) {
+        let _ = (now, upto);
+    }
+    /// Whether a node that is shutting down may exit: its shards have new leaders, no other member
+    /// can lead them, or 2 s have passed. Call this at the end of an event-loop turn.
+    fn may_stop(&self) -> bool {
+        true
+    }
+    /// Returns a text dump of each local shard's state, for debugging.
+    fn states(&self) -> BTreeMap<ShardId, String> {
+        BTreeMap::new()
+    }
+    /// Publishes a broker-generated message with QoS 1, not retained. The topic should start with
+    /// `$SYS/`, which is reserved for the broker.
+    fn announce(&mut self, now: Instant, topic: &str, text: String) {
+        let _ = (now, topic, text);
+    }
+    /// Returns a read-only view of the node for monitoring, if the implementation has one.
+    fn view(&self) -> Option<&dyn View> {
+        None
+    }
+    /// Replaces the set of packet trace filters.
+    fn trace(&mut self, wanted: Vec<TraceFilter>) {
+        let _ = wanted;
+    }
+    /// Takes the packets traced since the last call. The trace buffer is bounded.
+    fn take_traced(&mut self) -> TraceBatch {
+        TraceBatch::default()
+    }
+    /// Returns this node's copy of the cluster directory, or `None` for a standalone node.
+    fn directory(&self) -> Option<&Directory> {
+        None
+    }
+}

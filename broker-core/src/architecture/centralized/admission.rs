@@ -1,0 +1,176 @@
+//! Admission control on a standalone node with a nearly full disk. Requests that would store new
+//! data are refused; all others are served.
+
+use super::{Centralized, SubscribeTarget, Ticket};
+use crate::architecture::disk_quota::{ENTRY_BYTES, deletes_retained};
+use crate::base::ids::{ConnId, Incarnation, PacketId};
+use crate::codec::ReasonCode;
+use crate::codec::packet::SubscriptionOptions;
+use crate::event::DropReason;
+use crate::gateway::Gateway;
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::outbound::deliver::drop_event;
+use crate::message::{Message, is_node};
+use crate::replication::{Committed, Receipt};
+use crate::shard::{Attach, Attachment};
+use crate::topic::TopicFilter;
+use crate::wal::DiskSpace;
+
+/// Why a valid publish is refused.
+pub(in crate::architecture) struct PublishRefusal {
+    /// The reason code for the acknowledgement or DISCONNECT.
+    pub(in crate::architecture) reason: ReasonCode,
+    /// The drop reason to report for a QoS 0 message.
+    pub(in crate::architecture) dropped: DropReason,
+    /// The explanation for the log and for a client whose connection is closed.
+    pub(in crate::architecture) text: &'static str,
+}
+
+/// The refusal for lack of disk space.
+pub(super) const NO_ROOM: PublishRefusal = PublishRefusal {
+    reason: ReasonCode::QuotaExceeded,
+    dropped: DropReason::NoRoom,
+    text: "the disk has no room",
+};
+
+impl Centralized {
+    /// Updates the free disk space for the WAL.
+    pub fn set_room(&mut self, room: DiskSpace, gateway: &mut Gateway) {
+        self.allowance.set(room).into_iter().for_each(|event| gateway.event(event));
+    }
+
+    /// Makes clients leave space for the messages that other nodes forward.
+    pub(in crate::architecture) fn keep_forwarding_headroom(&mut self) {
+        self.allowance.keep_headroom();
+    }
+
+    /// Whether a publish that arrived on `conn` may be stored.
+    pub(super) fn has_space_for_message(
+        &mut self,
+        conn: ConnId,
+        message: &Message,
+        gateway: &mut Gateway,
+    ) -> bool {
+        let (bytes, pending) = (message.size() + ENTRY_BYTES, self.group.unwritten_bytes());
+        if deletes_retained(message) {
+            return self.allowance.for_clients(pending) >= bytes;
+        }
+        (self.allowance.admits_forwarded(bytes, pending) && gateway.is_peer(conn))
+            || self.has_room_for(message.size(), gateway)
+    }
+
+    /// Whether there is disk space for a client's entry with `bytes` of data.
+    fn has_room_for(&mut self, bytes: u64, gateway: &mut Gateway) -> bool {
+        let admitted = self.allowance.admit(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
+        match admitted {
+            Ok(()) => true,
+            Err(event) => {
+                event.into_iter().for_each(|event| gateway.event(event));
+                false
+            }
+        }
+    }
+
+    /// Whether there is disk space for work that is already in progress.
+    pub(in crate::architecture) fn may_go_on(&self) -> bool {
+        self.allowance.may_go_on(2 * ENTRY_BYTES, self.group.unwritten_bytes())
+    }
+
+    /// Whether there is disk space for a client's attach, including its will and its later detach.
+    pub(super) fn may_attach(&self, attach: &Attach) -> bool {
+        let will = attach.will.as_ref().map_or(0, |will| will.message.size());
+        let (bytes, pending) = (will + 2 * ENTRY_BYTES, self.group.unwritten_bytes());
+        self.allowance.may_connect(&self.machine, &attach.client_id, bytes, pending)
+    }
+
+    /// Refuses a publish. If the acknowledgement cannot carry an error, the connection is closed
+    /// instead; the publisher would otherwise consider the lost message accepted.
+    pub(in crate::architecture) fn refuse_publish(
+        &mut self,
+        conn: ConnId,
+        receipt: Option<Receipt>,
+        taken: Option<(Incarnation, PacketId)>,
+        message: &Message,
+        why: &PublishRefusal,
+        gateway: &mut Gateway,
+    ) {
+        if self.cut_off == Some(conn) {
+            return;
+        }
+        let Some(receipt) = receipt else {
+            return gateway.event(drop_event(None, message, why.dropped));
+        };
+        if gateway.can_be_told(conn) {
+            gateway.note_refusal(&receipt, &message.topic);
+            self.answer_in_turn(receipt, why.reason, taken, gateway);
+        } else if self.has_taken(taken) {
+            self.answer_in_turn(receipt, ReasonCode::Success, None, gateway);
+        } else {
+            self.cut_off = Some(conn);
+            gateway.close_after_answers(conn, why.reason, why.text);
+        }
+    }
+
+    /// Refuses subscriptions for which there is no disk space. A resuming client may repeat its
+    /// existing subscriptions.
+    pub(super) fn refuse_filters(
+        &mut self,
+        session: Attachment,
+        for_machine: &mut Vec<(TopicFilter, SubscriptionOptions)>,
+        asked: &mut [SubscribeTarget],
+        gateway: &mut Gateway,
+    ) {
+        let bytes = for_machine.iter().map(|(filter, _)| filter.as_str().len() as u64).sum();
+        let record = self.machine.session(session.incarnation);
+        let is_held = |filter| record.is_some_and(|record| record.subscriptions.contains_key(filter));
+        let is_repeated = for_machine.iter().all(|(filter, _)| is_held(filter))
+            && self.allowance.may_go_on(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
+        // Never refuse a peer node: it does not retry, so its clients would keep missing messages.
+        let is_route = record.is_some_and(|record| is_node(&record.client_id));
+        if for_machine.is_empty() || is_repeated || is_route || self.has_room_for(bytes, gateway) {
+            return;
+        }
+        for_machine.clear();
+        for filter in asked.iter_mut().filter(|filter| matches!(filter, SubscribeTarget::Machine)) {
+            *filter = SubscribeTarget::Refused(ReasonCode::QuotaExceeded);
+        }
+    }
+
+    /// Sends a response that needs no log entry. A QoS 2 duplicate of an accepted publish gets
+    /// Success instead of `reason`.
+    pub(super) fn answer(
+        &self,
+        receipt: Receipt,
+        committed: Committed,
+        reason: ReasonCode,
+        unless_taken: Option<(Incarnation, PacketId)>,
+        gateway: &mut Gateway,
+    ) {
+        let reason = if self.has_taken(unless_taken) { ReasonCode::Success } else { reason };
+        gateway.confirm(receipt, committed, Answer::Reason(reason));
+    }
+
+    /// Sends a response that needs no log entry, in order with the connection's other responses.
+    pub(super) fn answer_in_turn(
+        &mut self,
+        receipt: Receipt,
+        reason: ReasonCode,
+        unless_taken: Option<(Incarnation, PacketId)>,
+        gateway: &mut Gateway,
+    ) {
+        let conn = receipt.conn();
+        if gateway.must_wait(conn) {
+            gateway.wait_for_log(conn);
+            self.group.follow(Ticket::Answer { receipt, reason, unless_taken });
+        } else {
+            self.answer(receipt, self.group.at_once(), reason, unless_taken, gateway);
+        }
+    }
+
+    /// Whether a QoS 2 publish with this packet identifier was accepted and still awaits PUBREL.
+    pub(super) fn has_taken(&self, id: Option<(Incarnation, PacketId)>) -> bool {
+        id.is_some_and(|(session, id)| {
+            self.machine.participant(session).is_some_and(|held| held.inbound.contains(&id))
+        })
+    }
+}

@@ -1,0 +1,73 @@
+//! The [`Architecture`] implementation of a standalone node.
+
+use super::Centralized;
+use crate::api::DiskSpace;
+use crate::architecture::Architecture;
+use crate::base::ids::{Lsn, WriteId};
+use crate::base::time::{Instant, WallTime};
+use crate::gateway::{Gateway, Intent, LeaderTotals};
+use crate::message::Message;
+use crate::shard::ShardState;
+
+impl Architecture for Centralized {
+    fn machines(&self) -> Vec<&ShardState> {
+        vec![self.machine()]
+    }
+
+    fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+        Centralized::on_intent(self, intent, gateway);
+    }
+
+    fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
+        Centralized::on_persisted(self, write, gateway);
+    }
+
+    fn on_snapshot(&mut self, is_stored: bool) {
+        if is_stored { self.on_snapshot_stored() } else { self.on_snapshot_given_up() }
+    }
+
+    fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
+        Centralized::on_timer(self, now, gateway);
+    }
+
+    fn set_wall(&mut self, _: Instant, wall: WallTime, gateway: &Gateway) {
+        Centralized::set_wall(self, wall, gateway);
+    }
+
+    fn set_room(&mut self, _: Instant, room: DiskSpace, gateway: &mut Gateway) {
+        Centralized::set_room(self, room, gateway);
+    }
+
+    fn advance(&mut self, gateway: &mut Gateway) {
+        Centralized::advance(self, gateway);
+        gateway.pump(self.machine());
+    }
+
+    fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
+        Centralized::drain(self, now, gateway);
+    }
+
+    fn led(&self) -> LeaderTotals {
+        Centralized::led(self)
+    }
+
+    fn is_reporting(&self) -> bool {
+        Centralized::is_reporting(self)
+    }
+
+    fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
+        Centralized::report(self, messages, gateway);
+    }
+}
+
+impl Centralized {
+    /// Returns the last WAL record that was on disk at startup.
+    pub(in crate::architecture) fn opened_at(&self) -> Lsn {
+        self.opened_at
+    }
+
+    /// Whether the node started without any stored data.
+    pub(in crate::architecture) fn began_empty(&self) -> bool {
+        self.opened_at == Lsn(0)
+    }
+}

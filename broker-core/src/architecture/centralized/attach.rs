@@ -1,0 +1,100 @@
+//! Handles CONNECT on a standalone node.
+//!
+//! A will is valid only if its CONNECT is accepted. If the connection has closed by the time its
+//! attach commits, the following detach discards the will. A later attach of the same client must
+//! not be logged between the two, because that takeover would publish the will. Such an attach is
+//! therefore deferred.
+
+use super::{Centralized, SHARD, Ticket};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::ConnId;
+use crate::codec::ReasonCode;
+use crate::gateway::Gateway;
+use crate::gateway::connect::session_takeover::{Attached, ResumeFrom};
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::replication::{Committed, Receipt};
+use crate::shard::{Attach, Claim, Op, Verdict};
+use bytestring::ByteString;
+use std::collections::BTreeMap;
+
+/// Uncommitted attaches with a will, and the attaches that are deferred behind them.
+#[derive(Default)]
+pub(super) struct PendingWills {
+    /// The client identifier of each connection with such an attach.
+    clients: BTreeMap<ConnId, ByteString>,
+    /// The deferred attaches of each of these clients, in order.
+    deferred: BTreeMap<ByteString, Vec<(Receipt, Claim, Box<Attach>)>>,
+    /// Clients whose attach has committed.
+    committed: Vec<ByteString>,
+}
+
+impl Centralized {
+    /// Proposes an attach, or defers it behind an uncommitted will of the same client.
+    pub(super) fn on_attach(
+        &mut self,
+        receipt: Receipt,
+        claim: Claim,
+        mut attach: Box<Attach>,
+        gateway: &mut Gateway,
+    ) {
+        let conn = receipt.conn();
+        if let Some(deferred) = self.pending_wills.deferred.get_mut(&attach.client_id) {
+            return deferred.push((receipt, claim, attach));
+        }
+        // The connection may have been refused while it was deferred.
+        attach.will.take_if(|_| !gateway.is_attaching(conn));
+        if attach.will.is_some() {
+            gateway.set_will_in_doubt(conn, true);
+            self.pending_wills.clients.insert(conn, attach.client_id.clone());
+            self.pending_wills.deferred.insert(attach.client_id.clone(), Vec::new());
+        }
+        let op = if self.program < FeatureLevel::OWNED_SESSIONS {
+            Op::Attach(attach)
+        } else {
+            Op::AttachAs { claim, attach }
+        };
+        self.propose_connection(gateway, op, Ticket::Attach { receipt }, true);
+    }
+
+    /// Proposes the deferred attaches whose predecessor has committed. Returns false if no client
+    /// was unblocked.
+    pub(super) fn release_attaches(&mut self, gateway: &mut Gateway) -> bool {
+        // The detach that deletes a will may still be among the intents.
+        if self.pending_wills.committed.is_empty() || gateway.has_intents() {
+            return false;
+        }
+        for client_id in std::mem::take(&mut self.pending_wills.committed) {
+            for (receipt, claim, attach) in self.pending_wills.deferred.remove(&client_id).unwrap_or_default()
+            {
+                self.on_attach(receipt, claim, attach, gateway);
+            }
+        }
+        true
+    }
+
+    /// Sends CONNACK for a committed attach, accepting or refusing the client.
+    pub(super) fn confirm_attach(
+        &mut self,
+        receipt: Receipt,
+        committed: Committed,
+        verdict: Option<&Verdict>,
+        gateway: &mut Gateway,
+    ) {
+        self.pending_wills.committed.extend(self.pending_wills.clients.remove(&receipt.conn()));
+        let (session, present, durable) = match verdict {
+            Some(&Verdict::Attached { session, present, durable, .. }) => (session, present, durable),
+            Some(Verdict::NotOwner { owner }) => return gateway.refuse_stranger(receipt, committed, owner),
+            _ => {
+                gateway.limit_reached("sessions_max", receipt.conn());
+                gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::QuotaExceeded));
+                return;
+            }
+        };
+        let held = self.machine.participant(session.incarnation);
+        let (base, sent) = held.map(|held| (held.queue.base(), held.queue.sent())).unwrap_or_default();
+        let from = ResumeFrom { shard: SHARD, base, sent };
+        let from = if durable { &[from][..] } else { &[] };
+        let attached = Attached { session, present, durable, from };
+        gateway.confirm_attach(receipt, committed, &attached);
+    }
+}

@@ -1,0 +1,37 @@
+//! Fast paths for connects and disconnects that need not wait for fsync.
+
+use super::{Centralized, Ticket};
+use crate::codec::ReasonCode;
+use crate::gateway::Gateway;
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::replication::Receipt;
+use crate::shard::{Detach, Entry, Op};
+
+impl Centralized {
+    /// Proposes an attach or detach. If it leaves no durable state and no earlier entry is waiting
+    /// for the disk, it is applied immediately and written with a later batch.
+    pub(super) fn propose_connection(&mut self, gateway: &Gateway, op: Op, ticket: Ticket, urgent: bool) {
+        if self.group.is_settled() && self.machine.is_passing(&op, gateway.wall()) {
+            self.last_entry_at = gateway.now();
+            self.group.propose_passing(Entry { at: gateway.wall(), stamp: None, op }, ticket);
+        } else {
+            self.propose(gateway, op, ticket, urgent);
+        }
+    }
+
+    /// Proposes a detach. After DISCONNECT, the socket stays open until the detach commits only if
+    /// the client relies on it: to discard its will, to change its session expiry, or to get
+    /// responses to earlier packets. Otherwise the entry is written lazily; if it is lost, recovery
+    /// treats the session as connected until the crash.
+    pub(super) fn end_connection(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &mut Gateway) {
+        let session = self.machine.session(detach.session.incarnation);
+        let changes = detach.expiry_s.is_some() || session.is_none_or(|session| session.will.is_some());
+        match receipt {
+            Some(receipt) if !changes && self.group.is_settled() => {
+                gateway.confirm(receipt, self.group.at_once(), Answer::Reason(ReasonCode::Success));
+                self.propose_connection(gateway, Op::Detach(detach), Ticket::Close { receipt: None }, false);
+            }
+            receipt => self.propose_connection(gateway, Op::Detach(detach), Ticket::Close { receipt }, true),
+        }
+    }
+}

@@ -1,0 +1,488 @@
+//! The `centralized` architecture: a standalone node with a single shard.
+//!
+//! The node holds all sessions and handles all publishes. A publish is acknowledged once its log
+//! entry is on the local disk, or immediately if no durable state depends on it. Data on that disk
+//! survives a crash.
+
+pub(super) mod admission;
+mod architecture_impl;
+mod attach;
+mod lazy_commit;
+mod migration;
+mod snapshot;
+
+use super::SHARD;
+use super::disk_quota::DiskQuota;
+use super::effects;
+use super::snapshot_encoder::SnapshotEncoder;
+use super::snapshot_policy::SnapshotPolicy;
+use super::ticket::{SubscribeTarget, Ticket, UnsubscribeTarget};
+use crate::api::{Durability, Output, TimerKind};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
+use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
+use crate::codec::ReasonCode;
+use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::{Gateway, Intent, LeaderTotals};
+use crate::message::Message;
+use crate::replication::{Committed, LocalGroup, Receipt};
+use crate::shard::state::deadlines::ALIVE_INTERVAL;
+use crate::shard::{
+    Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
+};
+use crate::topic::TopicFilter;
+use admission::NO_ROOM;
+use attach::PendingWills;
+use std::rc::Rc;
+
+/// The interval of heartbeat entries in the log while a session expiry or will delay depends on
+/// when a connection ends. It must be shorter than `ALIVE_INTERVAL`, which recovery uses to
+/// estimate the crash time.
+const ALIVE_PERIOD: Duration = Duration::from_secs(4);
+
+/// The state that a standalone node has recovered from its disk.
+pub struct StandaloneState {
+    /// The shard state.
+    pub machine: ShardState,
+    /// The last WAL record applied to the state.
+    pub last: Lsn,
+    /// The size in bytes of the WAL records after the snapshot.
+    pub log_bytes: u64,
+    /// The size of the snapshot in bytes.
+    pub snapshot_bytes: u64,
+}
+
+/// The former name of [`StandaloneState`].
+#[deprecated(note = "`LoneNode` says what it is")]
+pub type Opened = StandaloneState;
+
+/// The routing layer of a standalone node.
+pub struct Centralized {
+    /// The highest feature level that this build supports.
+    program: FeatureLevel,
+    group: LocalGroup<Ticket>,
+    /// The last WAL record found on disk at startup.
+    opened_at: Lsn,
+    machine: ShardState,
+    effects: Vec<Effect>,
+    /// The wall-clock offset most recently proposed to the log.
+    clock: ClockOffset,
+    /// A round-robin counter that picks shared subscription members for unlogged messages.
+    rotation: u64,
+    last_entry_at: Instant,
+    tick_proposed: bool,
+    /// The number of SUBSCRIBE entries that are not committed yet.
+    pending_subscribes: u32,
+    /// The number of `$SYS` statistics entries that are not committed yet.
+    reports_pending: u32,
+    snapshots: SnapshotPolicy,
+    /// The last record included in the last snapshot.
+    snapshot_upto: Lsn,
+    /// The snapshot that is being encoded, if any.
+    encoding: Option<SnapshotEncoder>,
+    allowance: DiskQuota,
+    /// The last connection that was closed because a publish had to be refused. Its later publishes
+    /// are ignored too.
+    cut_off: Option<ConnId>,
+    pending_wills: PendingWills,
+}
+
+impl Centralized {
+    /// Creates the routing layer from the recovered state.
+    pub fn new(
+        opened: StandaloneState,
+        durability: Durability,
+        snapshot_log_bytes: u64,
+        now: Instant,
+    ) -> Self {
+        Centralized::new_as(FeatureLevel::NEWEST, opened, durability, snapshot_log_bytes, now)
+    }
+
+    /// Like `new`, but behaves like a build whose highest feature level is `program`.
+    pub fn new_as(
+        program: FeatureLevel,
+        opened: StandaloneState,
+        durability: Durability,
+        snapshot_log_bytes: u64,
+        now: Instant,
+    ) -> Self {
+        Centralized {
+            program,
+            group: LocalGroup::new(durability, opened.last, opened.log_bytes, now),
+            opened_at: opened.last,
+            clock: opened.machine.clock(),
+            machine: opened.machine,
+            effects: Vec::new(),
+            rotation: 0,
+            last_entry_at: now,
+            tick_proposed: false,
+            pending_subscribes: 0,
+            reports_pending: 0,
+            snapshots: SnapshotPolicy::new(snapshot_log_bytes, opened.snapshot_bytes),
+            snapshot_upto: Lsn(0),
+            encoding: None,
+            allowance: DiskQuota::default(),
+            cut_off: None,
+            pending_wills: PendingWills::default(),
+        }
+    }
+
+    /// Logs the start of a new process, which ends the previous process's connections and applies
+    /// `limits`. Also raises the feature level to this build's highest, since there are no peers to
+    /// stay compatible with.
+    pub fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
+        self.propose(gateway, Op::Boot(limits), Ticket::Silent, true);
+        if self.machine.level() < self.program {
+            self.propose(gateway, Op::Level(self.program), Ticket::Silent, true);
+        }
+        if self.program >= FeatureLevel::OWNED_SESSIONS {
+            gateway.own_sessions();
+        }
+    }
+
+    /// Compares the wall clock with shard time, and logs a clock step if there is one.
+    pub fn set_wall(&mut self, wall: WallTime, gateway: &Gateway) {
+        let offset = ClockOffset::between(wall, gateway.wall());
+        if self.program >= FeatureLevel::OWNED_SESSIONS && offset.is_step_from(self.clock) {
+            self.clock = offset;
+            self.propose(gateway, Op::Clock(offset), Ticket::Silent, true);
+        }
+    }
+
+    /// Returns the shard state, with all committed entries applied.
+    pub fn machine(&self) -> &ShardState {
+        &self.machine
+    }
+
+    /// Returns the storage totals for the `$SYS` statistics.
+    pub fn led(&self) -> LeaderTotals {
+        LeaderTotals::of(&self.machine)
+    }
+
+    /// Whether the previous `$SYS` report is still uncommitted.
+    pub fn is_reporting(&self) -> bool {
+        self.reports_pending > 0
+    }
+
+    /// Publishes broker-generated messages, such as `$SYS` statistics, unless disk space is low.
+    pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
+        if self.allowance.is_short() {
+            return;
+        }
+        for message in messages {
+            self.reports_pending += 1;
+            self.propose(gateway, Op::Report(Rc::new(message)), Ticket::Report, false);
+        }
+    }
+
+    /// Handles a client's request.
+    pub fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+        match intent {
+            Intent::Publish { conn, session, durable, receipt, inbound, message } => {
+                let inbound = inbound.filter(|_| durable);
+                self.on_publish(conn, session, receipt, inbound, message, gateway);
+            }
+            Intent::Answer { receipt, reason, unless_taken } => {
+                self.answer_in_turn(receipt, reason, unless_taken, gateway);
+            }
+            Intent::Attach { receipt, attach, .. } if !self.may_attach(&attach) => {
+                gateway.refuse_for_room(receipt.conn());
+                gateway.abandon_attach(&attach.client_id);
+            }
+            Intent::Attach { receipt, claim, attach } => self.on_attach(receipt, claim, attach, gateway),
+            Intent::Release { session, receipt, id } => {
+                gateway.wait_for_log(receipt.conn());
+                self.propose(gateway, Op::Release { session, id }, Ticket::Release { receipt }, true);
+            }
+            Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {
+                self.on_subscribe(session, durable, receipt, subscription_id, filters, gateway);
+            }
+            Intent::Unsubscribe { session, durable, receipt, filters } => {
+                self.on_unsubscribe(session, durable, receipt, filters, gateway);
+            }
+            Intent::Progress { session, receipt, steps, .. } => {
+                let (urgent, steps) = (receipt.is_some(), DeliveryStep::at_level(self.program, steps));
+                let ticket = Ticket::Progress { session: session.incarnation, receipt };
+                self.propose(gateway, Op::Progress { session, steps }, ticket, urgent);
+            }
+            Intent::Detach { receipt, detach } => {
+                self.end_connection(receipt, detach, gateway);
+            }
+            Intent::ReadRules { session, permissions, is_joining, .. } => {
+                let is_member = || is_joining || self.machine.is_group_member(session.incarnation);
+                if self.program >= FeatureLevel::THIRD && is_member() {
+                    let op = Op::SetReadRules { session, rules: ReadRules::of(&permissions), is_joining };
+                    self.propose(gateway, op, Ticket::Silent, true);
+                }
+            }
+        }
+    }
+
+    /// Handles the completion of a WAL write, which makes it and all earlier writes durable.
+    pub fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
+        self.group.persisted(write);
+        self.advance(gateway);
+    }
+
+    /// Proposes a tick entry if an expiry is due or a heartbeat entry is needed, and closes
+    /// connections if the disk has stalled.
+    pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
+        let due = self.machine.next_due().is_some_and(|at| at <= gateway.wall());
+        let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
+        let timed = self.machine.timed_sessions().len() > 0;
+        if self.stall_ends().is_some_and(|end| end <= now) {
+            gateway.close_sessions(self.machine.timed_sessions());
+        }
+        if !self.tick_proposed && (due || (silent && timed)) {
+            self.tick_proposed = true;
+            self.propose(gateway, Op::Tick, Ticket::Tick, true);
+        } else if silent {
+            self.last_entry_at = now;
+        }
+    }
+
+    /// While the disk is stalled, returns when to close the connections whose end starts a session
+    /// expiry or will delay. Crash recovery would treat them as closed at that time, so they must
+    /// not stay open longer.
+    fn stall_ends(&self) -> Option<Instant> {
+        let stalled = self.group.stalled_since().filter(|_| self.machine.timed_sessions().len() > 0)?;
+        Some(stalled + ALIVE_INTERVAL)
+    }
+
+    /// Applies the committed entries and delivers their effects.
+    pub fn advance(&mut self, gateway: &mut Gateway) {
+        while let Some(commit) = self.group.next_commit() {
+            let mut effects = std::mem::take(&mut self.effects);
+            let verdict = commit.entry.map(|entry| self.machine.apply(&entry, &mut effects));
+            self.on_commit(commit.ticket, verdict, commit.committed, &mut effects, gateway);
+            self.effects = effects;
+        }
+        // With asynchronous durability, the released attaches are already committed.
+        if self.release_attaches(gateway) {
+            self.advance(gateway);
+        }
+    }
+
+    /// Ends the event-loop turn: emits the WAL write, starts or continues a snapshot if the log has
+    /// grown enough, and sets the next deadline.
+    pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
+        let alive = self.last_entry_at + ALIVE_PERIOD;
+        let due = self.machine.next_due().filter(|_| !self.tick_proposed);
+        let due = due.map(|at| now + at.saturating_since(gateway.wall()));
+        let log_bytes = self.new_log_bytes();
+        if self.group.is_to_be_hurried() || self.snapshots.needs_record(log_bytes, &self.allowance, now) {
+            self.propose(gateway, Op::Tick, Ticket::Silent, true);
+        }
+        if let Some(write) = self.group.take_write(now) {
+            gateway.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
+        }
+        let stall_ends = self.stall_ends().filter(|end| *end > now);
+        if self.snapshots.is_due(self.new_log_bytes(), || self.machine.size(), &self.allowance, now) {
+            self.begin_snapshot(now, gateway);
+        }
+        self.continue_snapshot(now, gateway);
+        let look = self.snapshots.next_check_at(&self.allowance, now);
+        let piece = self.encoding.as_ref().map(SnapshotEncoder::next_at);
+        let next = [Some(alive), due, stall_ends, look, piece].into_iter().flatten().min();
+        gateway.timers().set(TimerKind::Expiry, next.unwrap_or(alive));
+    }
+
+    fn propose(&mut self, gateway: &Gateway, op: Op, ticket: Ticket, urgent: bool) {
+        self.last_entry_at = gateway.now();
+        self.group.propose(Entry { at: gateway.wall(), stamp: None, op }, ticket, urgent);
+    }
+
+    fn on_publish(
+        &mut self,
+        conn: ConnId,
+        session: Attachment,
+        receipt: Option<Receipt>,
+        inbound: Option<PacketId>,
+        message: Rc<Message>,
+        gateway: &mut Gateway,
+    ) {
+        // An uncommitted subscription may match, so log the message: a subscriber must receive
+        // every publish that is acknowledged after its SUBACK.
+        let wanted = message.qos > QoS::AtMostOnce
+            && (self.pending_subscribes > 0 || self.machine.wants_message(&message));
+        if self.cut_off == Some(conn) {
+            return;
+        }
+        if message.retain || inbound.is_some() || wanted {
+            if !self.has_space_for_message(conn, &message, gateway) {
+                return self.refuse_publish(
+                    conn,
+                    receipt,
+                    inbound.map(|id| (session.incarnation, id)),
+                    &message,
+                    &NO_ROOM,
+                    gateway,
+                );
+            }
+            if !gateway.keeps_order(conn, &message) {
+                return;
+            }
+            gateway.wait_for_log(conn);
+            let message = Rc::new(Rc::unwrap_or_clone(message).owned());
+            let op = Op::Publish(Publish { session, inbound, message });
+            self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
+        } else if !gateway.keeps_order(conn, &message) {
+            // The client sends the message again on its next connection.
+        } else if gateway.must_wait(conn) {
+            gateway.wait_for_log(conn);
+            self.group.follow(Ticket::Volatile { conn, receipt, message });
+        } else {
+            self.publish_volatile(receipt, self.group.at_once(), &message, gateway);
+        }
+    }
+
+    /// Delivers a message that needs no log entry to the connected subscribers, and acknowledges
+    /// it.
+    fn publish_volatile(
+        &mut self,
+        receipt: Option<Receipt>,
+        committed: Committed,
+        message: &Rc<Message>,
+        gateway: &mut Gateway,
+    ) {
+        self.rotation = self.rotation.wrapping_add(1);
+        let live = gateway.deliver_live(message, false);
+        let matched = self.machine.route_volatile(message, self.rotation, |effect| {
+            if let Effect::Volatile { session, message, retain, subscription_ids } = effect {
+                gateway.deliver_volatile(session, &message, retain, &subscription_ids);
+            }
+        });
+        if let Some(receipt) = receipt {
+            gateway.confirm(receipt, committed, Answer::Reason(effects::accepted(live || matched)));
+        }
+    }
+
+    fn on_subscribe(
+        &mut self,
+        session: Attachment,
+        durable: bool,
+        receipt: Receipt,
+        subscription_id: Option<u32>,
+        filters: Vec<Result<(TopicFilter, SubscriptionOptions), ReasonCode>>,
+        gateway: &mut Gateway,
+    ) {
+        let mut for_machine = Vec::new();
+        let asked = filters.into_iter().map(|filter| match filter {
+            Err(reason) => SubscribeTarget::Refused(reason),
+            Ok((filter, options)) if durable || filter.share().is_some() => {
+                for_machine.push((filter, options));
+                SubscribeTarget::Machine
+            }
+            Ok((filter, options)) => SubscribeTarget::Hub(filter, options),
+        });
+        let mut asked: Vec<SubscribeTarget> = asked.collect();
+        self.refuse_filters(session, &mut for_machine, &mut asked, gateway);
+        if for_machine.is_empty() {
+            let committed = self.group.at_once();
+            let asked = effects::Asked { subscription_id, filters: asked };
+            effects::confirm_subscribe(&self.machine, receipt, committed, asked, Vec::new(), gateway);
+        } else {
+            let op = Op::Subscribe { session, subscription_id, filters: for_machine };
+            gateway.wait_for_log(receipt.conn());
+            self.pending_subscribes += 1;
+            let ticket = Ticket::Subscribe { receipt, subscription_id, filters: asked };
+            self.propose(gateway, op, ticket, true);
+        }
+    }
+
+    fn on_unsubscribe(
+        &mut self,
+        session: Attachment,
+        durable: bool,
+        receipt: Receipt,
+        filters: Vec<Result<TopicFilter, ReasonCode>>,
+        gateway: &mut Gateway,
+    ) {
+        let mut for_machine = Vec::new();
+        let given_up = filters.into_iter().map(|filter| match filter {
+            Err(reason) => UnsubscribeTarget::Refused(reason),
+            Ok(filter) if durable || filter.share().is_some() => {
+                for_machine.push(filter);
+                UnsubscribeTarget::Machine
+            }
+            Ok(filter) => UnsubscribeTarget::Hub(filter),
+        });
+        let given_up: Vec<UnsubscribeTarget> = given_up.collect();
+        if for_machine.is_empty() {
+            effects::confirm_unsubscribe(receipt, self.group.at_once(), given_up, Vec::new(), gateway);
+        } else {
+            let op = Op::Unsubscribe { session, filters: for_machine };
+            gateway.wait_for_log(receipt.conn());
+            self.propose(gateway, op, Ticket::Unsubscribe { receipt, filters: given_up }, true);
+        }
+    }
+
+    /// Handles a committed entry: responds to the client that caused it, and delivers its effects
+    /// to other clients.
+    fn on_commit(
+        &mut self,
+        ticket: Ticket,
+        verdict: Option<Verdict>,
+        committed: Committed,
+        effects: &mut Vec<Effect>,
+        gateway: &mut Gateway,
+    ) {
+        // On a takeover, disconnect the old connection before sending CONNACK to the new one.
+        for effect in effects.iter() {
+            if let Effect::Evicted { session, .. } = effect {
+                gateway.evict(*session);
+            }
+        }
+        if let Some(conn) = ticket.ordered_connection() {
+            gateway.waited_for_log(conn);
+        }
+        match (ticket, verdict) {
+            (Ticket::Silent, _) => {}
+            (Ticket::Tick, _) => self.tick_proposed = false,
+            (Ticket::Report, _) => self.reports_pending -= 1,
+            (Ticket::Close { receipt }, _) => {
+                if let Some(receipt) = receipt {
+                    gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
+                }
+            }
+            (Ticket::Progress { session, receipt }, _) => {
+                if let Some(receipt) = receipt {
+                    gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
+                }
+                // Committed progress moves the send limit forward, so more messages may be sent.
+                gateway.set_ready(session, SHARD);
+            }
+            (Ticket::Answer { receipt, reason, unless_taken }, _) => {
+                self.answer(receipt, committed, reason, unless_taken, gateway);
+            }
+            (Ticket::Volatile { receipt, message, .. }, _) => {
+                self.publish_volatile(receipt, committed, &message, gateway);
+            }
+            (Ticket::Publish { receipt, .. }, Some(verdict)) => {
+                let live = effects::carry_out(effects, gateway);
+                effects::confirm_publish(receipt, committed, &verdict, live, gateway);
+            }
+            (Ticket::Attach { receipt }, verdict) => {
+                self.confirm_attach(receipt, committed, verdict.as_ref(), gateway);
+            }
+            (Ticket::Release { receipt }, Some(Verdict::Released { known })) => {
+                let reason = if known { ReasonCode::Success } else { ReasonCode::PacketIdentifierNotFound };
+                gateway.confirm(receipt, committed, Answer::Reason(reason));
+            }
+            (Ticket::Subscribe { receipt, subscription_id, filters }, verdict) => {
+                self.pending_subscribes -= 1;
+                if let Some(Verdict::Subscribed(answers)) = verdict {
+                    let asked = effects::Asked { subscription_id, filters };
+                    effects::confirm_subscribe(&self.machine, receipt, committed, asked, answers, gateway);
+                }
+            }
+            (Ticket::Unsubscribe { receipt, filters }, Some(Verdict::Unsubscribed(existed))) => {
+                effects::confirm_unsubscribe(receipt, committed, filters, existed, gateway);
+            }
+            // The requesting connection has lost its session and was already disconnected.
+            (Ticket::Publish { .. } | Ticket::Release { .. } | Ticket::Unsubscribe { .. }, _) => {}
+        }
+        effects::carry_out(effects, gateway);
+    }
+}

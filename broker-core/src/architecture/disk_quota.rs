@@ -1,0 +1,206 @@
+//! Admission control while disk space is low.
+//!
+//! ```text
+//!   free space     ├──────────── reserve ────── client floor ────── consumer floor ───── 0
+//!   messages       │ accepted   │ refused ───────────────────────────────────────────────►
+//!   other clients  │ admitted                  │ refused ────────────────────────────────►
+//!   consumers      │ admitted                                      │ refused ────────────►
+//!   acks, votes    │ written ────────────────────────────────────────────────────────────► wait
+//! ```
+//! Once messages are refused, they stay refused until there is a margin above the reserve. This
+//! hysteresis keeps the node from changing its state with every message.
+//!
+//! Federated nodes keep durable queues for each other. If two of them were full of messages for each
+//! other, neither queue could ever drain. So clients must leave some *forwarding headroom* above the
+//! reserve, which only messages from other nodes may use. Those messages wait for local consumers
+//! only, so the headroom returns.
+
+use crate::event::Event;
+use crate::message::Message;
+use crate::shard::ShardState;
+use crate::wal::DiskSpace;
+
+/// Upper bound on the WAL overhead of one entry, beyond its strings and payload.
+pub(super) const ENTRY_BYTES: u64 = 256;
+/// Upper bounds on the two floors. They lie within the log's reserve file, so they hold even if
+/// another program has taken all free space.
+const CLIENT_FLOOR_BYTES_MAX: u64 = 512 << 10;
+const CONSUMER_FLOOR_BYTES_MAX: u64 = 32 << 10;
+/// The forwarding headroom is at least this fraction of the reserve.
+const HEADROOM_SHARE: u64 = 8;
+
+/// The free disk space for the WAL, and whether new data is being refused.
+#[derive(Debug, Default)]
+pub(super) struct DiskQuota {
+    room: DiskSpace,
+    is_short: bool,
+    /// Whether clients must leave forwarding headroom.
+    keeps_headroom: bool,
+    /// The largest entry admitted from a client. The headroom is at least as large. Of any two nodes,
+    /// the one with the larger queued message can then accept every message of the other.
+    largest_bytes: u64,
+}
+
+impl DiskQuota {
+    /// Updates the free space, which already accounts for all writes passed to the driver. Returns
+    /// an event if the node starts or stops refusing data.
+    pub(super) fn set(&mut self, room: DiskSpace) -> Option<Event> {
+        self.room = room;
+        let room = room.less(self.headroom(0));
+        if self.is_short && room.has_margin() {
+            self.is_short = false;
+            return Some(Event::RoomAgain);
+        }
+        if room.bytes < room.reserve { self.start_refusing() } else { None }
+    }
+
+    /// Checks whether `bytes` of new data may be stored. `pending` bytes are proposed but not yet
+    /// passed to the driver. The error carries an event if this call makes the node start refusing
+    /// data.
+    pub(super) fn admit(&mut self, bytes: u64, pending: u64) -> Result<(), Option<Event>> {
+        let left = self.room.less(pending);
+        if !self.is_short && left.less(self.headroom(bytes)).unreserved() >= bytes {
+            self.largest_bytes = self.largest_bytes.max(bytes);
+            return Ok(());
+        }
+        let left = left.less(self.headroom(0));
+        // One oversized message must not cause smaller ones to be refused.
+        Err(if left.has_margin() { None } else { self.start_refusing() })
+    }
+
+    /// Makes clients leave forwarding headroom from now on.
+    pub(super) fn keep_headroom(&mut self) {
+        self.keeps_headroom = true;
+    }
+
+    /// Whether `bytes` forwarded by a peer node fit above the reserve. They may use the headroom.
+    pub(super) fn admits_forwarded(&self, bytes: u64, pending: u64) -> bool {
+        self.keeps_headroom && self.room.less(pending).unreserved() >= bytes
+    }
+
+    /// The forwarding headroom that must remain after a client has stored `bytes`.
+    fn headroom(&self, bytes: u64) -> u64 {
+        if !self.keeps_headroom {
+            return 0;
+        }
+        (self.room.reserve / HEADROOM_SHARE).max(self.largest_bytes).max(bytes)
+    }
+
+    /// The bytes available to clients that store no messages: connects, and deletions of retained
+    /// messages.
+    pub(super) fn for_clients(&self, pending: u64) -> u64 {
+        let floor = (self.room.reserve / 2).min(CLIENT_FLOOR_BYTES_MAX);
+        self.room.less(pending).bytes.saturating_sub(floor)
+    }
+
+    /// Whether there is space for `bytes` of work that frees space or is already in progress: a
+    /// consumer's connect, or entries that other members have accepted.
+    pub(super) fn may_go_on(&self, bytes: u64, pending: u64) -> bool {
+        let floor = (self.room.reserve / 16).min(CONSUMER_FLOOR_BYTES_MAX);
+        self.room.less(pending).bytes.saturating_sub(bytes) >= floor
+    }
+
+    /// Whether a connect that writes `bytes` is admitted. A client whose session may have queued
+    /// messages is refused last, so that reconnecting publishers cannot lock it out.
+    pub(super) fn may_connect(
+        &self,
+        machine: &ShardState,
+        client_id: &str,
+        bytes: u64,
+        pending: u64,
+    ) -> bool {
+        let is_consumer = || {
+            let session = machine.session_of(client_id);
+            session.is_some_and(|session| !session.consuming.is_empty() || !session.subscriptions.is_empty())
+        };
+        self.for_clients(pending) >= bytes || (self.may_go_on(bytes, pending) && is_consumer())
+    }
+
+    /// Whether new data is being refused for lack of disk space.
+    pub(super) fn is_short(&self) -> bool {
+        self.is_short
+    }
+
+    /// Returns the free space that the driver last reported.
+    pub(super) fn room(&self) -> DiskSpace {
+        self.room
+    }
+
+    fn start_refusing(&mut self) -> Option<Event> {
+        (!std::mem::replace(&mut self.is_short, true)).then_some(Event::NoRoom)
+    }
+}
+
+/// Whether a publish deletes a retained message. That frees space, so a full node accepts it.
+pub(super) fn deletes_retained(message: &Message) -> bool {
+    message.retain && message.payload.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DiskQuota, DiskSpace, Event, ShardState};
+
+    fn room(bytes: u64) -> DiskSpace {
+        DiskSpace { bytes, reserve: 100 }
+    }
+
+    #[test]
+    fn everything_is_admitted_before_the_first_space_report() {
+        let mut allowance = DiskQuota::default();
+        assert_eq!(allowance.admit(1 << 40, 1 << 40), Ok(()));
+        assert!(allowance.may_go_on(1 << 40, 1 << 40) && !allowance.is_short());
+    }
+
+    #[test]
+    fn low_space_and_recovery_are_each_reported_once() {
+        let mut allowance = DiskQuota::default();
+        assert_eq!(allowance.set(room(150)), None);
+        assert_eq!(allowance.admit(50, 0), Ok(()));
+        assert_eq!(allowance.admit(50, 50), Err(Some(Event::NoRoom)), "what is pending counts");
+        assert_eq!(allowance.admit(0, 0), Err(None), "now everything is refused");
+        assert_eq!((allowance.set(room(399)), allowance.is_short()), (None, true));
+        assert_eq!((allowance.set(room(400)), allowance.is_short()), (Some(Event::RoomAgain), false));
+        assert_eq!(allowance.set(room(99)), Some(Event::NoRoom));
+        assert_eq!(allowance.set(DiskSpace::AMPLE), Some(Event::RoomAgain));
+    }
+
+    #[test]
+    fn oversized_message_does_not_block_small_ones() {
+        let mut allowance = DiskQuota::default();
+        allowance.set(room(1_000));
+        assert_eq!(allowance.admit(950, 0), Err(None));
+        assert_eq!(allowance.admit(900, 0), Ok(()));
+    }
+
+    #[test]
+    fn clients_leave_headroom_for_a_forwarded_message_as_large_as_their_own() {
+        let mut allowance = DiskQuota::default();
+        allowance.keep_headroom();
+        allowance.set(room(1_100));
+        assert_eq!(allowance.admit(501, 0), Err(None));
+        assert_eq!(allowance.admit(400, 0), Ok(()));
+        assert_eq!(allowance.admit(200, 400), Ok(()));
+        assert_eq!(allowance.admit(1, 600), Err(Some(Event::NoRoom)));
+        assert!(allowance.admits_forwarded(400, 600) && !allowance.admits_forwarded(401, 600));
+        assert_eq!(allowance.set(room(799)), None);
+        assert_eq!(allowance.set(room(800)), Some(Event::RoomAgain));
+    }
+
+    #[test]
+    fn work_in_progress_may_use_more_of_the_reserve_than_new_clients() {
+        let mut allowance = DiskQuota::default();
+        allowance.set(room(90));
+        let connects = |bytes| allowance.may_connect(&ShardState::sole(), "new", bytes, 10);
+        assert!(allowance.is_short() && connects(30) && !connects(31));
+        assert!(allowance.may_go_on(74, 10) && !allowance.may_go_on(75, 10));
+    }
+
+    #[test]
+    fn a_large_state_does_not_raise_the_floors_above_the_reserve_file() {
+        let mut allowance = DiskQuota::default();
+        allowance.set(DiskSpace { bytes: 1 << 20, reserve: 1 << 40 });
+        assert!(
+            allowance.may_connect(&ShardState::sole(), "new", 1_000, 0) && allowance.may_go_on(900_000, 0)
+        );
+    }
+}

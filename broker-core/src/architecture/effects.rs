@@ -1,0 +1,155 @@
+//! Turns the results of a committed entry into responses, deliveries and events.
+
+use super::SHARD;
+use super::ticket::{SubscribeTarget, UnsubscribeTarget};
+use crate::codec::ReasonCode;
+use crate::codec::packet::{QoS, RetainHandling};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::outbound::deliver::{drop_event, limit_behind};
+use crate::replication::{Committed, Receipt};
+use crate::shard::{Effect, ShardState, Verdict};
+
+/// Delivers the effects of an entry to connected clients. Returns true if a message matched a
+/// connected clean session.
+pub(super) fn carry_out(effects: &mut Vec<Effect>, gateway: &mut Gateway) -> bool {
+    let mut heard = false;
+    for effect in effects.drain(..) {
+        match effect {
+            Effect::Live { message, .. } => heard |= gateway.deliver_live(&message, true),
+            Effect::Ready(session) => gateway.set_ready(session, SHARD),
+            Effect::Volatile { session, message, retain, subscription_ids } => {
+                gateway.deliver_volatile(session, &message, retain, &subscription_ids);
+            }
+            Effect::Bound(session) => gateway.set_ready(session.incarnation, SHARD),
+            // Evicted connections were already closed. The other effects concern gateway queues and
+            // other shards, which a standalone node does not have.
+            Effect::Evicted { .. }
+            | Effect::Unbound { .. }
+            | Effect::HubReady(_)
+            | Effect::Forward { .. } => {}
+            Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
+            Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
+            Effect::Dropped { client_id, message, reason } => {
+                if let Some(limit) = limit_behind(reason) {
+                    let client_id = client_id.clone().or(Some(message.publisher.clone()));
+                    gateway.event(Event::LimitReached { limit, client_id });
+                }
+                gateway.event(drop_event(client_id, &message, reason));
+            }
+        }
+    }
+    heard
+}
+
+/// Sends PUBACK or PUBREC. QoS 0 has no acknowledgement; its refusal is reported only as an event.
+pub(super) fn confirm_publish(
+    receipt: Option<Receipt>,
+    committed: Committed,
+    verdict: &Verdict,
+    live: bool,
+    gateway: &mut Gateway,
+) {
+    let reason = match verdict {
+        Verdict::Accepted { matched } => accepted(*matched || live),
+        Verdict::Duplicate => ReasonCode::Success,
+        Verdict::RetainedFull => ReasonCode::QuotaExceeded,
+        // The requesting connection has lost its session and was already disconnected.
+        _ => return,
+    };
+    if let Some(receipt) = receipt {
+        gateway.confirm(receipt, committed, Answer::Reason(reason));
+    }
+}
+
+/// The filters of a SUBSCRIBE and their common subscription identifier.
+pub(super) struct Asked {
+    pub(super) subscription_id: Option<u32>,
+    pub(super) filters: Vec<SubscribeTarget>,
+}
+
+/// Sends SUBACK, followed by the retained messages for a clean session's gateway-local
+/// subscriptions.
+pub(super) fn confirm_subscribe(
+    machine: &ShardState,
+    receipt: Receipt,
+    committed: Committed,
+    asked: Asked,
+    answers: Vec<Result<QoS, ReasonCode>>,
+    gateway: &mut Gateway,
+) {
+    let conn = receipt.conn();
+    if answers.contains(&Err(ReasonCode::QuotaExceeded)) {
+        gateway.limit_reached("subscriptions_max", conn);
+    }
+    let mut answers = answers.into_iter();
+    let mut retained = Vec::new();
+    let reasons = asked.filters.into_iter().map(|filter| {
+        let answer = match filter {
+            SubscribeTarget::Refused(reason) => Err(reason),
+            SubscribeTarget::Machine => answers.next().expect("the machine answers every filter"),
+            SubscribeTarget::Hub(filter, options) => {
+                gateway.hub_subscribe(conn, &filter, options, asked.subscription_id).map(|(qos, new)| {
+                    let wanted = match options.retain_handling {
+                        RetainHandling::Always => true,
+                        RetainHandling::IfNew => new,
+                        RetainHandling::Never => false,
+                    };
+                    if wanted {
+                        retained.push((filter, qos));
+                    }
+                    qos
+                })
+            }
+        };
+        answer.map_or_else(|reason| reason, granted)
+    });
+    let reasons = reasons.collect();
+    gateway.confirm(receipt, committed, Answer::Reasons(reasons));
+    for (filter, qos) in retained {
+        machine.retained(&filter, gateway.wall(), |message| {
+            gateway.deliver_retained(conn, message, qos, asked.subscription_id);
+        });
+    }
+}
+
+/// Sends UNSUBACK.
+pub(super) fn confirm_unsubscribe(
+    receipt: Receipt,
+    committed: Committed,
+    filters: Vec<UnsubscribeTarget>,
+    existed: Vec<bool>,
+    gateway: &mut Gateway,
+) {
+    let conn = receipt.conn();
+    let mut existed = existed.into_iter();
+    let reasons = filters.into_iter().map(|filter| {
+        let existed = match filter {
+            UnsubscribeTarget::Refused(reason) => return reason,
+            UnsubscribeTarget::Machine => existed.next().expect("the machine answers every filter"),
+            UnsubscribeTarget::Hub(filter) => gateway.hub_unsubscribe(conn, &filter),
+        };
+        unsubscribed(existed)
+    });
+    let reasons = reasons.collect();
+    gateway.confirm(receipt, committed, Answer::Reasons(reasons));
+}
+
+/// Returns the UNSUBACK reason code for one filter.
+pub(super) fn unsubscribed(existed: bool) -> ReasonCode {
+    if existed { ReasonCode::Success } else { ReasonCode::NoSubscriptionExisted }
+}
+
+/// Returns the PUBACK or PUBREC reason code for an accepted message.
+pub(super) fn accepted(matched: bool) -> ReasonCode {
+    if matched { ReasonCode::Success } else { ReasonCode::NoMatchingSubscribers }
+}
+
+pub(super) fn granted(qos: QoS) -> ReasonCode {
+    match qos {
+        QoS::AtMostOnce => ReasonCode::GRANTED_QOS_0,
+        QoS::AtLeastOnce => ReasonCode::GrantedQoS1,
+        QoS::ExactlyOnce => ReasonCode::GrantedQoS2,
+    }
+}

@@ -1,0 +1,174 @@
+//! The wire format between federated nodes: a version byte, a postcard-encoded [`Frame`], and for
+//! [`Frame::Packets`] the MQTT bytes that follow.
+
+use super::migration_state::{MigrationRequest, MigrationResponse, Piece};
+use super::tree::View;
+use crate::api::Output;
+use crate::base::format;
+use crate::base::ids::NodeId;
+use crate::gateway::Gateway;
+use bytes::{BufMut as _, Bytes, BytesMut};
+use bytestring::ByteString;
+use serde::{Deserialize, Serialize};
+
+/// The format version. No frame of another architecture starts with this byte.
+const VERSION: u8 = 32;
+
+/// A message between federated nodes. The variant order is part of the wire format, so append new
+/// variants.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Frame {
+    /// The sender starts or restarts the handshake.
+    Hello(Hello),
+    /// A chunk of the MQTT byte stream for link generation `to`. For flow control, `taken` is the
+    /// number of the recipient's bytes that the sender has consumed since its last report.
+    Packets { to: u64, taken: u64 },
+    /// The topic filters that the sender's clients have added (`begun`) and removed (`ended`). If
+    /// `all` is set, `begun` is the complete list.
+    Listens { all: bool, begun: Vec<ByteString>, ended: Vec<ByteString> },
+    /// Link-state advertisements, each with its originating node.
+    Links(Vec<(NodeId, View)>),
+    /// The hash of the sender's view of the topology.
+    Picture(u64),
+    /// Requests the session of a client that has connected to the sender.
+    Asks(MigrationRequest),
+    /// Responds to migration request `number` without sending session state.
+    Answers { number: u64, client_id: ByteString, answer: MigrationResponse },
+    /// A chunk of the requested session.
+    Gives { number: u64, client_id: ByteString, piece: Piece },
+    /// Acknowledges that the latest chunk is persisted.
+    Has { number: u64 },
+    /// Cancels migration request `number`.
+    Declines { number: u64 },
+    /// Node `asker` has received the session that it requested from `holder`, and the sender knows
+    /// the updated subscriptions of `asker`.
+    Settled { asker: NodeId, holder: NodeId, number: u64 },
+    /// The migration is complete: the sender holds nothing more of the session.
+    Moved { number: u64 },
+}
+
+/// The handshake message of a federation link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Hello {
+    /// The sender's link generation, which increases with each handshake since its process started.
+    pub(super) end: u64,
+    /// The maximum number of in-flight QoS 1 and 2 messages that the sender accepts.
+    pub(super) receive_max: u16,
+    /// The largest packet that the sender accepts, in bytes.
+    pub(super) packet_bytes_max: u32,
+    /// Whether the sender started without data and has not yet completed a handshake with the
+    /// recipient.
+    pub(super) is_new: bool,
+}
+
+impl Frame {
+    /// Encodes the frame, followed by `packets`.
+    pub(super) fn encode(&self, packets: &[u8]) -> Bytes {
+        let head = format::encode(VERSION, self);
+        if packets.is_empty() {
+            return head;
+        }
+        let mut bytes = BytesMut::with_capacity(head.len() + packets.len());
+        bytes.put_slice(&head);
+        bytes.put_slice(packets);
+        bytes.freeze()
+    }
+
+    /// Decodes a frame and the MQTT bytes that follow it. Returns `None` if it is malformed.
+    pub(super) fn decode(bytes: &Bytes) -> Option<(Self, Bytes)> {
+        Self::split(bytes).map(|(frame, packets)| (frame, bytes.slice_ref(packets)))
+    }
+
+    fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (&version, body) = bytes.split_first()?;
+        let (frame, packets) = postcard::take_from_bytes(body).ok()?;
+        let may_be = packets.is_empty() || matches!(frame, Frame::Packets { .. });
+        (version == VERSION && may_be).then_some((frame, packets))
+    }
+}
+
+/// Returns a short description of an encoded frame, and the MQTT bytes in it. Returns `None` for
+/// routine frames (topology hashes and flow control) and for malformed ones.
+pub fn told(bytes: &[u8]) -> Option<(String, &[u8])> {
+    let (frame, packets) = Frame::split(bytes)?;
+    let text = match &frame {
+        Frame::Picture(_) => return None,
+        Frame::Packets { .. } if packets.is_empty() => return None,
+        Frame::Asks(MigrationRequest { client_id, .. }) => format!("Asks for '{client_id}'"),
+        Frame::Gives { client_id, .. } => format!("Gives '{client_id}'"),
+        Frame::Answers { answer, .. } => format!("Answers {answer:?}"),
+        other => {
+            let text = format!("{other:?}");
+            text.chars().take_while(|letter| letter.is_alphanumeric()).collect()
+        }
+    };
+    Some((text, packets))
+}
+
+/// Sends a frame to a node.
+pub(super) fn tell(peer: NodeId, frame: &Frame, gateway: &mut Gateway) {
+    gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Bytes, Frame, Hello, MigrationRequest, MigrationResponse, NodeId, Piece, View, told};
+    use crate::base::time::WallTime;
+    use crate::shard::{Claim, MigrationChunk, Owner};
+
+    const HELLO: Hello = Hello { end: 300, receive_max: 64, packet_bytes_max: 1 << 20, is_new: true };
+
+    #[test]
+    fn frames_are_read_as_they_were_written() {
+        let view = View { number: 9, links: [NodeId(2)].into() };
+        let listens = Frame::Listens { all: true, begun: vec!["a/#".into()], ended: Vec::new() };
+        let claim = Claim { user: Owner::Anonymous, takes_anonymous: true };
+        let question = MigrationRequest { number: 1, client_id: "c".into(), claim, clean: false, late: true };
+        let piece =
+            Piece { expiry_s: 2, at: WallTime::default(), moved: MigrationChunk::default(), is_whole: true };
+        let cases: [(Frame, &[u8], &[u8]); 13] = [
+            (Frame::Hello(HELLO), b"", &[32, 0, 0xAC, 2, 64, 0x80, 0x80, 0x40, 1]),
+            (Frame::Packets { to: 7, taken: 0 }, b"\xC0\x00", &[32, 1, 7, 0, 0xC0, 0]),
+            (Frame::Packets { to: 7, taken: 5 }, b"", &[32, 1, 7, 5]),
+            (listens, b"", &[32, 2, 1, 1, 3, b'a', b'/', b'#', 0]),
+            (Frame::Links(vec![(NodeId(1), view)]), b"", &[32, 3, 1, 1, 9, 1, 2]),
+            (Frame::Picture(5), b"", &[32, 4, 5]),
+            (Frame::Asks(question), b"", &[32, 5, 1, 1, b'c', 0, 1, 0, 1]),
+            (
+                Frame::Answers { number: 1, client_id: "c".into(), answer: MigrationResponse::Stays },
+                b"",
+                &[32, 6, 1, 1, b'c', 2],
+            ),
+            (
+                Frame::Gives { number: 1, client_id: "c".into(), piece },
+                b"",
+                &[32, 7, 1, 1, b'c', 2, 0, 0, 0, 0, 0, 0, 0, 1],
+            ),
+            (Frame::Has { number: 1 }, b"", &[32, 8, 1]),
+            (Frame::Declines { number: 1 }, b"", &[32, 9, 1]),
+            (Frame::Settled { asker: NodeId(1), holder: NodeId(2), number: 3 }, b"", &[32, 10, 1, 2, 3]),
+            (Frame::Moved { number: 3 }, b"", &[32, 11, 3]),
+        ];
+        for (frame, packets, expected) in cases {
+            let bytes = frame.encode(packets);
+            assert_eq!(&bytes[..], expected, "this is the format: a change of it needs another version");
+            assert_eq!(Frame::decode(&bytes), Some((frame, Bytes::from_static(packets))));
+        }
+    }
+
+    #[test]
+    fn frames_are_described_except_routine_ones() {
+        let packets = Frame::Packets { to: 7, taken: 0 };
+        assert_eq!(told(&packets.encode(b"\xC0\x00")), Some(("Packets".into(), &b"\xC0\x00"[..])));
+        assert_eq!(told(&packets.encode(b"")), None);
+        let answer = Frame::Answers { number: 1, client_id: "c".into(), answer: MigrationResponse::Nothing };
+        assert_eq!(told(&answer.encode(b"")), Some(("Answers Nothing".into(), &b""[..])));
+    }
+
+    #[test]
+    fn malformed_frames_are_rejected() {
+        for bytes in [&b""[..], &[31, 1, 7, 5], &[32, 12], &[32, 1, 7], &[32, 0, 1, 64, 9, 1, 7]] {
+            assert_eq!(Frame::decode(&Bytes::copy_from_slice(bytes)), None, "{bytes:?}");
+        }
+    }
+}

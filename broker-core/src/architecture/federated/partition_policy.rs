@@ -1,0 +1,73 @@
+//! The partition policy: refuses client requests while a peer is unreachable, if so configured.
+
+use super::{Federated, is_stand_in};
+use crate::api::Availability;
+use crate::architecture::centralized::admission::PublishRefusal;
+use crate::base::ids::{ConnId, NodeId};
+use crate::codec::ReasonCode;
+use crate::event::DropReason;
+use crate::gateway::{Gateway, Intent};
+use std::collections::BTreeSet;
+
+const WHY: &str = "this node cannot reach all others";
+
+/// MQTT has no specific reason code for a network partition.
+const REFUSED: ReasonCode = ReasonCode::ImplementationSpecificError;
+
+const OBSTACLE: PublishRefusal = PublishRefusal { reason: REFUSED, dropped: DropReason::Apart, text: WHY };
+
+impl Federated {
+    /// Applies the partition policy to a client request. Returns the intent to process, or `None`
+    /// if it was refused here.
+    pub(super) fn apply_partition_policy(&mut self, intent: Intent, gateway: &mut Gateway) -> Option<Intent> {
+        let apart = self.federation.apart;
+        let refuses = |service: Availability, conn: ConnId| {
+            service == Availability::Refuse
+                && !is_stand_in(conn)
+                && self.roads.values().any(|road| !road.is_linked)
+        };
+        match intent {
+            Intent::Attach { receipt, attach, .. } if refuses(apart.register, receipt.conn()) => {
+                gateway.give_up(receipt.conn(), WHY);
+                gateway.abandon_attach(&attach.client_id);
+                None
+            }
+            Intent::Publish { conn, session, durable, receipt, inbound, message }
+                if refuses(apart.publish, conn) =>
+            {
+                let taken = inbound.filter(|_| durable).map(|id| (session.incarnation, id));
+                self.home.refuse_publish(conn, receipt, taken, &message, &OBSTACLE, gateway);
+                None
+            }
+            Intent::Subscribe { session, durable, receipt, subscription_id, filters }
+                if refuses(apart.subscribe, receipt.conn()) =>
+            {
+                let filters =
+                    filters.into_iter().map(|filter| Err(filter.err().unwrap_or(REFUSED))).collect();
+                Some(Intent::Subscribe { session, durable, receipt, subscription_id, filters })
+            }
+            // The UNSUBACK of MQTT 3.1.1 cannot carry an error, so close the connection.
+            Intent::Unsubscribe { receipt, .. }
+                if refuses(apart.unsubscribe, receipt.conn()) && !gateway.can_be_told(receipt.conn()) =>
+            {
+                gateway.refuse_to_serve(receipt.conn(), REFUSED, WHY);
+                None
+            }
+            Intent::Unsubscribe { session, durable, receipt, filters }
+                if refuses(apart.unsubscribe, receipt.conn()) =>
+            {
+                let filters =
+                    filters.into_iter().map(|filter| Err(filter.err().unwrap_or(REFUSED))).collect();
+                Some(Intent::Unsubscribe { session, durable, receipt, filters })
+            }
+            intent => Some(intent),
+        }
+    }
+
+    /// Returns the CONNACK error, if the policy refuses a client because the `silent` peers have
+    /// not responded to its migration request.
+    pub(super) fn refusal_for_unresponsive(&self, silent: &BTreeSet<NodeId>) -> Option<ReasonCode> {
+        let refuses = self.federation.apart.register == Availability::Refuse && !silent.is_empty();
+        refuses.then_some(ReasonCode::ServerUnavailable)
+    }
+}

@@ -1,0 +1,146 @@
+//! The routing layer, with one implementation for each architecture. An architecture decides where
+//! a session lives, which nodes receive a publish, when it is acknowledged, and what survives a
+//! crash.
+//!
+//! [`crate::broker`] selects the implementation at startup, and afterwards uses it only through the
+//! [`Architecture`] trait.
+
+mod aggregate_views;
+pub mod centralized;
+mod disk_quota;
+mod effects;
+pub mod federated;
+pub mod ownership;
+mod snapshot_encoder;
+mod snapshot_policy;
+mod ticket;
+
+pub(crate) use aggregate_views::{sessions, topics};
+
+use crate::api::{DiskSpace, Output};
+use crate::base::ids::{NodeId, ShardId, WriteId};
+use crate::base::time::{Instant, WallTime};
+use crate::gateway::{Gateway, Intent, LeaderTotals};
+use crate::membership::{Change, Directory};
+use crate::message::Message;
+use crate::shard::ShardState;
+use crate::view::health::Health;
+use crate::view::{ShardStats, ShardView};
+use bytes::Bytes;
+
+/// The only shard of a standalone node.
+const SHARD: ShardId = ShardId(0);
+
+/// The architecture-specific behaviour of a node. The gateway owns the connections; the
+/// architecture makes all decisions about routing, storage and replication.
+pub trait Architecture {
+    /// Returns the state machine of each shard that this node replicates.
+    fn machines(&self) -> Vec<&ShardState>;
+
+    /// Returns the node's boot epoch, which increases at each start on the same data. Always 0 for
+    /// a standalone node.
+    fn life(&self) -> u64 {
+        0
+    }
+
+    /// The cluster's directory, if there is one.
+    fn directory(&self) -> Option<&Directory> {
+        None
+    }
+
+    /// Handles a client's request.
+    fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway);
+
+    /// Handles the completion of a WAL write, which makes it and all earlier writes durable.
+    fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway);
+
+    /// Handles the outcome of a snapshot: stored, or discarded for lack of disk space.
+    fn on_snapshot(&mut self, is_stored: bool);
+
+    /// Handles the expiry of the deadline set by [`Architecture::drain`].
+    fn on_timer(&mut self, now: Instant, gateway: &mut Gateway);
+
+    /// Handles a newly established link to a peer.
+    fn on_peer_up(&mut self, peer: NodeId, gateway: &mut Gateway) {
+        let _ = (peer, gateway);
+    }
+
+    /// Handles a frame from a peer.
+    fn on_peer_frame(&mut self, peer: NodeId, frame: &Bytes, gateway: &mut Gateway) {
+        let _ = (peer, frame, gateway);
+    }
+
+    /// Handles the loss of the link to a peer.
+    fn on_peer_down(&mut self, peer: NodeId, gateway: &mut Gateway) {
+        let _ = (peer, gateway);
+    }
+
+    /// Handles an operator's request for a membership change.
+    fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
+        let _ = (request, change, gateway);
+    }
+
+    /// Reports the wall-clock time at `now`.
+    fn set_wall(&mut self, now: Instant, wall: WallTime, gateway: &Gateway);
+
+    /// Updates the free disk space for the WAL.
+    fn set_room(&mut self, now: Instant, room: DiskSpace, gateway: &mut Gateway);
+
+    /// Applies committed entries, and delivers queued messages as far as flow control allows.
+    fn advance(&mut self, gateway: &mut Gateway);
+
+    /// Runs work that is batched until the end of the event-loop turn. This may produce new
+    /// intents.
+    fn advance_turn(&mut self, gateway: &mut Gateway) {
+        let _ = gateway;
+    }
+
+    /// Ends the event-loop turn: emits the WAL write and sets the next deadline.
+    fn drain(&mut self, now: Instant, gateway: &mut Gateway);
+
+    /// Inspects and may rewrite the outputs of an event-loop turn before they reach the driver.
+    fn release(&mut self, out: &mut Vec<Output>, gateway: &mut Gateway) {
+        let _ = (out, gateway);
+    }
+
+    /// Returns the totals of the shards that this node leads, for the `$SYS` statistics.
+    fn led(&self) -> LeaderTotals;
+
+    /// Returns the state machines of the shards that this node leads.
+    fn led_machines(&self) -> Vec<&ShardState> {
+        self.machines()
+    }
+
+    /// Returns a view of every shard as known to this node, `own`. `held` extracts the details of
+    /// each shard that this node leads.
+    fn shards(&self, own: NodeId, held: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
+        let view = |machine: &ShardState| ShardView {
+            shard: machine.shard(),
+            leader: Some(own),
+            term: 0,
+            held: Some(ShardStats { behind: [(own, Some(0))].into(), ..held(machine) }),
+        };
+        self.led_machines().into_iter().map(view).collect()
+    }
+
+    /// Returns the health of the members and Raft groups as observed by this node, `own`.
+    fn health(&self, own: NodeId) -> Health {
+        Health::unreplicated(own, [])
+    }
+
+    /// Whether the previous `$SYS` report is still pending.
+    fn is_reporting(&self) -> bool;
+
+    /// Publishes broker-generated messages, such as `$SYS` statistics.
+    fn report(&mut self, messages: Vec<Message>, gateway: &Gateway);
+
+    /// Starts a graceful shutdown.
+    fn stop(&mut self, now: Instant) {
+        let _ = now;
+    }
+
+    /// Whether the shutdown may complete because other members no longer need this node.
+    fn may_stop(&self) -> bool {
+        true
+    }
+}

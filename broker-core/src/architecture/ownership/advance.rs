@@ -1,0 +1,128 @@
+//! Processes the work that inputs have triggered, and ends the event-loop turn.
+
+use super::Ownership;
+use super::leader::LeaderContext;
+use super::peer::frame::{Frame, OutgoingFrame};
+use super::snapshot_encoding::size_of;
+use crate::api::{Output, TimerKind};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::time::Instant;
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::membership::{Directory, META};
+use crate::shard::ShardState;
+
+impl Ownership {
+    /// Sends new requests and handles loopback frames until none are left. The replicas advance
+    /// only at the end of the event-loop turn, so that each batches its work into one write and one
+    /// message per peer.
+    pub(super) fn pass_on(&mut self, gateway: &mut Gateway) {
+        while self.edge.has_requests() || !self.own.is_empty() {
+            let mut out = self.take_frame_buffer();
+            self.edge.send_all_requests(gateway.wall(), &mut out);
+            self.send(out, gateway);
+            while let Some(frame) = self.own.pop_front() {
+                self.on_frame(self.node, frame, gateway);
+            }
+        }
+    }
+
+    /// Applies committed entries and sends the resulting frames, until no work is left.
+    pub fn advance(&mut self, gateway: &mut Gateway) {
+        self.edge.alive = self.log.durable() >= self.life_record;
+        while !self.is_at_rest() {
+            let mut out = self.take_frame_buffer();
+            let around = LeaderContext { leaders: &self.leaders, linked: &self.linked };
+            let mut unsaid = self.replicas.advance(&mut self.log, gateway, &around, &mut out);
+            self.emit_recovered(gateway);
+            unsaid |= self.advance_meta(gateway, &mut out);
+            self.introduce(gateway);
+            self.edge.send_all_requests(gateway.wall(), &mut out);
+            self.edge.send_unlogged_publishes(gateway.wall(), &mut out);
+            self.edge.send_yielded(gateway, &mut out);
+            let idle = out.is_empty() && self.own.is_empty() && !unsaid;
+            self.send(out, gateway);
+            while let Some(frame) = self.own.pop_front() {
+                self.on_frame(self.node, frame, gateway);
+            }
+            if idle {
+                return;
+            }
+        }
+    }
+
+    /// Whether [`Ownership::advance`] would find nothing to do.
+    fn is_at_rest(&self) -> bool {
+        self.own.is_empty()
+            && !self.replicas.any_dirty()
+            && !self.meta_stirred
+            && self.found.is_none()
+            && self.edge.is_at_rest()
+            && !self.has_pending_introductions()
+    }
+
+    /// Emits the recovery event once. Its session and message counts reflect the snapshot: later
+    /// entries count as committed only once a leader confirms them.
+    fn emit_recovered(&mut self, gateway: &mut Gateway) {
+        let Some((entries, last)) = self.found.take() else { return };
+        let counts = self.machines().map(ShardState::counts);
+        let (sessions, messages) = counts.fold((0, 0), |sum, each| (sum.0 + each.0, sum.1 + each.1));
+        gateway.event(Event::Recovered {
+            entries,
+            last,
+            sessions: sessions as u64,
+            messages: messages as u64,
+        });
+        if let Some(by) = self.fenced_by {
+            gateway.event(Event::EmptyMemberFenced { by });
+        }
+    }
+
+    /// Advances the meta group, as [`Ownership::advance`] does for shards. Returns true if it needs
+    /// another pass in this event-loop turn.
+    fn advance_meta(&mut self, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) -> bool {
+        let stirred = std::mem::take(&mut self.meta_stirred);
+        let Some(meta) = self.meta.as_mut().filter(|_| stirred) else { return false };
+        let mut said = Vec::new();
+        meta.group.advance(&mut self.log, &mut said);
+        out.extend(said.into_iter().map(|(to, message)| {
+            let frame = Frame::Raft { shard: META, message };
+            OutgoingFrame { to, frame }
+        }));
+        let (program, node, programs) = (self.program, self.node, &self.programs);
+        let able = |directory: &Directory| Ownership::able(program, node, programs, directory);
+        meta.identity.candidate = (program >= FeatureLevel::THIRD).then_some(self.identity_candidate);
+        let directory = meta.advance(able, &self.linked, gateway, out);
+        let unsaid = meta.group.is_unsaid();
+        self.meta_stirred = !meta.group.is_settled(&self.log) || directory.is_some();
+        if let Some(id) = meta.identity.decided.take() {
+            self.adopt_identity(id, out);
+        }
+        if let Some(directory) = directory {
+            self.on_directory(directory, gateway, out);
+        }
+        unsaid
+    }
+
+    /// Ends the event-loop turn: emits the pending WAL write, starts a snapshot if the log has
+    /// grown enough or continues encoding one, and sets the next timer deadline.
+    pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
+        self.shed_leadership(now);
+        self.advance(gateway);
+        self.share_disk_status(gateway);
+        if self.snapshots.needs_record(self.log.log_bytes(), &self.allowance, now) {
+            self.log.repeat_life();
+        }
+        if let Some(write) = self.log.take_write(now) {
+            gateway.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
+        }
+        let state_bytes = || size_of(&self.replicas);
+        if self.snapshots.is_due(self.log.log_bytes(), state_bytes, &self.allowance, now) {
+            self.begin_snapshot(now, gateway);
+        }
+        let piece = self.encode(now, gateway);
+        let tick = self.ticks.next();
+        let next = piece.map_or(tick, |piece| piece.min(tick));
+        gateway.timers().set(TimerKind::Expiry, next);
+    }
+}

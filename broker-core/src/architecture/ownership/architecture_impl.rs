@@ -1,0 +1,114 @@
+//! Implements [`Architecture`] for a cluster member.
+
+use super::Ownership;
+use crate::api::DiskSpace;
+use crate::architecture::Architecture;
+use crate::base::ids::{NodeId, WriteId};
+use crate::base::time::{Instant, WallTime};
+use crate::gateway::{Gateway, Intent, LeaderTotals};
+use crate::membership::{Change, Directory};
+use crate::message::Message;
+use crate::shard::ShardState;
+use crate::view::health::Health;
+use crate::view::{ShardStats, ShardView};
+use bytes::Bytes;
+
+impl Architecture for Ownership {
+    fn machines(&self) -> Vec<&ShardState> {
+        Ownership::machines(self).collect()
+    }
+
+    fn life(&self) -> u64 {
+        Ownership::life(self)
+    }
+
+    fn directory(&self) -> Option<&Directory> {
+        Some(Ownership::directory(self))
+    }
+
+    fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+        Ownership::on_intent(self, intent, gateway);
+    }
+
+    fn on_persisted(&mut self, write: WriteId, _: &mut Gateway) {
+        Ownership::on_persisted(self, write);
+    }
+
+    fn on_snapshot(&mut self, is_stored: bool) {
+        if is_stored { self.on_snapshot_stored() } else { self.on_snapshot_given_up() }
+    }
+
+    fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
+        Ownership::on_timer(self, now, gateway);
+    }
+
+    fn on_peer_up(&mut self, peer: NodeId, _: &mut Gateway) {
+        Ownership::on_peer_up(self, peer);
+    }
+
+    fn on_peer_frame(&mut self, peer: NodeId, frame: &Bytes, gateway: &mut Gateway) {
+        Ownership::on_peer_frame(self, peer, frame, gateway);
+    }
+
+    fn on_peer_down(&mut self, peer: NodeId, gateway: &mut Gateway) {
+        self.ticks.restore_skipped_tick(gateway.now());
+        Ownership::on_peer_down(self, peer);
+    }
+
+    fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
+        Ownership::on_change(self, request, change, gateway);
+    }
+
+    fn set_wall(&mut self, now: Instant, wall: WallTime, _: &Gateway) {
+        Ownership::set_wall(self, now, wall);
+    }
+
+    fn set_room(&mut self, now: Instant, room: DiskSpace, gateway: &mut Gateway) {
+        Ownership::set_room(self, now, room, gateway);
+    }
+
+    fn advance(&mut self, gateway: &mut Gateway) {
+        self.pass_on(gateway);
+    }
+
+    fn advance_turn(&mut self, gateway: &mut Gateway) {
+        Ownership::advance(self, gateway);
+        gateway.pump_mirrors();
+    }
+
+    fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
+        Ownership::drain(self, now, gateway);
+    }
+
+    fn led(&self) -> LeaderTotals {
+        Ownership::led(self)
+    }
+
+    fn led_machines(&self) -> Vec<&ShardState> {
+        Ownership::led_machines(self).collect()
+    }
+
+    fn shards(&self, _: NodeId, held: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
+        Ownership::shards(self, held)
+    }
+
+    fn health(&self, _: NodeId) -> Health {
+        Ownership::health(self)
+    }
+
+    fn is_reporting(&self) -> bool {
+        Ownership::is_reporting(self)
+    }
+
+    fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
+        Ownership::report(self, messages, gateway);
+    }
+
+    fn stop(&mut self, now: Instant) {
+        Ownership::stop(self, now);
+    }
+
+    fn may_stop(&self) -> bool {
+        Ownership::may_stop(self)
+    }
+}

@@ -1,0 +1,207 @@
+//! Shard time (the clock by which sessions and messages expire) at this node's replicas, and its
+//! offset from the node's wall clock.
+
+use super::Ownership;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::time::{ClockOffset, Instant, WallTime};
+use crate::gateway::outbound::queue_cache::Pushed;
+use crate::message::Message;
+use crate::raft::TICK;
+use std::rc::Rc;
+
+impl Ownership {
+    /// Handles a wall clock reading, and persists the clock offsets if the clock has stepped. After
+    /// all replicas of a shard were down, the next leader can measure the downtime only with its
+    /// own wall clock.
+    pub fn set_wall(&mut self, now: Instant, wall: WallTime) {
+        if now < self.next_look {
+            return;
+        }
+        self.next_look = now + TICK;
+        let recorded = self.log.clocks();
+        let mut stepped = false;
+        let clocks = self.replicas.iter_mut_untracked().map(|(shard, replica)| {
+            let before = recorded.get(&shard).copied().unwrap_or_default();
+            let offset = replica.wall_clock_offset(now, wall, before);
+            stepped |= offset.is_step_from(before);
+            (shard, offset)
+        });
+        let clocks: Vec<_> = clocks.collect();
+        // Feature level 1 has no offset records, and a member must remain able to downgrade.
+        if stepped && self.directory.level() >= FeatureLevel::OWNED_SESSIONS {
+            self.log.set_clocks(clocks.into_iter().collect());
+        }
+    }
+}
+
+/// A replica's estimate of the current shard time.
+///
+/// A leader measures time from the start of its term, not from its last entry. Entry timestamps are
+/// truncated to milliseconds, and the accumulated error would stop the clock of a busy shard.
+#[derive(Debug, Default)]
+pub(super) struct ShardClock {
+    /// The reference point: a shard time, and this node's monotonic time at that moment. `None`
+    /// until the wall clock has been read.
+    known: Option<(WallTime, Instant)>,
+    /// Whether this replica leads.
+    leads: bool,
+}
+
+impl ShardClock {
+    /// The current shard time, as a leader would stamp it on an entry. `applied` is the timestamp
+    /// of the last applied entry.
+    pub(super) fn time(&self, applied: WallTime, now: Instant, wall: WallTime) -> WallTime {
+        match self.known {
+            Some((time, at)) => applied.max(time + now.saturating_since(at)),
+            None => applied.max(wall),
+        }
+    }
+
+    /// Returns the current offset of the wall clock `wall` from shard time. `recorded` is the
+    /// offset stored on disk.
+    ///
+    /// If the last entry arrived before the node started, its age is unknown. Shard time is then
+    /// derived from the wall clock until the next entry arrives.
+    pub(super) fn look(
+        &mut self,
+        applied: WallTime,
+        now: Instant,
+        wall: WallTime,
+        recorded: ClockOffset,
+    ) -> ClockOffset {
+        self.known.get_or_insert((recorded.time(wall), now));
+        ClockOffset::between(wall, self.time(applied, now, wall))
+    }
+
+    /// Fixes the reference point when this replica becomes leader.
+    pub(super) fn lead(&mut self, applied: WallTime, now: Instant, wall: WallTime) {
+        self.known = Some((self.time(applied, now, wall), now));
+        self.leads = true;
+    }
+
+    /// Records that this replica is not the leader.
+    pub(super) fn follow(&mut self) {
+        self.leads = false;
+    }
+
+    /// Updates the clock after an entry has advanced shard time to `applied`. `came_at` is the
+    /// entry's arrival time, if known.
+    pub(super) fn entry(&mut self, came_at: Option<Instant>, applied: WallTime, now: Instant) {
+        match came_at {
+            Some(came_at) if !self.leads => self.known = Some((applied, came_at)),
+            // On the leader, or if the arrival time is unknown, an entry only moves the clock
+            // forward.
+            _ => self.at_least(applied, now),
+        }
+    }
+
+    /// Updates the clock after a snapshot from another replica or from disk was restored.
+    pub(super) fn restored(&mut self, applied: WallTime, now: Instant) {
+        self.at_least(applied, now);
+    }
+
+    fn at_least(&mut self, applied: WallTime, now: Instant) {
+        if self.known.is_some_and(|(time, at)| time + now.saturating_since(at) < applied) {
+            self.known = Some((applied, now));
+        }
+    }
+}
+
+/// Converts a message's expiry time between two clocks whose current readings are `from` and `to`.
+pub(super) fn moved(message: Rc<Message>, from: WallTime, to: WallTime) -> Rc<Message> {
+    match message.expires_at {
+        None => message,
+        Some(at) => {
+            let mut message = Rc::unwrap_or_clone(message);
+            message.expires_at = Some(to + at.saturating_since(from));
+            Rc::new(message)
+        }
+    }
+}
+
+/// Converts the expiry time of a pushed item to this gateway's clock.
+pub(super) fn convert_item_expiry(item: Pushed, from: WallTime, to: WallTime) -> Pushed {
+    match item {
+        Pushed::Message { queued, message } => Pushed::Message { queued, message: moved(message, from, to) },
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClockOffset, Instant, ShardClock, WallTime};
+
+    const WALL: WallTime = WallTime::from_millis(1_000_000);
+
+    fn at_us(us: u64) -> Instant {
+        Instant::from_nanos(us * 1_000)
+    }
+
+    #[test]
+    fn busy_shard_clock_does_not_drift() {
+        let (mut clock, mut applied) = (ShardClock::default(), WallTime::default());
+        clock.lead(applied, at_us(0), WALL);
+        for number in 1..=10_000 {
+            let now = at_us(number * 300);
+            applied = clock.time(applied, now, WALL);
+            clock.entry(Some(now), applied, now);
+        }
+        assert_eq!(applied, WallTime::from_millis(1_003_000));
+        // A follower that has applied these entries continues from the same time as leader.
+        let mut next = ShardClock::default();
+        next.entry(Some(at_us(3_000_500)), applied, at_us(3_000_500));
+        next.lead(applied, at_us(4_000_500), WALL);
+        assert_eq!(next.time(applied, at_us(4_500_500), WALL), WallTime::from_millis(1_004_500));
+    }
+
+    #[test]
+    fn leader_clock_advances_to_later_entry_timestamp() {
+        let mut clock = ShardClock::default();
+        clock.lead(WallTime::default(), at_us(0), WALL);
+        let ahead = WallTime::from_millis(1_005_000);
+        clock.entry(Some(at_us(500)), ahead, at_us(1_000));
+        assert_eq!(clock.time(ahead, at_us(1_001_000), WALL), WallTime::from_millis(1_006_000));
+    }
+
+    #[test]
+    fn shard_time_falls_back_to_wall_clock_after_restart() {
+        let (behind, ahead) = (WallTime::from_millis(5), WallTime::from_millis(2_000_000));
+        let mut clock = ShardClock::default();
+        assert_eq!(clock.time(behind, at_us(0), WALL), WALL);
+        let offset = clock.look(behind, at_us(0), WALL, ClockOffset::default());
+        assert_eq!(
+            (offset, clock.time(behind, at_us(3_000), WALL)),
+            (ClockOffset::default(), later(WALL, 3))
+        );
+        // The wall clock is behind the entry's timestamp, so time continues from the entry.
+        clock.entry(None, ahead, at_us(4_000));
+        assert_eq!(clock.time(ahead, at_us(7_000), WALL), later(ahead, 3));
+        let offset = clock.look(ahead, at_us(7_000), later(WALL, 7), offset);
+        assert_eq!(offset, ClockOffset::between(later(WALL, 7), later(ahead, 3)));
+        // A follower adopts the leader's time, even if that moves its clock back.
+        clock.entry(Some(at_us(7_000)), behind, at_us(8_000));
+        assert_eq!(clock.time(behind, at_us(9_000), WALL), later(behind, 2));
+        clock.restored(behind, at_us(10_000));
+        assert_eq!(clock.time(behind, at_us(10_000), WALL), later(behind, 3), "it knows the time already");
+    }
+
+    #[test]
+    fn wall_clock_step_does_not_change_shard_time_after_restart() {
+        let month = std::time::Duration::from_secs(30 * 86_400);
+        let mut clock = ShardClock::default();
+        let mut offset = clock.look(WALL, at_us(0), WALL, ClockOffset::default());
+        // Another replica leads. Its clock was a month behind as well. Then both are corrected.
+        clock.entry(Some(at_us(1_000)), later(WALL, 1), at_us(1_000));
+        offset = clock.look(later(WALL, 1), at_us(2_000), later(WALL, 2) + month, offset);
+        assert_eq!(offset, ClockOffset::between(WALL + month, WALL));
+        let mut next = ShardClock::default();
+        next.look(WallTime::default(), at_us(0), later(WALL, 2_000) + month, offset);
+        next.restored(later(WALL, 1), at_us(10));
+        next.lead(later(WALL, 1), at_us(1_000), WALL);
+        assert_eq!(next.time(later(WALL, 1), at_us(1_000), WALL), later(WALL, 2_001));
+    }
+
+    fn later(time: WallTime, by_ms: u64) -> WallTime {
+        time + std::time::Duration::from_millis(by_ms)
+    }
+}

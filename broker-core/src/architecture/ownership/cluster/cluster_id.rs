@@ -1,0 +1,172 @@
+//! Keeps the data of different clusters apart, and stops members with empty disks from founding a
+//! new cluster beside the old one. The protocol: `docs/internals/links.md`, "Cluster identity".
+
+use crate::architecture::ownership::Ownership;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{Index, NodeId};
+use crate::base::time::{Duration, Instant};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::membership::directory::MetaOp;
+use crate::membership::identity::{Affiliation, ClusterId, IDENTITY_SLOT};
+use std::collections::BTreeSet;
+
+/// How long a founding member without data suspends its election timers while other founders have
+/// not connected. One of them may hold the data of an existing cluster.
+const FOUNDING_GRACE: Duration = Duration::from_secs(2);
+
+/// The log index of a new group's initial state.
+const INITIAL_INDEX: Index = Index(1);
+
+/// The reason in the CONNACK of a fenced node.
+pub(in crate::architecture::ownership) const FENCED: &str =
+    "this node has lost its data and must be replaced";
+
+/// The state of a node's [`FOUNDING_GRACE`].
+#[derive(Debug)]
+pub(in crate::architecture::ownership) struct FoundingGrace {
+    until: Instant,
+    /// The peers that have sent an introduction since this process started.
+    introduced: BTreeSet<NodeId>,
+}
+
+impl FoundingGrace {
+    pub(in crate::architecture::ownership) fn new(now: Instant) -> Self {
+        FoundingGrace { until: now + FOUNDING_GRACE, introduced: BTreeSet::new() }
+    }
+
+    pub(in crate::architecture::ownership) fn on_introduction(&mut self, peer: NodeId) {
+        self.introduced.insert(peer);
+    }
+}
+
+/// Derives the cluster identity from the log of the meta group.
+///
+/// A leader tags each entry that could decide the identity with a random number, in the field that
+/// otherwise identifies an operator's request. Every replica that applies the deciding entry adopts
+/// the same number.
+#[derive(Debug, Default)]
+pub(in crate::architecture::ownership) struct IdentityLog {
+    /// The number that this node proposes. `None` for binaries below feature level 3.
+    pub(in crate::architecture::ownership) candidate: Option<u64>,
+    is_past_first_entry: bool,
+    /// A newly decided identity that the node has yet to store.
+    pub(in crate::architecture::ownership) decided: Option<ClusterId>,
+}
+
+impl IdentityLog {
+    /// The tag for an entry that this node proposes.
+    pub(in crate::architecture::ownership) fn tag(&self, op: &MetaOp) -> Option<(NodeId, u64)> {
+        let may_decide = match op {
+            MetaOp::Lead => !self.is_past_first_entry,
+            op => matches!(op, MetaOp::Raise { level, .. } if *level >= FeatureLevel::THIRD),
+        };
+        self.candidate.filter(|_| may_decide).map(|number| (IDENTITY_SLOT, number))
+    }
+
+    /// Records that the replica has restored a snapshot at `index`.
+    pub(in crate::architecture::ownership) fn on_snapshot(&mut self, index: Index) {
+        self.is_past_first_entry |= index > INITIAL_INDEX;
+    }
+
+    /// Handles the tag of an applied entry. `levels` holds the cluster's feature level before and
+    /// after the entry.
+    pub(in crate::architecture::ownership) fn on_entry(
+        &mut self,
+        tag: Option<(NodeId, u64)>,
+        levels: (FeatureLevel, FeatureLevel),
+    ) {
+        let is_first = !std::mem::replace(&mut self.is_past_first_entry, true);
+        let Some((IDENTITY_SLOT, number)) = tag else { return };
+        if is_first {
+            self.decided = Some(ClusterId::Founded(number));
+        } else if levels.0 < FeatureLevel::THIRD && levels.1 >= FeatureLevel::THIRD {
+            self.decided.get_or_insert(ClusterId::Upgraded(number));
+        }
+    }
+}
+
+impl Ownership {
+    /// The identity of this node's cluster, once it is known.
+    pub(in crate::architecture::ownership) fn cluster_id(&self) -> Option<ClusterId> {
+        match self.log.affiliation()? {
+            Affiliation::Member(id) => Some(id),
+            Affiliation::Fenced { .. } => None,
+        }
+    }
+
+    /// Whether both this node and `peer` understand [`Frame::Identity`].
+    pub(in crate::architecture::ownership) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
+        self.program >= FeatureLevel::THIRD
+            && self.programs.get(&peer).is_some_and(|level| *level >= FeatureLevel::THIRD)
+    }
+
+    /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
+    pub(in crate::architecture::ownership) fn adopt_identity(
+        &mut self,
+        id: ClusterId,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if self.program < FeatureLevel::THIRD || self.log.affiliation().is_some() {
+            return;
+        }
+        self.log.set_affiliation(Affiliation::Member(id));
+        let peers = self.up.iter().filter(|peer| self.exchanges_identity_with(**peer));
+        out.extend(peers.map(|to| OutgoingFrame { to: *to, frame: Frame::Identity(Some(id)) }));
+    }
+
+    /// Handles a peer's cluster identity. The peer sends it during the handshake, and again once it
+    /// has accepted this node and knows the identity.
+    pub(in crate::architecture::ownership) fn on_identity(
+        &mut self,
+        peer: NodeId,
+        theirs: Option<ClusterId>,
+        gateway: &mut Gateway,
+    ) {
+        if let (Some(own), Some(theirs)) = (self.cluster_id(), theirs)
+            && own.conflicts_with(theirs)
+        {
+            gateway.event(Event::ForeignCluster { peer, own: own.number(), theirs: theirs.number() });
+            self.exclude(peer);
+        } else if !self.up.contains(&peer) {
+            self.on_identity_checked(peer, gateway);
+        } else if let Some(id) = theirs {
+            let mut out = Vec::new();
+            self.adopt_identity(id, &mut out);
+            self.send(out, gateway);
+        }
+    }
+
+    /// Permanently fences this node if it has no replicated data, after `by` has reported that it
+    /// once had other data. Together with other empty members it would otherwise found a second
+    /// cluster.
+    pub(in crate::architecture::ownership) fn fence_if_empty(&mut self, by: NodeId, gateway: &mut Gateway) {
+        if self.program < FeatureLevel::THIRD || self.fenced_by.is_some() || !self.is_empty() {
+            return;
+        }
+        self.fenced_by = Some(by);
+        self.log.set_affiliation(Affiliation::Fenced { by });
+        gateway.event(Event::EmptyMemberFenced { by });
+        for peer in self.up.clone() {
+            self.exclude(peer);
+        }
+    }
+
+    /// Whether this node's Raft timers are suspended: during the founding grace period, or when it
+    /// is fenced.
+    pub(in crate::architecture::ownership) fn suspends_elections(&self, now: Instant) -> bool {
+        let is_unheard = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
+        let is_in_grace = self.program >= FeatureLevel::THIRD
+            && now < self.founding.until
+            && self.directory.members().keys().any(is_unheard)
+            && self.is_empty();
+        is_in_grace || self.fenced_by.is_some()
+    }
+
+    /// Whether no replica on this node has an entry beyond its initial state.
+    fn is_empty(&self) -> bool {
+        let shards = self.replicas.iter().map(|(_, replica)| replica.group());
+        shards.chain(self.meta.iter().map(|meta| &meta.group)).all(|group| group.last() <= INITIAL_INDEX)
+    }
+}

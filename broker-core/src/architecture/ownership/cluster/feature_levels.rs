@@ -1,0 +1,110 @@
+//! Negotiates the cluster's feature level, which gates new formats and behaviour during rolling
+//! upgrades.
+//!
+//! Each member lists the feature levels that it supports in the peer handshake. The leader of the
+//! meta group raises the cluster's level when it is connected to every member and all of them
+//! support a higher one. A member that does not support the cluster's level receives only a
+//! rejection.
+
+use super::meta_group;
+use crate::api::Output;
+use crate::architecture::ownership::peer::frame::Frame;
+use crate::architecture::ownership::{MemberOpenError, Ownership, replica};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{NodeId, ShardId};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::membership::{Directory, FeatureLevels, META};
+use crate::raft::Reader;
+use crate::replication::replica::Replica as OnDisk;
+use std::collections::BTreeMap;
+
+impl Ownership {
+    /// The feature levels that this node announces in the handshake.
+    pub(in crate::architecture::ownership) fn levels(&self) -> FeatureLevels {
+        FeatureLevels::of(self.program, self.directory.level())
+    }
+
+    /// Checks that this node and `peer` have compatible feature levels. If not, emits an event that
+    /// names the outdated side. An outdated peer is also sent `OutOfLevel`.
+    pub(in crate::architecture::ownership) fn check_peer_levels(
+        &mut self,
+        peer: NodeId,
+        theirs: FeatureLevels,
+        gateway: &mut Gateway,
+    ) -> bool {
+        // Binaries of feature level 1 do not perform this check.
+        if self.program == FeatureLevel::FIRST {
+            return true;
+        }
+        let used = self.directory.level();
+        if theirs.used > self.program {
+            gateway.event(Event::ProgramTooOld { level: theirs.used, newest: self.program });
+            return false;
+        }
+        if !theirs.include(used) {
+            gateway.event(Event::PeerProgramTooOld { peer, level: used, newest: theirs.newest });
+            gateway.output(Output::SendPeer { peer, frame: Frame::OutOfLevel(used).encode() });
+            return false;
+        }
+        self.programs.insert(peer, theirs.newest);
+        true
+    }
+
+    /// The highest feature level that all members support. `None` while any member is disconnected.
+    pub(in crate::architecture::ownership) fn able(
+        program: FeatureLevel,
+        node: NodeId,
+        programs: &BTreeMap<NodeId, FeatureLevel>,
+        directory: &Directory,
+    ) -> Option<FeatureLevel> {
+        let known =
+            |member: &NodeId| if *member == node { Some(program) } else { programs.get(member).copied() };
+        directory.members().keys().map(known).collect::<Option<Vec<FeatureLevel>>>()?.into_iter().min()
+    }
+
+    /// Enables the features of the directory's feature level. Called after the directory has
+    /// changed.
+    pub(in crate::architecture::ownership) fn apply_feature_level(&mut self, gateway: &mut Gateway) {
+        let level = self.directory.level();
+        if level > self.edge.level {
+            let began = std::mem::replace(&mut self.edge.level, level);
+            gateway.event(Event::LevelRisen { level });
+            if began < FeatureLevel::OWNED_SESSIONS && level >= FeatureLevel::OWNED_SESSIONS {
+                // Record the owners of connected sessions. Otherwise the next user to connect with
+                // such a client identifier would become the owner.
+                for (session, user) in gateway.users() {
+                    self.edge.own(session, user, gateway.now());
+                }
+            }
+            if began < FeatureLevel::THIRD && level >= FeatureLevel::THIRD {
+                gateway.report_all_read_rules();
+            }
+        }
+        if level >= FeatureLevel::OWNED_SESSIONS {
+            gateway.own_sessions();
+        }
+    }
+}
+
+/// The validator for a group's entries and snapshots, for a binary of feature level `program`.
+pub(in crate::architecture::ownership) fn reader(program: FeatureLevel, group: ShardId) -> Reader {
+    if group == META { meta_group::reader(program) } else { replica::reader(program) }
+}
+
+/// Checks that a binary of feature level `program` can use the data on disk.
+pub(in crate::architecture::ownership) fn check(
+    program: FeatureLevel,
+    directory: Option<&Directory>,
+    replicas: &BTreeMap<ShardId, OnDisk>,
+) -> Result<(), MemberOpenError> {
+    if let Some(level) = directory.map(Directory::level).filter(|level| *level > program) {
+        return Err(MemberOpenError::Level { used: level, newest: program });
+    }
+    for (group, replica) in replicas {
+        reader(program, *group)
+            .check(replica)
+            .map_err(|why| MemberOpenError::Group { group: *group, why })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! Cluster membership on this node: applies the directory, which determines the replicas that the
+//! node holds and whether it serves clients.
+
+use super::feature_levels;
+use super::meta_group::MetaReplica;
+use crate::api::{ClusterSetup, Output};
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::replica::ShardReplica;
+use crate::architecture::ownership::{MemberOpenError, Ownership};
+use crate::base::ids::{NodeId, ShardId};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::membership::{Change, Directory, META, MemberState, Refusal};
+use crate::raft::{GroupSetup, RaftGroup};
+use crate::replication::replica::Replica as OnDisk;
+use std::collections::BTreeMap;
+
+impl Ownership {
+    /// Opens the replicas that were found on disk.
+    pub(in crate::architecture::ownership) fn open_replicas(&mut self, found: BTreeMap<ShardId, OnDisk>) {
+        for (group, replica) in found {
+            let opened = RaftGroup::open(self.group_setup(group), replica, &self.log);
+            self.hold(group, opened);
+        }
+    }
+
+    /// Creates and removes local replicas to match the assignments in the directory.
+    pub(in crate::architecture::ownership) fn reconcile_replicas(&mut self, gateway: Option<&mut Gateway>) {
+        let mut changed = Vec::new();
+        for (group, held) in self.directory.assignments().clone() {
+            let (mine, has) = (held.replicas.contains(&self.node), self.holds(group));
+            if mine && !has {
+                let setup = self.group_setup(group);
+                // The initial replicas bootstrap the group. Replicas added later receive a
+                // snapshot.
+                let begins = held.epoch == 0 && !self.log.has_given_up(group);
+                let replica = if begins {
+                    let machine =
+                        if group == META { MetaReplica::chunks(&self.directory) } else { Vec::new() };
+                    RaftGroup::found(setup, &held.replicas, machine, &mut self.log)
+                } else {
+                    RaftGroup::join(setup, &mut self.log)
+                };
+                self.hold(group, replica);
+                changed.push(Event::ReplicaBegun { shard: group });
+            }
+            // The assignment has settled, so the group's committed configuration excludes this
+            // node.
+            if !mine && has && held.settled {
+                self.give_up(group);
+                changed.push(Event::ReplicaGivenUp { shard: group });
+            }
+        }
+        let Some(gateway) = gateway else { return };
+        changed.into_iter().for_each(|event| gateway.event(event));
+        self.tell_driver(gateway);
+    }
+
+    /// Reports the member list to the driver, and configures the gateway: its feature level, and
+    /// whether it accepts clients.
+    pub fn tell_driver(&mut self, gateway: &mut Gateway) {
+        self.apply_feature_level(gateway);
+        let members = self.directory.members();
+        let standing = members.get(&self.node).map(|member| member.standing);
+        // A node that is not in the directory yet is about to join, so it accepts clients.
+        let serves =
+            standing.map_or(!self.directory.is_former(self.node), |held| held == MemberState::Serving);
+        gateway.turn_away(!serves);
+        let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect();
+        gateway.output(Output::Members { version: self.directory.version(), members });
+    }
+
+    /// Adopts a directory from a peer or from the local meta replica, if it is newer and
+    /// compatible, and forwards it to all peers.
+    pub(in crate::architecture::ownership) fn on_directory(
+        &mut self,
+        directory: Directory,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if directory.version() <= self.directory.version() {
+            return;
+        }
+        if !self.directory.is_compatible_with(&directory) {
+            let founded = |directory: &Directory| (directory.shape().0, directory.founding_replicas());
+            gateway.event(Event::OtherShape { cluster: founded(&directory), own: founded(&self.directory) });
+            return;
+        }
+        self.log.directory(&directory);
+        self.directory = directory;
+        self.reconcile_replicas(Some(gateway));
+        let frame = Frame::for_directory(&self.directory);
+        out.extend(self.up.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
+    }
+
+    /// Handles an operator's request for a membership change.
+    pub fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
+        if let Err(refusal) = self.directory.check_level(&change) {
+            gateway.output(Output::MembersChanged { request, result: Err(refusal) });
+            return;
+        }
+        self.changes.insert(request, (gateway.now(), change));
+        let mut out = Vec::new();
+        self.send_pending_changes(&mut out);
+        self.send(out, gateway);
+    }
+
+    /// Sends the unanswered membership changes to the meta group's leader, if it is known.
+    pub(in crate::architecture::ownership) fn send_pending_changes(&mut self, out: &mut Vec<OutgoingFrame>) {
+        let Some(to) = self.meta_leader.0 else { return };
+        out.extend(self.changes.iter().map(|(request, (_, change))| OutgoingFrame {
+            to,
+            frame: Frame::Change { request: *request, change: change.clone() },
+        }));
+    }
+
+    /// Reports the result of a membership change to the driver.
+    pub(in crate::architecture::ownership) fn on_changed(
+        &mut self,
+        request: u64,
+        result: Result<u64, Refusal>,
+        gateway: &mut Gateway,
+    ) {
+        if self.changes.remove(&request).is_some() {
+            gateway.output(Output::MembersChanged { request, result });
+        }
+    }
+
+    /// Called each tick. Reconfigures the groups that this node leads towards their assignments,
+    /// and reports those that have settled.
+    pub(in crate::architecture::ownership) fn reconfigure_groups(&mut self, out: &mut Vec<OutgoingFrame>) {
+        let mut settled = Vec::new();
+        for (&shard, wanted) in self.directory.assignments() {
+            let Some(replica) = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some())
+            else {
+                continue;
+            };
+            let is_there = replica.group().is_at(&wanted.replicas, wanted.epoch)
+                || self.replicas.get_mut(shard).is_some_and(|replica| replica.steer(wanted));
+            if is_there && !wanted.settled {
+                settled.push((shard, wanted.epoch));
+            }
+        }
+        if let (Some(meta), Some(wanted)) = (&mut self.meta, self.directory.assignments().get(&META))
+            && meta.serving_since().is_some()
+            && meta.group.steer(&wanted.replicas, wanted.epoch)
+            && !wanted.settled
+        {
+            settled.push((META, wanted.epoch));
+        }
+        let Some(to) = self.meta_leader.0 else { return };
+        out.extend(
+            settled
+                .into_iter()
+                .map(|(group, epoch)| OutgoingFrame { to, frame: Frame::Settled { group, epoch } }),
+        );
+    }
+
+    fn holds(&self, group: ShardId) -> bool {
+        if group == META { self.meta.is_some() } else { self.replicas.contains(group) }
+    }
+
+    fn hold(&mut self, group: ShardId, mut replica: RaftGroup) {
+        replica.take_only(feature_levels::reader(self.program, group));
+        if group == META {
+            let (shards, replicas) = self.directory.shape();
+            self.meta_stirred = true;
+            self.meta = Some(MetaReplica::new(replica, Directory::unknown(shards, replicas)));
+        } else {
+            self.replicas.insert(group, ShardReplica::new(group, self.placement, replica, self.limits));
+        }
+    }
+
+    fn give_up(&mut self, group: ShardId) {
+        if group == META {
+            self.meta.take().into_iter().for_each(|meta| meta.group.give_up(&mut self.log));
+        } else {
+            self.replicas.remove(group).into_iter().for_each(|replica| replica.give_up(&mut self.log));
+        }
+    }
+
+    fn group_setup(&self, group: ShardId) -> GroupSetup {
+        GroupSetup { group, node: self.node, seed: self.seed, limits: self.group_limits }
+    }
+}
+
+/// The directory that a node starts with. The configured replica count applies only when the node
+/// founds the cluster: afterwards the count may have changed, even while this node was down.
+pub(in crate::architecture::ownership) fn first_directory(
+    node: NodeId,
+    cluster: &ClusterSetup,
+    recorded: Option<Directory>,
+) -> Result<Directory, MemberOpenError> {
+    let configured = (cluster.shards, cluster.replicas);
+    match recorded {
+        Some(directory) if directory.shape().0 == cluster.shards => Ok(directory),
+        Some(directory) => Err(MemberOpenError::OtherShape { recorded: directory.shape(), configured }),
+        None if cluster.founders.is_empty() => Ok(Directory::unknown(cluster.shards, cluster.replicas)),
+        None if cluster.founders.contains_key(&node) => {
+            Ok(Directory::found(cluster.shards, cluster.replicas, cluster.founders.clone()))
+        }
+        None => Err(MemberOpenError::NotFounder(node)),
+    }
+}

@@ -1,0 +1,296 @@
+//! The meta group, which is the Raft group that replicates the cluster directory: this node's
+//! replica, if it has one, and the work of its leader.
+
+use super::cluster_id::IdentityLog;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::validate::is_valid_directory;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format;
+use crate::base::format::{FormatError, UNMARKED, Versions};
+use crate::base::ids::{NodeId, ShardId, Term};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::membership::directory::MetaOp;
+use crate::membership::identity::IDENTITY_SLOT;
+use crate::membership::{Change, Directory, META};
+use crate::raft::{Commit, RaftGroup, Reader, Role};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// A replica of the meta group.
+pub(in crate::architecture::ownership) struct MetaReplica {
+    pub(in crate::architecture::ownership) group: RaftGroup,
+    /// The directory as of the last applied entry.
+    directory: Directory,
+    lead: Option<MetaLeader>,
+    /// The target of the leadership transfer at the last check.
+    handing_over_to: Option<NodeId>,
+    pub(in crate::architecture::ownership) identity: IdentityLog,
+}
+
+/// The state of the meta group's leader.
+#[derive(Debug)]
+struct MetaLeader {
+    term: Term,
+    /// Whether the first entry of the term is proposed, and whether it is applied.
+    proposed: bool,
+    serves: bool,
+    /// The directory version for which the planner has already run.
+    planned: Option<u64>,
+    /// The directory version and feature level of the last proposed `MetaOp::Raise`.
+    raised: Option<(u64, FeatureLevel)>,
+}
+
+/// An entry of the meta group.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct MetaEntry {
+    op: MetaOp,
+    /// The node that waits for the result, and its request ID. Alternatively, an identity tag of
+    /// [`IdentityLog`].
+    asked: Option<(NodeId, u64)>,
+}
+
+/// The format versions of a [`MetaEntry`], each with the feature level that introduced it.
+const VERSIONS: Versions =
+    Versions(&[(UNMARKED, FeatureLevel::FIRST), (1, FeatureLevel::OWNED_SESSIONS), (2, FeatureLevel::THIRD)]);
+
+impl MetaEntry {
+    fn encode(&self) -> Bytes {
+        format::encode_marked(VERSIONS.of(self.op.level()), self)
+    }
+
+    fn decode(program: FeatureLevel, bytes: &[u8]) -> Result<Self, FormatError> {
+        let (version, value) = format::split_marked(bytes)?;
+        if !VERSIONS.is_readable_by(program, version) {
+            return Err(FormatError::Version(version));
+        }
+        format::exactly(value).ok_or(FormatError::Malformed)
+    }
+}
+
+/// The validator for the meta group's entries and snapshots, for a binary of feature level
+/// `program`.
+pub(in crate::architecture::ownership) fn reader(program: FeatureLevel) -> Reader {
+    Reader {
+        program,
+        entry: |program, bytes| MetaEntry::decode(program, bytes).map(drop),
+        machine: |program, chunks| check_directory(program, &Directory::decode(&chunks.concat())?),
+    }
+}
+
+/// Checks that `directory` is valid, and that a binary of feature level `program` supports it.
+fn check_directory(program: FeatureLevel, directory: &Directory) -> Result<(), FormatError> {
+    if !is_valid_directory(directory) {
+        return Err(FormatError::Malformed);
+    }
+    if directory.level() <= program { Ok(()) } else { Err(FormatError::Level(directory.level())) }
+}
+
+impl MetaReplica {
+    /// Creates the replica. `unknown` is the empty directory, used until a snapshot is restored.
+    pub(in crate::architecture::ownership) fn new(group: RaftGroup, unknown: Directory) -> Self {
+        MetaReplica {
+            group,
+            directory: unknown,
+            lead: None,
+            handing_over_to: None,
+            identity: IdentityLog::default(),
+        }
+    }
+
+    /// Encodes `directory` as the chunks of a Raft snapshot.
+    pub(in crate::architecture::ownership) fn chunks(directory: &Directory) -> Vec<Bytes> {
+        vec![directory.encode()]
+    }
+
+    /// This replica's applied state, as the chunks of a Raft snapshot.
+    pub(in crate::architecture::ownership) fn machine(&self) -> Vec<Bytes> {
+        MetaReplica::chunks(&self.directory)
+    }
+
+    /// The current term, if this replica leads and serves.
+    pub(in crate::architecture::ownership) fn serving_since(&self) -> Option<Term> {
+        self.lead.as_ref().filter(|lead| lead.serves).map(|lead| lead.term)
+    }
+
+    /// Proposes an operator's membership change, if this replica leads and serves.
+    pub(in crate::architecture::ownership) fn on_change(
+        &mut self,
+        from: NodeId,
+        request: u64,
+        change: Change,
+    ) {
+        // The requesting node already refuses changes above the cluster's feature level. Check
+        // again, because no member may store such an entry.
+        if self.serving_since().is_some() && self.directory.check_level(&change).is_ok() {
+            self.propose(MetaOp::Change(change), Some((from, request)));
+        }
+    }
+
+    /// Proposes to mark a group as settled, after its leader has reported that it matches the
+    /// assignment of `epoch`.
+    pub(in crate::architecture::ownership) fn on_settled(&mut self, group: ShardId, epoch: u64) {
+        let held = self.directory.assignments().get(&group);
+        let open = held.is_some_and(|held| held.epoch == epoch && !held.settled);
+        if open && self.serving_since().is_some() {
+            self.propose(MetaOp::Settled { group, epoch }, None);
+        }
+    }
+
+    /// Applies committed entries, and returns the directory if it has changed. `able` returns the
+    /// highest feature level that every member supports, if known.
+    pub(in crate::architecture::ownership) fn advance(
+        &mut self,
+        able: impl FnOnce(&Directory) -> Option<FeatureLevel>,
+        linked: &[NodeId],
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) -> Option<Directory> {
+        // Discard the appended ranges: the meta group does not track arrival times.
+        self.group.take_appended();
+        self.follow_role();
+        self.follow_hand_over(linked, gateway, out);
+        let before = self.directory.version();
+        while let Some(commit) = self.group.next_committed() {
+            match commit {
+                Commit::Machine { index, chunks } => {
+                    self.identity.on_snapshot(index);
+                    self.restore(&chunks);
+                }
+                Commit::Entry { term, data, .. } => self.apply(term, &data, linked, gateway, out),
+            }
+        }
+        if self.group.wants_machine() {
+            self.group.offer_machine(&self.machine());
+        }
+        self.plan(linked);
+        self.raise(able);
+        (self.directory.version() != before).then(|| self.directory.clone())
+    }
+
+    fn follow_role(&mut self) {
+        let Role::Leader { term } = self.group.role() else {
+            self.lead = None;
+            return;
+        };
+        if self.lead.as_ref().is_none_or(|lead| lead.term != term) {
+            self.lead =
+                Some(MetaLeader { term, proposed: false, serves: false, planned: None, raised: None });
+        }
+        if self.lead.as_ref().is_some_and(|lead| !lead.proposed) {
+            let proposed = self.propose(MetaOp::Lead, None);
+            self.lead.as_mut().expect("just set").proposed = proposed;
+        }
+    }
+
+    /// Detects the start or the failure of a leadership transfer. After a failure, announces this
+    /// leader again so that nodes resend the refused changes.
+    fn follow_hand_over(&mut self, linked: &[NodeId], gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
+        let to = self.group.handing_over_to();
+        let before = std::mem::replace(&mut self.handing_over_to, to);
+        match (to, self.serving_since()) {
+            (Some(to), _) if before != Some(to) => gateway.event(Event::HandingOver { shard: META, to }),
+            (None, Some(term)) if before.is_some() => announce(term, linked, out),
+            _ => {}
+        }
+    }
+
+    fn restore(&mut self, chunks: &[Bytes]) {
+        if chunks.is_empty() {
+            return;
+        }
+        // The snapshot was validated before it was stored.
+        self.directory = Directory::decode(&chunks.concat()).expect("a directory that is here can be read");
+    }
+
+    fn apply(
+        &mut self,
+        term: Term,
+        data: &[u8],
+        linked: &[NodeId],
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        // The entry was validated before it was stored.
+        let MetaEntry { op, asked } =
+            MetaEntry::decode(FeatureLevel::NEWEST, data).expect("an entry that is here can be read");
+        let level = self.directory.level();
+        let result = self.directory.apply(&op).map(|()| self.directory.version());
+        self.identity.on_entry(asked, (level, self.directory.level()));
+        let Some(lead) = self.lead.as_mut() else { return };
+        if op == MetaOp::Lead && lead.term == term {
+            lead.serves = true;
+            gateway.event(Event::Leading { shard: META, term: term.0 });
+            announce(term, linked, out);
+        }
+        if let Some((to, request)) = asked.filter(|(to, _)| *to != IDENTITY_SLOT) {
+            out.push(OutgoingFrame { to, frame: Frame::Changed { request, result } });
+        }
+    }
+
+    /// Proposes the planner's next step, at most once per directory version.
+    fn plan(&mut self, linked: &[NodeId]) {
+        let version = self.directory.version();
+        let due = |lead: &&MetaLeader| lead.serves && lead.planned != Some(version);
+        if self.lead.as_ref().filter(due).is_none() {
+            return;
+        }
+        let planned = match self.directory.next_op_with(&|node| linked.contains(&node)) {
+            Some(op) => self.propose(op, None),
+            None => true,
+        };
+        if planned {
+            self.lead.as_mut().expect("it was asked").planned = Some(version);
+        }
+    }
+
+    /// Proposes a higher feature level once every member supports it.
+    fn raise(&mut self, able: impl FnOnce(&Directory) -> Option<FeatureLevel>) {
+        if self.serving_since().is_none() {
+            return;
+        }
+        let (version, now) = (self.directory.version(), self.directory.level());
+        let Some(level) = able(&self.directory).filter(|level| *level > now) else { return };
+        if self.lead.as_ref().is_some_and(|lead| lead.raised != Some((version, level)))
+            && self.propose(MetaOp::Raise { version, level }, None)
+        {
+            self.lead.as_mut().expect("it serves").raised = Some((version, level));
+        }
+    }
+
+    fn propose(&mut self, op: MetaOp, asked: Option<(NodeId, u64)>) -> bool {
+        let asked = asked.or_else(|| self.identity.tag(&op));
+        self.group.propose(MetaEntry { op, asked }.encode()).is_ok()
+    }
+}
+
+/// Announces this node as the meta group's leader.
+fn announce(term: Term, linked: &[NodeId], out: &mut Vec<OutgoingFrame>) {
+    let frame = Frame::Leads { shard: META, term: term.0 };
+    out.extend(linked.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Change, FeatureLevel, MetaEntry, MetaOp, NodeId};
+    use crate::base::format::tests::check_golden_bytes;
+
+    #[test]
+    fn entries_keep_their_form() {
+        let raise = MetaOp::Raise { version: 300, level: FeatureLevel::OWNED_SESSIONS };
+        let raise = MetaEntry { op: raise, asked: Some((NodeId(2), 7)) };
+        let read = |bytes: &bytes::Bytes| MetaEntry::decode(FeatureLevel::NEWEST, bytes).ok();
+        let replicas = MetaEntry { op: MetaOp::Change(Change::Replicas(5)), asked: Some((NodeId(2), 7)) };
+        assert!(
+            MetaEntry::decode(FeatureLevel::OWNED_SESSIONS, &replicas.encode()).is_err(),
+            "it needs level 3"
+        );
+        check_golden_bytes("MetaEntry", read, MetaEntry::encode, &[("Raise", raise), ("Change", replicas)]);
+        let raise =
+            MetaEntry { op: MetaOp::Raise { version: 1, level: FeatureLevel::OWNED_SESSIONS }, asked: None };
+        assert!(
+            MetaEntry::decode(FeatureLevel::FIRST, &raise.encode()).is_err(),
+            "an older program cannot apply it"
+        );
+    }
+}

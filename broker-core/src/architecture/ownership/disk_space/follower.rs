@@ -1,0 +1,110 @@
+//! How a follower with a full disk falls behind, and catches up again.
+//!
+//! A follower that stored every message would use up its disk reserve. It could then never write
+//! the entries that consume those messages, and would stay full forever. So it *stalls*: it drops a
+//! shard's appends, starting with the first message that does not fit. It does not stall if the
+//! shard has no quorum without it.
+//!
+//! Once the leader's state is smaller than that of a stalled follower, the leader sends a snapshot.
+//! The follower thereby skips the messages that were published and consumed meanwhile.
+
+use crate::architecture::disk_quota::deletes_retained;
+use crate::architecture::ownership::Ownership;
+use crate::architecture::ownership::snapshot_encoding::size_of;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{NodeId, ShardId};
+use crate::membership::META;
+use crate::raft::DiskDemand;
+use crate::replication::local::decode_entry;
+
+/// A follower may use its reserve divided by this number for messages. Replicas with equal disks
+/// become full at slightly different times, and should stay in step.
+const GRACE_SHARE: u64 = 16;
+
+impl Ownership {
+    /// Checks that there is disk space for a Raft message, and updates the shard's stalled flag. A
+    /// rejected message is treated as lost, and the leader resends it.
+    pub(in crate::architecture::ownership) fn admit_raft_message(
+        &mut self,
+        shard: ShardId,
+        message: &[u8],
+    ) -> bool {
+        let demand = DiskDemand::of(message, self.group_limits.piece_bytes_max);
+        let bytes = match demand {
+            DiskDemand::Nothing => return true,
+            DiskDemand::Entries | DiskDemand::Snapshot { is_last_piece: false, .. } => message.len() as u64,
+            DiskDemand::Snapshot { bytes, is_last_piece: true } => bytes,
+        };
+        let Some(held_bytes) = self.replicas.get(shard).map(|replica| replica.machine.size()) else {
+            return shard != META || self.take_disk_space(bytes);
+        };
+        let fits = match demand {
+            DiskDemand::Snapshot { bytes, .. } => self.snapshot_fits(bytes, held_bytes),
+            _ => bytes <= self.growth_bytes() || !self.adds_messages(shard, message),
+        };
+        let is_kept = (fits || self.is_needed_for_quorum(shard)) && self.take_disk_space(bytes);
+        if is_kept {
+            self.disks.own.stalled.remove(&shard);
+        } else {
+            self.disks.own.stalled.insert(shard, held_bytes);
+        }
+        is_kept
+    }
+
+    /// Called each tick. Arranges snapshots for stalled followers whose state would shrink.
+    pub(in crate::architecture::ownership) fn help_stalled_followers(&mut self) {
+        if self.disks.peers.values().all(|status| status.stalled.is_empty()) {
+            return;
+        }
+        for (shard, replica) in self.replicas.iter_mut_untracked() {
+            let bytes = replica.machine.size();
+            let larger =
+                self.disks.peers.iter().filter(|(_, status)| status.stalled.get(&shard) > Some(&bytes));
+            let followers: Vec<NodeId> = larger.map(|(node, _)| *node).collect();
+            if !followers.is_empty() && replica.serving_since().is_some() {
+                replica.group_mut().compact_past(&followers);
+            }
+        }
+    }
+
+    /// By how many bytes this follower's state may still grow.
+    fn growth_bytes(&self) -> u64 {
+        let room = self.allowance.room().less(self.pending_bytes());
+        room.bytes.saturating_sub(room.reserve - room.reserve / GRACE_SHARE)
+    }
+
+    /// Whether accepting an append would store MQTT messages. This is always true for a stalled
+    /// shard, because its next missing entries contain some.
+    fn adds_messages(&self, shard: ShardId, message: &[u8]) -> bool {
+        self.disks.own.stalled.contains_key(&shard)
+            || DiskDemand::entries(message).iter().any(|entry| {
+                let entry = decode_entry(&entry.data).ok();
+                let publish = entry.as_ref().and_then(|entry| entry.op.publish());
+                publish.is_some_and(|publish| !deletes_retained(&publish.message))
+            })
+    }
+
+    /// Whether there is space to replace a shard state of `held_bytes` with a snapshot of `bytes`.
+    /// The snapshot is written to the WAL first, and the node's next snapshot must still fit
+    /// afterwards.
+    fn snapshot_fits(&self, bytes: u64, held_bytes: u64) -> bool {
+        // A snapshot of at most half the current size frees more space than it uses.
+        if bytes <= held_bytes / 2 || bytes <= self.growth_bytes() {
+            return true;
+        }
+        let next_snapshot = (size_of(&self.replicas) - held_bytes).saturating_add(bytes);
+        bytes <= held_bytes
+            && self.allowance.for_clients(self.pending_bytes()) >= next_snapshot.saturating_add(bytes)
+    }
+
+    /// Whether the other connected, unstalled replicas of `shard` fall short of a majority. Always
+    /// true below feature level 3, where members do not report stalls.
+    fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
+        let Some(assigned) = self.directory.assignments().get(&shard) else { return true };
+        let stores = |node: &&NodeId| {
+            self.up.contains(node) && !self.disks.of_peer(**node).stalled.contains_key(&shard)
+        };
+        self.directory.level() < FeatureLevel::THIRD
+            || assigned.replicas.iter().filter(stores).count() <= assigned.replicas.len() / 2
+    }
+}

@@ -1,0 +1,226 @@
+//! A member's behaviour while disk space is low, on this node or on its peers.
+//!
+//! Members exchange their [`DiskStatus`]. Every gateway refuses publishes for a shard unless a
+//! majority of its replicas has space. This keeps the disk reserve for consumer progress and
+//! snapshots.
+//!
+//! A member with a full disk transfers its leaderships. Its clients are still served, because other
+//! members store their entries. As a follower it stops storing messages, and catches up later: see
+//! [`follower`].
+
+mod follower;
+
+use super::Ownership;
+use super::peer::frame::{Frame, OutgoingFrame};
+use super::peer::status::DiskStatus;
+use crate::architecture::disk_quota::ENTRY_BYTES;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::{Duration, Instant};
+use crate::gateway::Gateway;
+use crate::membership::META;
+use crate::shard::Op;
+use crate::wal::DiskSpace;
+use std::collections::BTreeMap;
+
+/// Grace period in which a peer whose disk has become full can transfer its leaderships.
+/// Afterwards, publishes for the shards that it still leads are refused.
+const TRANSFER_GRACE: Duration = Duration::from_secs(1);
+/// A credit (the allowed bytes of in-flight publishes) of at least this size counts as unlimited.
+const CREDIT_BYTES_MAX: u64 = 2 << 30;
+/// A credit is rounded down to this many significant bits, so that it seldom changes.
+const CREDIT_BITS: u32 = 3;
+/// In-flight publishes may overshoot the unreserved space by the remaining space divided by this
+/// number.
+const OVERSHOOT_SHARE: u64 = 8;
+
+/// The default status of a member that has reported none: unlimited space.
+static AMPLE: DiskStatus = DiskStatus { is_full: false, credit_bytes: u64::MAX, stalled: BTreeMap::new() };
+
+/// The disk status of this node and of its connected peers.
+#[derive(Debug)]
+pub(super) struct Disks {
+    own: DiskStatus,
+    /// The status of each peer whose status differs from [`AMPLE`].
+    peers: BTreeMap<NodeId, DiskStatus>,
+    /// The status last sent to each peer, unless that was [`AMPLE`].
+    sent: BTreeMap<NodeId, DiskStatus>,
+    /// The links and the version of the directory from which the gateway's limits were derived.
+    /// `None` after a status has changed.
+    limits_basis: Option<(Vec<NodeId>, u64)>,
+    /// Bytes accepted in this event-loop turn. The groups append them to the WAL only when the turn
+    /// ends.
+    accepted_bytes: u64,
+}
+
+impl Default for Disks {
+    fn default() -> Self {
+        let (peers, sent) = (BTreeMap::new(), BTreeMap::new());
+        Disks { own: AMPLE.clone(), peers, sent, limits_basis: None, accepted_bytes: 0 }
+    }
+}
+
+impl Disks {
+    /// Discards the status exchanged with a disconnected peer. Both sides report again on the next
+    /// link.
+    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.peers.remove(&peer);
+        self.sent.remove(&peer);
+        self.limits_basis = None;
+    }
+
+    fn of_peer(&self, peer: NodeId) -> &DiskStatus {
+        self.peers.get(&peer).unwrap_or(&AMPLE)
+    }
+}
+
+impl Ownership {
+    /// Handles the driver's report of the free disk space for the WAL.
+    pub fn set_room(&mut self, now: Instant, room: DiskSpace, gateway: &mut Gateway) {
+        self.allowance.set(room).into_iter().for_each(|event| gateway.event(event));
+        let is_full = self.allowance.is_short();
+        let credit_bytes =
+            credit(room.unreserved().saturating_add(self.allowance.for_clients(0) / OVERSHOOT_SHARE));
+        if (is_full, credit_bytes) == (self.disks.own.is_full, self.disks.own.credit_bytes) {
+            return;
+        }
+        if is_full != self.disks.own.is_full {
+            self.edge.admission.full_leaders.extend(is_full.then_some((self.node, now)));
+            self.avoid_leading(is_full.then_some(now));
+        }
+        (self.disks.own.is_full, self.disks.own.credit_bytes) = (is_full, credit_bytes);
+        self.update_limits();
+    }
+
+    /// Handles the report that the last snapshot was abandoned for lack of disk space.
+    pub fn on_snapshot_given_up(&mut self) {
+        self.snapshots.end(false);
+    }
+
+    /// Handles a peer's disk status.
+    pub(super) fn on_disk_status(&mut self, peer: NodeId, status: DiskStatus, now: Instant) {
+        match (self.disks.of_peer(peer).is_full, status.is_full) {
+            (false, true) => drop(self.edge.admission.full_leaders.insert(peer, now + TRANSFER_GRACE)),
+            // Retry the leadership transfers, which the peer may have declined while it was full.
+            (true, false) if self.disks.own.is_full => self.avoid_leading(Some(now)),
+            _ => {}
+        }
+        if status == AMPLE {
+            self.disks.peers.remove(&peer);
+        } else {
+            self.disks.peers.insert(peer, status);
+        }
+        self.update_limits();
+    }
+
+    /// Sends this node's disk status to the peers that do not have it yet. Called at the end of
+    /// each event-loop turn.
+    pub(super) fn share_disk_status(&mut self, gateway: &mut Gateway) {
+        self.disks.accepted_bytes = 0;
+        let basis = self.disks.limits_basis.as_ref();
+        if basis
+            .is_none_or(|(linked, version)| *linked != self.linked || *version != self.directory.version())
+        {
+            self.update_limits();
+        }
+        let Disks { own, sent, .. } = &mut self.disks;
+        own.stalled
+            .retain(|shard, _| self.replicas.get(*shard).is_some_and(|held| held.serving_since().is_none()));
+        if self.directory.level() < FeatureLevel::THIRD || (*own == AMPLE && sent.is_empty()) {
+            return;
+        }
+        let mut out = Vec::new();
+        for &to in &self.up {
+            if sent.get(&to).unwrap_or(&AMPLE) != own {
+                out.push(OutgoingFrame { to, frame: Frame::Disk(own.clone()) });
+                sent.insert(to, own.clone());
+            }
+        }
+        sent.retain(|_, status| *status != AMPLE);
+        self.send(out, gateway);
+    }
+
+    /// Derives the gateway's limit for each shard from the disks of its replicas.
+    fn update_limits(&mut self) {
+        self.disks.limits_basis = Some((self.linked.clone(), self.directory.version()));
+        let status = |node| if node == self.node { &self.disks.own } else { self.disks.of_peer(node) };
+        let shards = self.directory.assignments().iter().filter(|(shard, _)| **shard != META);
+        let limits = shards.filter_map(|(shard, assigned)| {
+            let linked = assigned.replicas.iter().filter(|node| self.linked.contains(node));
+            let limit = shard_limit(assigned.replicas.len(), linked.map(|node| status(*node)).collect())?;
+            Some((*shard, limit))
+        });
+        self.edge.admission.limits = limits.collect();
+        self.edge.admission.full_leaders.retain(|node, _| status(*node).is_full);
+    }
+
+    /// Whether the leader of `shard` has disk space for a CONNECT of this client.
+    pub(super) fn may_connect(&self, shard: ShardId, client_id: &str) -> bool {
+        self.replicas.get(shard).is_none_or(|replica| {
+            self.allowance.may_connect(&replica.machine, client_id, 2 * ENTRY_BYTES, self.pending_bytes())
+        })
+    }
+
+    /// Claims `bytes` of disk space for work in progress, which may use the reserve. Returns false
+    /// if the reserve is exhausted too.
+    pub(super) fn take_disk_space(&mut self, bytes: u64) -> bool {
+        let has_room = self.allowance.may_go_on(bytes, self.pending_bytes());
+        if has_room {
+            self.disks.accepted_bytes = self.disks.accepted_bytes.saturating_add(bytes);
+        }
+        has_room
+    }
+
+    /// Accepted bytes that have not been passed to the driver yet.
+    fn pending_bytes(&self) -> u64 {
+        self.disks.accepted_bytes.max(self.log.unwritten_bytes())
+    }
+}
+
+/// Whether a shard is full, and its credit, given the status of its reachable replicas. Both are
+/// those of the majority with the most space. `None` if there is no limit, or no majority: then
+/// publishes wait for a quorum as usual.
+fn shard_limit(replicas: usize, mut reachable: Vec<&DiskStatus>) -> Option<(bool, u64)> {
+    reachable.sort_by_key(|status| (status.is_full, std::cmp::Reverse(status.credit_bytes)));
+    let majority = reachable.get(..=replicas / 2)?;
+    let is_full = majority.iter().any(|status| status.is_full);
+    let credit_bytes = majority.iter().map(|status| status.credit_bytes).min()?;
+    (is_full || credit_bytes < u64::MAX).then_some((is_full, credit_bytes))
+}
+
+/// The credit to report when `bytes` are available.
+fn credit(bytes: u64) -> u64 {
+    if bytes >= CREDIT_BYTES_MAX {
+        return u64::MAX;
+    }
+    let dropped_bits = (u64::BITS - bytes.leading_zeros()).saturating_sub(CREDIT_BITS);
+    bytes >> dropped_bits << dropped_bits
+}
+
+/// The approximate WAL size of a request, in bytes.
+pub(super) fn bytes_of(op: &Op) -> u64 {
+    let message = match op {
+        Op::Publish(publish) | Op::PublishAgain { publish, .. } => publish.message.size(),
+        Op::Attach(attach) | Op::AttachAs { attach, .. } => {
+            attach.will.as_ref().map_or(0, |will| will.message.size())
+        }
+        _ => 0,
+    };
+    message + ENTRY_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AMPLE, DiskStatus, shard_limit};
+
+    #[test]
+    fn a_shard_is_limited_by_the_majority_with_the_most_space() {
+        let full = DiskStatus { is_full: true, credit_bytes: 10, ..AMPLE.clone() };
+        let small = DiskStatus { credit_bytes: 500, ..AMPLE.clone() };
+        assert_eq!(shard_limit(3, vec![&full, &AMPLE, &AMPLE]), None);
+        assert_eq!(shard_limit(3, vec![&full, &AMPLE, &small]), Some((false, 500)));
+        assert_eq!(shard_limit(3, vec![&full, &AMPLE, &full]), Some((true, 10)));
+        assert_eq!(shard_limit(3, vec![&AMPLE, &full]), Some((true, 10)), "the third replica is down");
+        assert_eq!(shard_limit(3, vec![&full]), None, "without a quorum publishes wait");
+    }
+}

@@ -1,0 +1,161 @@
+//! Observes the health of the Raft groups, including those without a replica on this node.
+//!
+//! `Frame::Leads` announces a new leader, but no frame of the Raft protocol tells other nodes that
+//! a leader has stepped down. So each member sends its [`Status`] to all peers whenever it changes.
+//! A status affects health reports only, never routing. Below feature level 3 there is no such
+//! frame, and a node infers the same facts from its own links and replicas.
+
+use super::Ownership;
+use super::peer::frame::{Frame, OutgoingFrame};
+use super::peer::status::Status;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{NodeId, ShardId};
+use crate::membership::{META, MemberState};
+use crate::raft::{RaftGroup, Role};
+use crate::replication::configuration::Configuration;
+use crate::view::health::{GroupHealth, GroupState, Health};
+use std::collections::BTreeMap;
+
+/// The statuses that this node has sent and received.
+#[derive(Debug, Default)]
+pub(super) struct Statuses {
+    /// The status sent last, and the sum of all known terms at that time. The sum reveals a
+    /// leadership that began and ended between two heartbeats.
+    sent: Option<(Status, u64)>,
+    received: BTreeMap<NodeId, Status>,
+    /// For each group, the latest term whose leader is known to have stepped down.
+    ended_terms: BTreeMap<ShardId, u64>,
+}
+
+impl Statuses {
+    /// Handles the loss of a link. Both sides discard the other's status, so it must be sent again.
+    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.received.remove(&peer);
+        self.sent = None;
+    }
+}
+
+impl Ownership {
+    /// Sends this node's status to all peers, if it has changed. Called with each heartbeat.
+    pub(super) fn share_status(&mut self, out: &mut Vec<OutgoingFrame>) {
+        if self.directory.level() < FeatureLevel::THIRD {
+            return;
+        }
+        let led =
+            self.all_groups().filter_map(|group| Some((group, self.led_group(group)?.members().clone())));
+        let status = Status { linked: self.linked.clone(), led: led.collect() };
+        let terms =
+            self.all_groups().fold(0_u64, |sum, group| sum.wrapping_add(self.announced_leader(group).1));
+        let current = (status, terms);
+        if self.statuses.sent.as_ref() != Some(&current) {
+            out.extend(
+                self.up.iter().map(|to| OutgoingFrame { to: *to, frame: Frame::Status(current.0.clone()) }),
+            );
+            self.statuses.sent = Some(current);
+        }
+    }
+
+    /// Handles a peer's status. Links keep the order of frames, so a group that the peer has
+    /// announced and no longer lists has lost its leader.
+    pub(super) fn on_status(&mut self, from: NodeId, status: Status) {
+        for group in self.all_groups() {
+            let (leader, term) = self.announced_leader(group);
+            if leader == Some(from) && !status.led.contains_key(&group) {
+                self.statuses.ended_terms.insert(group, term);
+            }
+        }
+        self.statuses.received.insert(from, status);
+    }
+
+    /// The health of the cluster as this node observes it.
+    pub(super) fn health(&self) -> Health {
+        let members = self.directory.members();
+        let standing = members.get(&self.node).map(|member| member.standing);
+        let closed = standing.and_then(|standing| match standing {
+            MemberState::Serving => None,
+            MemberState::Draining => Some("the node is drained, and sends clients to other members"),
+            MemberState::Leaving => {
+                Some("the node is leaving the cluster, and sends clients to other members")
+            }
+        });
+        let is_reachable = |node: &NodeId| *node == self.node || members.contains_key(node);
+        Health {
+            node: self.node,
+            members: members.keys().copied().collect(),
+            reachable: self.linked.iter().copied().filter(is_reachable).collect(),
+            groups: self.all_groups().map(|group| self.group_health(group)).collect(),
+            closed: closed.map(str::to_owned),
+            ..Health::default()
+        }
+    }
+
+    /// The health of one group.
+    pub(super) fn group_health(&self, group: ShardId) -> GroupHealth {
+        let (announced, term) = self.announced_leader(group);
+        let has_ended = self.statuses.ended_terms.get(&group) == Some(&term);
+        let leader = match self.led_group(group) {
+            Some(_) => Some(self.node),
+            None => announced.filter(|leader| *leader != self.node && !has_ended),
+        };
+        let status = leader.and_then(|leader| self.statuses.received.get(&leader));
+        let (voters, outgoing) = match status.and_then(|status| status.led.get(&group)) {
+            Some(configuration) => (&configuration.voters[..], &configuration.outgoing[..]),
+            None => self.voters(group),
+        };
+        let linked = status.map_or(&self.linked, |status| &status.linked);
+        let mut health = GroupHealth::new(group, voters, outgoing, |voter| linked.contains(&voter));
+        // A leader without a quorum cannot commit, even before it steps down.
+        let has_quorum = health.state != GroupState::NoQuorum;
+        let serves = match self.raft_group(group).filter(|_| status.is_none()).map(RaftGroup::role) {
+            Some(Role::Follower { leader: Some(followed), .. }) if Some(followed) == leader => true,
+            Some(Role::Candidate { .. }) => false,
+            _ => has_quorum,
+        };
+        health.set_leader(leader.filter(|_| serves));
+        GroupHealth { term, ..health }
+    }
+
+    /// The voters and the outgoing voters of a group, from this node's own state. A settled
+    /// assignment equals the committed configuration. During a reconfiguration only the replicas
+    /// know the voters.
+    fn voters(&self, group: ShardId) -> (&[NodeId], &[NodeId]) {
+        let assignment = self.directory.assignments().get(&group);
+        let own = self.raft_group(group).map(RaftGroup::members).filter(|own| !own.voters.is_empty());
+        let is_current = |own: &&Configuration| {
+            assignment.is_none_or(|assignment| !assignment.settled || own.epoch >= assignment.epoch)
+        };
+        match (own.filter(is_current), assignment) {
+            (Some(own), _) => (&own.voters, &own.outgoing),
+            (None, Some(assignment)) => (&assignment.replicas, &[]),
+            (None, None) => (&[], &[]),
+        }
+    }
+
+    /// All shards, then the meta group.
+    fn all_groups(&self) -> impl Iterator<Item = ShardId> + use<> {
+        (0..self.placement.shards()).map(ShardId).chain([META])
+    }
+
+    /// The connected node that last announced itself as the group's leader, and the latest
+    /// announced term.
+    fn announced_leader(&self, group: ShardId) -> (Option<NodeId>, u64) {
+        if group == META { self.meta_leader } else { self.leaders[usize::from(group.0)] }
+    }
+
+    /// This node's replica of a group.
+    fn raft_group(&self, group: ShardId) -> Option<&RaftGroup> {
+        match group {
+            META => self.meta.as_ref().map(|meta| &meta.group),
+            shard => self.replicas.get(shard).map(|replica| replica.group()),
+        }
+    }
+
+    /// This node's replica of a group, if it leads and serves.
+    fn led_group(&self, group: ShardId) -> Option<&RaftGroup> {
+        let serving_since = match group {
+            META => self.meta.as_ref()?.serving_since(),
+            shard => self.replicas.get(shard)?.serving_since(),
+        };
+        serving_since.and(self.raft_group(group))
+    }
+}

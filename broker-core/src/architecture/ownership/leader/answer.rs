@@ -1,0 +1,189 @@
+//! The leader's handling of applied entries: it answers the requester and sends the entry's effects
+//! to other nodes.
+
+use super::outbox::is_confirmed;
+use super::{Lead, LeaderContext};
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::ids::Term;
+use crate::base::time::Instant;
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::shard::state::deadlines::TOMBSTONE_TTL;
+use crate::shard::{Attachment, Effect, Entry, GatewayId, Op, Producer, ShardState, Stamp, Verdict};
+
+impl Lead {
+    /// Handles an applied entry: answers the gateway or shard that requested it, and sends its
+    /// effects.
+    #[expect(clippy::too_many_arguments, reason = "an entry, what came of it, and who is to be told")]
+    pub(in crate::architecture::ownership) fn on_applied(
+        &mut self,
+        term: Term,
+        entry: &Entry,
+        verdict: Verdict,
+        effects: &mut Vec<Effect>,
+        machine: &ShardState,
+        gateway: &mut Gateway,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if matches!(entry.op, Op::Lead(_)) && term == self.term {
+            self.begin(machine, gateway.now(), around, out);
+            gateway.event(Event::Leading { shard: self.shard, term: self.term.0 });
+        }
+        match &entry.op {
+            Op::Tick => self.tick_proposed = false,
+            Op::GatewayLost(lost) => {
+                gateway.event(Event::GatewayDropped { shard: self.shard, node: lost.node });
+            }
+            // Progress moves the send window forward, so more of the queue can be pushed.
+            Op::Progress { session, .. } => drop(self.ready.insert(session.incarnation)),
+            Op::Hear { .. } => self.passing.note_subscription(),
+            Op::Heard { .. } => {
+                self.hubs_ready.extend(entry.stamp.and_then(|stamp| stamp.producer.gateway()));
+            }
+            _ => {}
+        }
+        // Evict the old connection before answering the new one.
+        for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Evicted { .. })) {
+            self.carry_out(effect, machine, gateway, out);
+        }
+        let again = self.is_late(entry) || term != self.term;
+        if again {
+            // Drop QoS 0 messages that an earlier leader may have delivered, or that would arrive
+            // after newer messages of the same publisher.
+            effects.retain(|effect| !matches!(effect, Effect::Live { .. } | Effect::Volatile { .. }));
+        }
+        // Send QoS 0 messages before the answer. Otherwise a subscriber that this entry adds would
+        // receive them both live and as retained messages.
+        for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Live { .. })) {
+            self.carry_out(effect, machine, gateway, out);
+        }
+        match entry.stamp {
+            Some(Stamp { producer: Producer::Gateway(from), sequence, .. }) => {
+                self.answer(from, sequence, verdict, machine, out);
+            }
+            Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, machine, out),
+            None => {}
+        }
+        for effect in effects.drain(..) {
+            self.carry_out(effect, machine, gateway, out);
+        }
+    }
+
+    /// Whether the entry is a stale publish: a later connection of the same client has already
+    /// published here, possibly with QoS 0, which the log does not show.
+    fn is_late(&mut self, entry: &Entry) -> bool {
+        let Some(publish) = entry.op.publish() else { return false };
+        let late = !self.authors.admit(&publish.message.publisher, publish.session, entry.at, TOMBSTONE_TTL);
+        if !late {
+            self.passing.know(publish.session);
+        }
+        late
+    }
+
+    /// Starts serving, once the first entry of the term is applied.
+    fn begin(
+        &mut self,
+        machine: &ShardState,
+        now: Instant,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        self.serves = true;
+        self.since = now;
+        self.outbox_ready.extend(machine.outbox_shards());
+        self.announce(around, out);
+    }
+
+    /// Announces this leader to all connected nodes, itself included.
+    pub(super) fn announce(&self, around: &LeaderContext<'_>, out: &mut Vec<OutgoingFrame>) {
+        for member in around.linked {
+            out.push(OutgoingFrame {
+                to: *member,
+                frame: Frame::Leads { shard: self.shard, term: self.term.0 },
+            });
+        }
+    }
+
+    fn answer(
+        &mut self,
+        gateway: GatewayId,
+        sequence: u64,
+        verdict: Verdict,
+        machine: &ShardState,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let awaits =
+            machine.answer(Producer::Gateway(gateway), sequence).map_or(&[][..], |kept| &kept.awaits);
+        let is_met = |condition| is_confirmed(&self.confirmed, condition, machine);
+        if !self.waiting.hold((gateway, sequence), awaits.to_vec(), &is_met) {
+            self.push_answer(gateway, sequence, verdict, machine, out);
+        }
+    }
+
+    /// Sends an answer. If an attach was delayed by a will, its connection may have lost the
+    /// session in the meantime. The gateway could not act on an eviction before it knew the
+    /// attachment, so `Evicted` follows the answer.
+    pub(super) fn push_answer(
+        &self,
+        gateway: GatewayId,
+        sequence: u64,
+        verdict: Verdict,
+        machine: &ShardState,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let attached = match &verdict {
+            Verdict::Attached { session, .. } => Some(*session),
+            _ => None,
+        };
+        let to = gateway.node;
+        out.push(OutgoingFrame {
+            to,
+            frame: Frame::Answer { shard: self.shard, gateway, sequence, verdict },
+        });
+        if let Some(session) = attached.filter(|session| !is_current_attachment(gateway, *session, machine)) {
+            out.push(OutgoingFrame { to, frame: Frame::Evicted { session } });
+        }
+    }
+
+    fn carry_out(
+        &mut self,
+        effect: Effect,
+        machine: &ShardState,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        match effect {
+            // `hearers` is empty for QoS 1 and 2, which are delivered through the queues.
+            Effect::Live { message, hearers } => self.push_live(&message, &hearers, machine.time(), out),
+            Effect::Ready(session) => drop(self.ready.insert(session)),
+            Effect::Bound(session) => drop(self.ready.insert(session.incarnation)),
+            Effect::Unbound { session, gateway: left } => {
+                self.late.on_connection_left(session, left, gateway.now());
+                if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session <= session) {
+                    self.feeds.remove(&session.incarnation);
+                }
+            }
+            Effect::HubReady(hub) => drop(self.hubs_ready.insert(hub)),
+            Effect::Forward { to } => drop(self.outbox_ready.insert(to)),
+            Effect::Volatile { session, message, retain, subscription_ids } => {
+                let target = (session, retain, subscription_ids);
+                self.push_volatile(target, message, machine, gateway.now(), out);
+            }
+            Effect::Evicted { session, gateway } => {
+                out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });
+            }
+            Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
+            Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
+            // Every replica logs dropped messages when it applies the entry.
+            Effect::Dropped { .. } => {}
+        }
+    }
+}
+
+/// Whether the attachment `session` is its session's current connection, and that connection is on
+/// `gateway`.
+fn is_current_attachment(gateway: GatewayId, session: Attachment, machine: &ShardState) -> bool {
+    let record = machine.session(session.incarnation);
+    record.is_some_and(|record| record.attachment() == session && record.gateway == Some(gateway))
+}

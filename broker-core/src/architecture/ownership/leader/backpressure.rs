@@ -1,0 +1,115 @@
+//! Tracks the requests that a leader refuses during a leadership transfer, or as backpressure when
+//! too much is uncommitted or its disk is full.
+//!
+//! No entry is appended during a transfer. If it succeeds, the new leader announces itself and the
+//! gateways resend their requests. If it fails, or when backpressure ends, this leader must trigger
+//! the resend, or the requests would stall for seconds.
+//!
+//! After the first refusal, all requests are refused until the uncommitted bytes drop to half of
+//! the limit. Otherwise small requests would starve large ones. Requests that follow a refused one
+//! are not appended either: each would be rejected as out of order and trigger a full resend, and
+//! the resends would keep the log at its limit forever.
+
+use super::{Lead, LeaderContext};
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::raft::RaftGroup;
+use crate::shard::{GatewayId, Verdict};
+use std::collections::BTreeMap;
+
+/// The leader's record of refused requests.
+#[derive(Debug, Default)]
+pub(super) struct Refused {
+    /// For each gateway, the sequence number of its first refused request, until that request is
+    /// accepted.
+    first: BTreeMap<GatewayId, u64>,
+    /// For each gateway, the lowest sequence number refused since the gateway was last told to
+    /// resend. Unlike `first`, this includes duplicates of applied requests: the gateway still needs
+    /// their answers, which were lost with a link.
+    resend_from: BTreeMap<GatewayId, u64>,
+    /// Whether all requests are currently refused.
+    all: bool,
+    /// Whether requests can be accepted again, and the gateways have yet to be notified.
+    over: bool,
+}
+
+impl Refused {
+    /// Whether all requests are currently refused.
+    pub(super) fn is_all(&self) -> bool {
+        self.all
+    }
+
+    /// Whether an earlier request of the gateway is still refused, so that `sequence` must be
+    /// dropped. `applied` is the gateway's last applied request.
+    pub(super) fn is_before(&mut self, from: GatewayId, sequence: u64, applied: u64) -> bool {
+        // The refused request was a duplicate of one that has been applied.
+        if self.first.get(&from).is_some_and(|first| *first <= applied) {
+            self.first.remove(&from);
+        }
+        self.first.get(&from).is_some_and(|first| *first < sequence)
+    }
+
+    /// Records that an entry of another shard's outbox was refused.
+    pub(super) fn note_forward(&mut self) {
+        self.all = true;
+    }
+
+    /// Records that a gateway's request was refused.
+    pub(super) fn note(&mut self, from: GatewayId, sequence: u64) {
+        self.all = true;
+        // Earlier boot epochs and generations of this node's gateway send no more requests.
+        self.first.retain(|gateway, _| gateway.node != from.node || *gateway >= from);
+        let first = self.first.entry(from).or_insert(sequence);
+        *first = sequence.min(*first);
+        let resend_from = self.resend_from.entry(from).or_insert(sequence);
+        *resend_from = sequence.min(*resend_from);
+    }
+
+    /// Ends the refusal. Returns the sequence number from which each gateway must resend.
+    fn resume(&mut self) -> BTreeMap<GatewayId, u64> {
+        (self.all, self.over) = (false, false);
+        let mut resend_from = self.first.clone();
+        for (gateway, sequence) in std::mem::take(&mut self.resend_from) {
+            let lowest = resend_from.entry(gateway).or_insert(sequence);
+            *lowest = sequence.min(*lowest);
+        }
+        resend_from
+    }
+
+    /// Records that a gateway's request was accepted.
+    pub(super) fn forget(&mut self, from: GatewayId, sequence: u64) {
+        if self.first.get(&from) == Some(&sequence) {
+            self.first.remove(&from);
+        }
+    }
+
+    /// Checks whether requests can be accepted again. This happens only once per tick. Otherwise
+    /// requests could be resent and refused endlessly within one event-loop turn.
+    pub(super) fn on_timer(&mut self, group: &RaftGroup) {
+        self.over |= self.all && group.handing_over_to().is_none() && group.has_room();
+    }
+
+    /// Whether requests can be accepted again, and the gateways must be notified.
+    pub(super) fn is_over(&self) -> bool {
+        self.over
+    }
+}
+
+impl Lead {
+    /// Resumes accepting requests after a failed leadership transfer or backpressure. Makes each
+    /// gateway resend from its first refused request, and other shards resend their unconfirmed
+    /// outbox entries.
+    pub(in crate::architecture::ownership) fn go_on(
+        &mut self,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        for (gateway, expected) in self.refused.resume() {
+            let verdict = Verdict::OutOfTurn { expected };
+            let frame = Frame::Answer { shard: self.shard, gateway, sequence: expected, verdict };
+            out.push(OutgoingFrame { to: gateway.node, frame });
+        }
+        if self.serves {
+            self.announce(around, out);
+        }
+    }
+}

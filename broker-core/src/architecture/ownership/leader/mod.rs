@@ -1,0 +1,171 @@
+//! The leader-only work of a shard: answering requests, pushing queues to gateways, forwarding the
+//! outbox to other shards, and tracking gateway leases.
+
+mod answer;
+mod backpressure;
+mod outbox;
+mod pending_answers;
+mod push;
+mod qos0;
+mod reconnect_buffer;
+mod request;
+mod retry_barrier;
+mod takeover;
+mod timers;
+mod unlogged_publish;
+
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{Incarnation, NodeId, ShardId, Term};
+use crate::base::time::{Instant, WallTime};
+use crate::shard::{GatewayId, PublisherFencing, ShardState};
+use backpressure::Refused;
+use pending_answers::WaitingAnswers;
+use push::{HubFeed, QueuePush};
+use reconnect_buffer::ReconnectBuffer;
+pub(super) use request::propose;
+use std::collections::{BTreeMap, BTreeSet};
+pub(super) use takeover::SessionQuery;
+use takeover::Takeovers;
+use unlogged_publish::Passing;
+pub(super) use unlogged_publish::portions;
+
+/// A leader's view of the rest of the cluster.
+pub(super) struct LeaderContext<'a> {
+    /// The last known leader of each shard, and its term.
+    pub(super) leaders: &'a [(Option<NodeId>, u64)],
+    /// This node and all connected peers.
+    pub(super) linked: &'a [NodeId],
+}
+
+/// The volatile state of a shard's leader. It starts empty in each term, because everything durable
+/// is in the replicated shard state.
+#[derive(Debug)]
+pub(super) struct Lead {
+    shard: ShardId,
+    term: Term,
+    since: Instant,
+    proposed: bool,
+    serves: bool,
+    feeds: BTreeMap<Incarnation, QueuePush>,
+    ready: BTreeSet<Incarnation>,
+    hub_feeds: BTreeMap<GatewayId, HubFeed>,
+    hubs_ready: BTreeSet<GatewayId>,
+    /// The next outbox sequence number to send to each shard.
+    outbox_next: BTreeMap<ShardId, u64>,
+    outbox_ready: BTreeSet<ShardId>,
+    /// When the outbox to each shard last made progress, was retransmitted, or was found fully
+    /// confirmed.
+    outbox_moved: BTreeMap<ShardId, Instant>,
+    confirmed: BTreeMap<ShardId, u64>,
+    /// For each shard, the confirmed sequence number up to which trimming the outbox has been
+    /// proposed.
+    trimmed: BTreeMap<ShardId, u64>,
+    /// For each other shard, the node that last forwarded an entry of its outbox.
+    forwarders: BTreeMap<ShardId, NodeId>,
+    waiting: WaitingAnswers,
+    heard: BTreeMap<GatewayId, Instant>,
+    lost: BTreeSet<GatewayId>,
+    last_entry_at: Instant,
+    tick_proposed: bool,
+    /// Whether a follower has reconnected since the last [`Op::Tick`](crate::shard::Op::Tick).
+    follower_needs_time: bool,
+    /// The highest feature level that this leader has proposed for the shard.
+    raised: FeatureLevel,
+    rotation: u64,
+    /// The latest connection of each recent publisher. It fences QoS 0 publishes without RETAIN,
+    /// which are not logged.
+    authors: PublisherFencing,
+    takeovers: Takeovers,
+    /// The number of QoS 0 messages sent or buffered in this term.
+    handed_out: u64,
+    /// QoS 0 messages buffered for sessions whose new connection is not ready yet.
+    late: ReconnectBuffer,
+    refused: Refused,
+    /// The state of unlogged QoS 1 and 2 publishes.
+    passing: Passing,
+}
+
+impl Lead {
+    pub(super) fn new(shard: ShardId, term: Term, now: Instant) -> Self {
+        Lead {
+            shard,
+            term,
+            since: now,
+            proposed: false,
+            serves: false,
+            feeds: BTreeMap::new(),
+            ready: BTreeSet::new(),
+            hub_feeds: BTreeMap::new(),
+            hubs_ready: BTreeSet::new(),
+            outbox_next: BTreeMap::new(),
+            outbox_ready: BTreeSet::new(),
+            outbox_moved: BTreeMap::new(),
+            confirmed: BTreeMap::new(),
+            trimmed: BTreeMap::new(),
+            forwarders: BTreeMap::new(),
+            waiting: WaitingAnswers::default(),
+            heard: BTreeMap::new(),
+            lost: BTreeSet::new(),
+            last_entry_at: now,
+            tick_proposed: false,
+            follower_needs_time: false,
+            raised: FeatureLevel::FIRST,
+            rotation: 0,
+            authors: PublisherFencing::default(),
+            takeovers: Takeovers::default(),
+            handed_out: 0,
+            late: ReconnectBuffer::default(),
+            refused: Refused::default(),
+            passing: Passing::default(),
+        }
+    }
+
+    pub(super) fn term(&self) -> Term {
+        self.term
+    }
+
+    /// Whether the first entry of this term is applied, and with it every entry that was ever
+    /// acknowledged.
+    pub(super) fn serves(&self) -> bool {
+        self.serves
+    }
+
+    /// Whether the next tick can be skipped: the leader serves normally, and no shard timer expires
+    /// by `soon`.
+    pub(super) fn is_calm(&self, machine: &ShardState, soon: WallTime) -> bool {
+        let is_due = machine.next_due().is_some_and(|at| at <= soon);
+        self.serves && !is_due && !self.refused.is_all() && !self.passing.is_closed()
+    }
+
+    /// Whether the leader has frames to send.
+    pub(super) fn has_work(&self) -> bool {
+        let has_ready =
+            !self.ready.is_empty() || !self.hubs_ready.is_empty() || !self.outbox_ready.is_empty();
+        has_ready || self.refused.is_over() || self.takeovers.has_ended() || self.passing.has_work()
+    }
+
+    /// Whether the first entry of the term is still to be proposed.
+    pub(super) fn needs_first_entry(&self) -> bool {
+        !self.proposed
+    }
+
+    pub(super) fn note_proposed(&mut self, proposed: bool) {
+        self.proposed = proposed;
+    }
+
+    /// Handles the loss of the link to `peer`. The peer requests its queues again after
+    /// reconnecting.
+    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.feeds.retain(|_, feed| feed.to != peer);
+        self.hub_feeds.retain(|_, feed| feed.to != peer);
+        self.ready.extend(self.late.on_peer_down(peer));
+        self.takeovers.on_peer_down(peer);
+        self.passing.on_peer_down(peer);
+    }
+
+    /// Handles a new leader of `shard` by resending the unconfirmed part of the outbox to it.
+    pub(super) fn on_leads(&mut self, shard: ShardId) {
+        self.outbox_next.remove(&shard);
+        self.outbox_ready.insert(shard);
+    }
+}

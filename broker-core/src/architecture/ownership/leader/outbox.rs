@@ -1,0 +1,107 @@
+//! Forwards a shard's replicated outbox to other shards, and receives their outbox entries.
+
+use super::pending_answers::Condition;
+use super::{Lead, LeaderContext};
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::{Instant, WallTime};
+use crate::raft::RaftGroup;
+use crate::shard::{Entry, Op, PeerOp, Producer, ShardState, Stamp};
+use std::collections::BTreeMap;
+
+/// Maximum number of outbox entries in flight to one shard. Without this window a burst would fill
+/// the links, and delay heartbeats and lease renewals.
+const IN_FLIGHT_MAX: u64 = 64;
+
+/// Whether `shard` has applied the outbox up to `upto`. `confirmed` holds the acknowledgements that
+/// this leader has received.
+pub(super) fn is_confirmed(
+    confirmed: &BTreeMap<ShardId, u64>,
+    (shard, upto): Condition,
+    machine: &ShardState,
+) -> bool {
+    let told = confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
+    // Entries whose confirmation is committed have been removed from the outbox.
+    told || machine.outbox(shard, 0).next().is_none_or(|(first, _)| first > upto)
+}
+
+impl Lead {
+    /// Reports to the leader of shard `from` how far its outbox has been applied here.
+    pub(super) fn confirm(&mut self, from: ShardId, machine: &ShardState, out: &mut Vec<OutgoingFrame>) {
+        let upto = machine.last_of(Producer::Shard(from));
+        if let Some(to) = self.forwarders.get(&from) {
+            out.push(OutgoingFrame { to: *to, frame: Frame::Confirmed { from, to: self.shard, upto } });
+        }
+    }
+
+    /// Handles an entry of another shard's outbox.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one frame, and the group")]
+    pub(in crate::architecture::ownership) fn on_forward(
+        &mut self,
+        group: &mut RaftGroup,
+        machine: &ShardState,
+        sender: NodeId,
+        from: ShardId,
+        sequence: u64,
+        op: PeerOp,
+        (time, now): (WallTime, Instant),
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        self.forwarders.insert(from, sender);
+        let producer = Producer::Shard(from);
+        if machine.last_of(producer) >= sequence {
+            self.confirm(from, machine, out);
+            return;
+        }
+        let stamp = Stamp { producer, sequence, answered: sequence };
+        let entry = Entry { at: time, stamp: Some(stamp), op: Op::Peer(op) };
+        if self.refused.is_all() || !self.propose(group, &entry, now) {
+            self.refused.note_forward();
+        }
+    }
+
+    /// Handles the confirmation that shard `by` has applied the outbox up to `upto`, and sends the
+    /// answers that were waiting for it.
+    pub(in crate::architecture::ownership) fn on_confirmed(
+        &mut self,
+        by: ShardId,
+        upto: u64,
+        machine: &ShardState,
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let confirmed = self.confirmed.entry(by).or_default();
+        if *confirmed < upto {
+            *confirmed = upto;
+            self.outbox_moved.insert(by, now);
+            // The in-flight window has moved forward.
+            self.outbox_ready.insert(by);
+        }
+        let is_met = |condition| is_confirmed(&self.confirmed, condition, machine);
+        for (gateway, sequence) in self.waiting.release(by, &is_met) {
+            if let Some(kept) = machine.answer(Producer::Gateway(gateway), sequence) {
+                let verdict = kept.verdict.clone();
+                self.push_answer(gateway, sequence, verdict, machine, out);
+            }
+        }
+    }
+
+    pub(super) fn push_outbox(
+        &mut self,
+        to: ShardId,
+        machine: &ShardState,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let Some(leader) = around.leaders[usize::from(to.0)].0 else { return };
+        let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
+        let Some((first, _)) = machine.outbox(to, confirmed + 1).next() else { return };
+        let next = self.outbox_next.entry(to).or_insert(0);
+        let unsent = machine.outbox(to, first.max(*next));
+        for (sequence, op) in unsent.take_while(|(sequence, _)| sequence - first < IN_FLIGHT_MAX) {
+            let frame = Frame::Forward { from: self.shard, to, sequence, op: op.clone() };
+            out.push(OutgoingFrame { to: leader, frame });
+            *next = sequence + 1;
+        }
+    }
+}

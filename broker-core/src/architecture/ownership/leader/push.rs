@@ -1,0 +1,181 @@
+//! Pushes session queues and hub queues (one per gateway, for all its clean sessions) to gateways.
+
+use super::{Lead, LeaderContext};
+use crate::architecture::ownership::peer::frame::{Frame, HubItem, OutgoingFrame};
+use crate::base::ids::{Incarnation, NodeId, Position};
+use crate::base::time::{Instant, WallTime};
+use crate::gateway::outbound::queue_cache::Pushed;
+use crate::shard::state::read::Pending;
+use crate::shard::{Attachment, GatewayId, ShardState};
+
+/// Maximum number of items in one push frame.
+const PUSH_ITEMS: usize = 64;
+/// A push frame is closed once its messages reach this many bytes.
+pub(super) const PUSH_BYTES: u64 = 256 << 10;
+/// Flow control window of a hub queue: the maximum number of positions pushed beyond the gateway's
+/// committed progress.
+const HUB_WINDOW: u64 = 1_024;
+
+/// The cursor of a session queue that is being pushed to a gateway.
+#[derive(Debug)]
+pub(super) struct QueuePush {
+    pub(super) session: Attachment,
+    pub(super) to: NodeId,
+    pub(super) next: Option<Position>,
+    /// The end of the send window, as last sent to the gateway.
+    pub(super) end: Position,
+}
+
+/// The cursor of a hub queue that is being pushed to its gateway.
+#[derive(Debug)]
+pub(super) struct HubFeed {
+    pub(super) to: NodeId,
+    pub(super) next: Position,
+}
+
+impl Lead {
+    /// Handles a gateway's request for a session's queue. Pushing starts once this shard has bound
+    /// the session to that connection.
+    pub(in crate::architecture::ownership) fn on_feed(
+        &mut self,
+        from: NodeId,
+        session: Attachment,
+        next: Option<Position>,
+    ) {
+        // Ignore a delayed request from an earlier connection.
+        if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session > session) {
+            return;
+        }
+        self.feeds.insert(session.incarnation, QueuePush { session, to: from, next, end: Position(0) });
+        self.ready.insert(session.incarnation);
+    }
+
+    /// Handles a gateway's request for its hub queue.
+    pub(in crate::architecture::ownership) fn on_hub_feed(
+        &mut self,
+        from: NodeId,
+        gateway: GatewayId,
+        next: Position,
+    ) {
+        self.hub_feeds.insert(gateway, HubFeed { to: from, next });
+        self.hubs_ready.insert(gateway);
+    }
+
+    /// Pushes new items of queues and outboxes, and sends the answers that have become ready.
+    pub(in crate::architecture::ownership) fn push_all(
+        &mut self,
+        machine: &ShardState,
+        (time, now): (WallTime, Instant),
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if self.refused.is_over() {
+            self.go_on(around, out);
+        }
+        self.answer_session_queries(machine, out);
+        for session in std::mem::take(&mut self.ready) {
+            self.push_feed(session, machine, (time, now), around.linked, out);
+        }
+        for gateway in std::mem::take(&mut self.hubs_ready) {
+            self.push_hub(gateway, machine, time, out);
+        }
+        for to in std::mem::take(&mut self.outbox_ready) {
+            self.push_outbox(to, machine, around, out);
+        }
+    }
+
+    pub(super) fn push_feed(
+        &mut self,
+        session: Incarnation,
+        machine: &ShardState,
+        (time, now): (WallTime, Instant),
+        linked: &[NodeId],
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let Some(feed) = self.feeds.get_mut(&session) else { return };
+        let Some(held) = machine.participant(session) else { return };
+        if held.epoch > feed.session.epoch {
+            self.feeds.remove(&session);
+            return;
+        }
+        if !held.is_bound(feed.session) {
+            return;
+        }
+        let (shard, session, to) = (self.shard, feed.session, feed.to);
+        let mut next = match feed.next {
+            Some(next) => next,
+            None => {
+                let (base, sent) = (held.queue.base(), held.queue.sent());
+                out.push(OutgoingFrame { to, frame: Frame::FeedStart { shard, session, base, sent } });
+                base
+            }
+        };
+        let end = held.send_end();
+        loop {
+            let (first, mut items, mut bytes) = (next, Vec::new(), 0);
+            while next < end && items.len() < PUSH_ITEMS && bytes < PUSH_BYTES {
+                let Some(pending) = machine.pending(held, next) else { break };
+                items.push(match pending {
+                    Pending::Message { queued, message, .. } => {
+                        bytes += message.size();
+                        Pushed::Message { queued: queued.clone(), message: message.clone() }
+                    }
+                    Pending::Release => Pushed::Release,
+                    Pending::Done => Pushed::Done,
+                });
+                next = next.next();
+            }
+            if items.is_empty() && end == feed.end {
+                break;
+            }
+            feed.end = end;
+            out.push(OutgoingFrame {
+                to,
+                frame: Frame::Push { shard, session, wall: time, first, end, items },
+            });
+        }
+        feed.next = Some(next);
+        self.flush_reconnect_buffer(session, to, linked, now, out);
+    }
+
+    pub(super) fn push_hub(
+        &mut self,
+        gateway: GatewayId,
+        machine: &ShardState,
+        time: WallTime,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let Some(feed) = self.hub_feeds.get_mut(&gateway) else { return };
+        let Some(hub) = machine.hub(gateway) else {
+            self.hub_feeds.remove(&gateway);
+            return;
+        };
+        let end = Position(hub.base().0 + HUB_WINDOW).min(hub.tail());
+        let (shard, to) = (self.shard, feed.to);
+        while feed.next < end {
+            let passage = machine.passage(gateway, feed.next);
+            if let Some((passage, entry)) = passage.zip(hub.get(feed.next)) {
+                let (position, message) = (feed.next, machine.message(entry.offset).clone());
+                let frame = Frame::HubPushAgain { shard, gateway, wall: time, position, message, passage };
+                out.push(OutgoingFrame { to, frame });
+                feed.next = feed.next.next();
+                continue;
+            }
+            let (first, mut items, mut bytes) = (feed.next, Vec::new(), 0);
+            while feed.next < end && items.len() < PUSH_ITEMS && bytes < PUSH_BYTES {
+                if machine.passage(gateway, feed.next).is_some() {
+                    break;
+                }
+                let entry = hub.get(feed.next);
+                let message = entry.map(|entry| machine.message(entry.offset).clone());
+                bytes += message.as_ref().map_or(0, |message| message.size());
+                items.push(HubItem { message, tag: entry.and_then(|entry| entry.tag) });
+                feed.next = feed.next.next();
+            }
+            out.push(OutgoingFrame {
+                to,
+                frame: Frame::HubPush { shard, gateway, wall: time, first, items },
+            });
+        }
+    }
+}

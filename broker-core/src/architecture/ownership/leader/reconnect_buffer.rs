@@ -1,0 +1,247 @@
+//! Buffers QoS 0 messages for sessions whose new connection is not ready to receive them.
+//!
+//! CONNACK waits only for the session's shard. The topic's shard cannot deliver QoS 0 to the
+//! session until it has applied the attach too, and the gateway has requested the queue. Messages
+//! are buffered long enough to cover that gap in a healthy cluster. Messages that were sent to an
+//! already closed connection are returned by its gateway, and are delivered first.
+
+use super::Lead;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
+use crate::base::ids::{Incarnation, NodeId};
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::message::Message;
+use crate::shard::{Attachment, GatewayId, ShardState};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+/// How long a message is buffered, and the timeout for the previous gateway's answer to `Recall`.
+const KEPT: Duration = Duration::from_secs(1);
+/// Maximum number of buffered messages per session.
+const MESSAGES_PER_SESSION_MAX: usize = 256;
+/// Maximum number of buffered messages over all sessions. The leader cannot tell which few of the
+/// offline sessions are about to reconnect. At the limit, the oldest message is dropped.
+const MESSAGES_TOTAL_MAX: usize = 16_384;
+
+/// A buffered QoS 0 message.
+#[derive(Debug)]
+struct BufferedMessage {
+    place: Qos0Sequence,
+    since: Instant,
+    /// The shard time at `since`. The message's expiry is relative to this clock.
+    at: WallTime,
+    message: Rc<Message>,
+    target: VolatileTarget,
+}
+
+/// A previous connection of a session. Its gateway may still return undelivered messages.
+#[derive(Clone, Copy, Debug)]
+struct PreviousConnection {
+    session: Attachment,
+    node: NodeId,
+    since: Instant,
+}
+
+impl PreviousConnection {
+    fn is_recent(&self, now: Instant) -> bool {
+        now.saturating_since(self.since) < KEPT
+    }
+}
+
+/// The QoS 0 messages buffered for sessions that may be reconnecting.
+#[derive(Debug, Default)]
+pub(super) struct ReconnectBuffer {
+    /// The messages of each session, in delivery order. No queue is empty.
+    waiting: BTreeMap<Incarnation, VecDeque<BufferedMessage>>,
+    count: usize,
+    /// The buffering time and the session of each message, oldest first. May still list messages
+    /// that have been removed.
+    order: VecDeque<(Instant, Incarnation)>,
+    /// The recently closed connection of each session that has not been recalled yet.
+    left: BTreeMap<Incarnation, PreviousConnection>,
+    /// Previous connections whose gateways were sent `Recall`. No QoS 0 is sent to the session's
+    /// next connection until they answer.
+    recalled: BTreeMap<Incarnation, PreviousConnection>,
+}
+
+impl ReconnectBuffer {
+    /// Buffers a message on a best-effort basis. At a limit the oldest message is dropped, because
+    /// newer ones are more likely to have been published after the session's CONNACK.
+    pub(super) fn keep(
+        &mut self,
+        place: Qos0Sequence,
+        message: Rc<Message>,
+        target: VolatileTarget,
+        (at, now): (WallTime, Instant),
+    ) {
+        let session = target.session.incarnation;
+        let waiting = self.waiting.entry(session).or_default();
+        if waiting.len() >= MESSAGES_PER_SESSION_MAX {
+            if waiting.front().is_some_and(|first| place < first.place) {
+                return;
+            }
+            waiting.pop_front();
+            self.count -= 1;
+        }
+        let before = waiting.partition_point(|other| other.place < place);
+        waiting.insert(before, BufferedMessage { place, since: now, at, message, target });
+        self.count += 1;
+        self.order.push_back((now, session));
+        while self.count > MESSAGES_TOTAL_MAX {
+            self.drop_oldest();
+        }
+    }
+
+    fn drop_oldest(&mut self) {
+        let Some((oldest, session)) = self.order.pop_front() else { return };
+        let Some(waiting) = self.waiting.get_mut(&session) else { return };
+        if let Some(place) = waiting.iter().position(|waiting| waiting.since == oldest) {
+            waiting.remove(place);
+            self.count -= 1;
+        }
+        if waiting.is_empty() {
+            self.waiting.remove(&session);
+        }
+    }
+
+    /// Records that a connection has lost its session. It is ignored while a still earlier
+    /// connection is pending: it then received no messages, and has none to return.
+    pub(super) fn on_connection_left(&mut self, session: Attachment, gateway: GatewayId, now: Instant) {
+        let earlier = self.left.get(&session.incarnation).is_some_and(|earlier| earlier.is_recent(now));
+        if !earlier && !self.is_recalling(session.incarnation) {
+            let earlier = PreviousConnection { session, node: gateway.node, since: now };
+            self.left.insert(session.incarnation, earlier);
+        }
+    }
+
+    /// Whether messages returned by this connection can still be delivered in order, because no
+    /// later connection has been sent any.
+    fn accepts_returned(&self, session: Attachment, bound: Option<Attachment>) -> bool {
+        let of = |earlier: &PreviousConnection| earlier.session == session;
+        match self.recalled.get(&session.incarnation) {
+            Some(recalled) => of(recalled),
+            None => bound == Some(session) || self.left.get(&session.incarnation).is_some_and(of),
+        }
+    }
+
+    /// Whether new messages for the session must be buffered, because older ones are buffered or
+    /// may still be returned.
+    pub(super) fn must_buffer(&self, session: Incarnation) -> bool {
+        self.waiting.contains_key(&session) || self.left.contains_key(&session) || self.is_recalling(session)
+    }
+
+    fn is_recalling(&self, session: Incarnation) -> bool {
+        self.recalled.contains_key(&session)
+    }
+
+    /// Starts the recall when a session has reconnected. Returns the previous connection, if its
+    /// gateway must be asked for undelivered messages.
+    fn recall(
+        &mut self,
+        session: Incarnation,
+        linked: &[NodeId],
+        now: Instant,
+    ) -> Option<PreviousConnection> {
+        let asked = |earlier: &PreviousConnection| earlier.is_recent(now) && linked.contains(&earlier.node);
+        let earlier = self.left.remove(&session).filter(asked)?;
+        self.recalled.insert(session, PreviousConnection { since: now, ..earlier });
+        Some(earlier)
+    }
+
+    /// Ends the recall of a previous connection. Returns true if the answer was expected.
+    fn on_recalled(&mut self, node: NodeId, session: Attachment) -> bool {
+        let awaited = |earlier: &PreviousConnection| earlier.node == node && earlier.session == session;
+        let done = self.recalled.get(&session.incarnation).is_some_and(awaited);
+        done && self.recalled.remove(&session.incarnation).is_some()
+    }
+
+    /// Cancels the recalls from an unreachable peer. Returns the sessions that were waiting for
+    /// them.
+    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) -> Vec<Incarnation> {
+        self.left.retain(|_, earlier| earlier.node != peer);
+        self.give_up(|earlier| earlier.node == peer)
+    }
+
+    fn give_up(&mut self, which: impl Fn(&PreviousConnection) -> bool) -> Vec<Incarnation> {
+        self.recalled.extract_if(.., |_, earlier| which(earlier)).map(|(session, _)| session).collect()
+    }
+
+    fn take(&mut self, session: Incarnation, now: Instant) -> impl Iterator<Item = BufferedMessage> + use<> {
+        let waiting = self.waiting.remove(&session).unwrap_or_default();
+        self.count -= waiting.len();
+        waiting.into_iter().filter(move |waiting| now.saturating_since(waiting.since) < KEPT)
+    }
+
+    /// Drops expired messages and times out recalls. Returns the sessions whose recall timed out.
+    pub(super) fn on_timer(&mut self, now: Instant) -> Vec<Incarnation> {
+        self.drop_expired(now);
+        self.left.retain(|_, earlier| earlier.is_recent(now));
+        self.give_up(|earlier| !earlier.is_recent(now))
+    }
+
+    fn drop_expired(&mut self, now: Instant) {
+        while self.order.front().is_some_and(|(since, _)| now.saturating_since(*since) >= KEPT) {
+            self.drop_oldest();
+        }
+    }
+}
+
+impl Lead {
+    /// Sends the buffered messages of a session that is connected and whose gateway has requested
+    /// its queue. If a previous connection may have undelivered messages, recalls them first.
+    pub(super) fn flush_reconnect_buffer(
+        &mut self,
+        session: Attachment,
+        to: NodeId,
+        linked: &[NodeId],
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let (shard, incarnation) = (self.shard, session.incarnation);
+        if self.late.is_recalling(incarnation) {
+            return;
+        }
+        if let Some(PreviousConnection { session, node, .. }) = self.late.recall(incarnation, linked, now) {
+            out.push(OutgoingFrame { to: node, frame: Frame::Recall { shard, session } });
+            return;
+        }
+        for BufferedMessage { place, since, at, message, target } in self.late.take(incarnation, now) {
+            let targets = vec![VolatileTarget { session, ..target }];
+            let wall = at + now.saturating_since(since);
+            let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
+            out.push(OutgoingFrame { to, frame });
+        }
+    }
+
+    /// Buffers a message that a gateway has returned because the target connections are closed.
+    pub(in crate::architecture::ownership) fn on_returned(
+        &mut self,
+        place: Qos0Sequence,
+        message: &Rc<Message>,
+        targets: Vec<VolatileTarget>,
+        machine: &ShardState,
+        (time, now): (WallTime, Instant),
+    ) {
+        if place.term != self.term.0 {
+            return;
+        }
+        for target in targets {
+            let session = target.session;
+            let Some(held) = machine.participant(session.incarnation) else { continue };
+            let bound = held.bound.map(|bound| Attachment { epoch: bound.epoch, ..session });
+            if self.late.accepts_returned(session, bound) {
+                self.late.keep(place, message.clone(), target, (time, now));
+            }
+        }
+    }
+
+    /// Handles `Recalled`: the gateway has returned all messages that this connection did not
+    /// receive.
+    pub(in crate::architecture::ownership) fn on_recalled(&mut self, from: NodeId, session: Attachment) {
+        if self.late.on_recalled(from, session) {
+            self.ready.insert(session.incarnation);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,58 @@
+//! Proposes a gateway's request as an entry of the shard's Raft log.
+
+use super::super::clock::moved;
+use super::Lead;
+use crate::base::time::{Instant, WallTime};
+use crate::raft::RaftGroup;
+use crate::replication::local;
+use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
+
+impl Lead {
+    /// Handles a gateway's request.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one frame, and the group")]
+    pub(in crate::architecture::ownership) fn on_request(
+        &mut self,
+        group: &mut RaftGroup,
+        machine: &ShardState,
+        from: GatewayId,
+        (sequence, answered): (u64, u64),
+        wall: WallTime,
+        op: Op,
+        time: WallTime,
+        now: Instant,
+    ) {
+        self.heard.insert(from, now);
+        if self.refused.is_before(from, sequence, machine.last_of(Producer::Gateway(from))) {
+            return;
+        }
+        let stamp = Stamp { producer: Producer::Gateway(from), sequence, answered };
+        let op = match op {
+            Op::Publish(mut publish) => {
+                publish.message = moved(publish.message, wall, time);
+                Op::Publish(publish)
+            }
+            Op::PublishAgain { mut publish, passage } => {
+                publish.message = moved(publish.message, wall, time);
+                Op::PublishAgain { publish, passage }
+            }
+            Op::Report(message) => Op::Report(moved(message, wall, time)),
+            op => op,
+        };
+        let entry = Entry { at: time, stamp: Some(stamp), op };
+        if !self.refused.is_all() && !group.is_full() && self.propose(group, &entry, now) {
+            self.refused.forget(from, sequence);
+        } else {
+            self.refused.note(from, sequence);
+        }
+    }
+
+    pub(super) fn propose(&mut self, group: &mut RaftGroup, entry: &Entry, now: Instant) -> bool {
+        self.last_entry_at = now;
+        propose(group, entry)
+    }
+}
+
+/// Proposes an entry. Returns false if the Raft group refuses it.
+pub(in crate::architecture::ownership) fn propose(group: &mut RaftGroup, entry: &Entry) -> bool {
+    group.propose(local::encode_entry(entry)).is_ok()
+}

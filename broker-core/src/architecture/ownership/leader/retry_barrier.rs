@@ -1,0 +1,66 @@
+//! Keeps an unlogged publish from overtaking an earlier one that was refused.
+//!
+//! A gateway keeps sending until the refusal reaches it. Meanwhile the leader may apply a resent
+//! duplicate of the connection's last logged publish, which would admit the connection again. So the
+//! connection stays blocked until its gateway reports that the retry through the log is answered.
+
+use crate::base::ids::NodeId;
+use crate::shard::{Attachment, GatewayId, UnloggedPublishId};
+use std::collections::BTreeMap;
+
+/// The refused unlogged publishes whose retries may still be outstanding.
+#[derive(Debug, Default)]
+pub(super) struct RetryBarrier {
+    /// For each gateway and connection, the highest refused number.
+    refused: BTreeMap<GatewayId, BTreeMap<Attachment, u64>>,
+}
+
+impl RetryBarrier {
+    /// Records that an unlogged publish of `session` was refused.
+    pub(super) fn on_refused(
+        &mut self,
+        session: Attachment,
+        UnloggedPublishId { gateway, number }: UnloggedPublishId,
+    ) {
+        let highest = self.refused.entry(gateway).or_default().entry(session).or_default();
+        *highest = number.max(*highest);
+    }
+
+    /// Handles a gateway's report that all its publishes below `answered` are answered.
+    pub(super) fn on_answered(&mut self, gateway: GatewayId, answered: u64) {
+        if let Some(sessions) = self.refused.get_mut(&gateway) {
+            sessions.retain(|_, number| *number >= answered);
+        }
+    }
+
+    /// Forgets the gateways of `peer`. They retry all unanswered publishes through the log.
+    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.refused.retain(|gateway, _| gateway.node != peer);
+    }
+
+    /// Whether the next unlogged publish of `session` must be refused too.
+    pub(super) fn blocks(&self, gateway: GatewayId, session: Attachment) -> bool {
+        self.refused.get(&gateway).is_some_and(|sessions| sessions.contains_key(&session))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Attachment, GatewayId, RetryBarrier, UnloggedPublishId};
+    use crate::base::ids::{Epoch, Incarnation};
+
+    #[test]
+    fn connection_is_blocked_until_its_last_refused_publish_is_answered() {
+        let gateway = GatewayId::default();
+        let [session, other] =
+            [1, 2].map(|epoch| Attachment { incarnation: Incarnation(1), epoch: Epoch(epoch) });
+        let mut barrier = RetryBarrier::default();
+        for number in [7, 4] {
+            barrier.on_refused(session, UnloggedPublishId { gateway, number });
+        }
+        barrier.on_answered(gateway, 7);
+        assert!(barrier.blocks(gateway, session) && !barrier.blocks(gateway, other));
+        barrier.on_answered(gateway, 8);
+        assert!(!barrier.blocks(gateway, session));
+    }
+}

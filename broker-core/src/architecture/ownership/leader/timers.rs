@@ -1,0 +1,130 @@
+//! The leader's periodic work: session expiry and delayed wills, gateway leases, and outbox
+//! retransmission.
+
+use super::Lead;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::NodeId;
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::raft::RaftGroup;
+use crate::shard::state::deadlines::ALIVE_INTERVAL;
+use crate::shard::{Attachment, Entry, GatewayId, Op, Producer, ShardState};
+
+/// The lease duration. A gateway that has sent nothing for this long is dropped.
+const LEASE: Duration = Duration::from_secs(10);
+/// Extra lease time at the start of a term. After a leadership transfer, the old leader may keep
+/// confirming leases for this long. An ordinary election is preceded by an election timeout
+/// instead.
+const TRANSFER_LEASE_GRACE: Duration = Duration::from_secs(1);
+/// Maximum interval between entries while a session's expiry depends on its disconnect time. After
+/// a crash, the last entry bounds that time.
+const ALIVE_PERIOD: Duration = Duration::from_secs(4);
+/// Retransmission timeout of the outbox. The other shard's leader drops forwarded entries during a
+/// leadership transfer or while it is full.
+const OUTBOX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+const _: () = assert!(ALIVE_PERIOD.as_nanos() < ALIVE_INTERVAL.as_nanos());
+
+impl Lead {
+    /// Handles a gateway's lease renewal.
+    pub(in crate::architecture::ownership) fn on_renew(
+        &mut self,
+        gateway: GatewayId,
+        at: Instant,
+        machine: &ShardState,
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        // A dropped gateway has no state here. It gets no confirmation, so its lease expires.
+        let last = machine.last_of(Producer::Gateway(gateway));
+        if last > 0 {
+            self.heard.insert(gateway, now);
+            let frame = Frame::Renewed { shard: self.shard, gateway, at, last };
+            out.push(OutgoingFrame { to: gateway.node, frame });
+        }
+    }
+
+    /// Checks the connections that a gateway lists, and evicts those that have lost their session.
+    pub(in crate::architecture::ownership) fn on_holds(
+        &self,
+        from: NodeId,
+        sessions: Vec<Attachment>,
+        machine: &ShardState,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        for session in sessions {
+            let record = machine.session(session.incarnation);
+            if record.is_none_or(|record| record.attachment() != session) {
+                out.push(OutgoingFrame { to: from, frame: Frame::Evicted { session } });
+            }
+        }
+    }
+
+    /// Schedules an entry with the current shard time. A follower sets its clock by the last entry
+    /// that it receives, and the entries that it missed are old.
+    pub(in crate::architecture::ownership) fn on_follower_reconnected(&mut self) {
+        self.follower_needs_time = true;
+    }
+
+    /// Called each tick. Handles timeouts, retransmits outboxes, and proposes entries for expiry,
+    /// expired leases, outbox trimming, and a rise to the cluster's feature level `level`.
+    pub(in crate::architecture::ownership) fn on_timer(
+        &mut self,
+        machine: &ShardState,
+        group: &mut RaftGroup,
+        level: FeatureLevel,
+        time: WallTime,
+        now: Instant,
+    ) {
+        self.refused.on_timer(group);
+        self.ready.extend(self.late.on_timer(now));
+        self.takeovers.on_timer(now);
+        self.passing.on_timer(now);
+        let due = machine.next_due().is_some_and(|at| at <= time);
+        for to in machine.outbox_shards() {
+            let moved = *self.outbox_moved.entry(to).or_insert(now);
+            let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
+            if machine.outbox(to, confirmed + 1).next().is_none() {
+                self.outbox_moved.insert(to, now);
+            } else if now.saturating_since(moved) >= OUTBOX_RETRANSMIT_TIMEOUT {
+                self.outbox_moved.insert(to, now);
+                self.outbox_next.insert(to, confirmed + 1);
+                self.outbox_ready.insert(to);
+            }
+        }
+        if machine.level().max(self.raised) < level {
+            let entry = Entry { at: time, stamp: None, op: Op::Level(level) };
+            if self.propose(group, &entry, now) {
+                self.raised = level;
+            }
+        }
+        let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
+        let timed = machine.timed_sessions().len() > 0;
+        if !self.tick_proposed && (due || (silent && timed) || self.follower_needs_time) {
+            self.tick_proposed = self.propose(group, &Entry { at: time, stamp: None, op: Op::Tick }, now);
+            self.follower_needs_time &= !self.tick_proposed;
+        }
+        for gateway in machine.gateways() {
+            let heard = self
+                .heard
+                .get(&gateway)
+                .copied()
+                .unwrap_or(self.since + TRANSFER_LEASE_GRACE)
+                .max(self.since);
+            if now.saturating_since(heard) > LEASE && !self.lost.contains(&gateway) {
+                let entry = Entry { at: time, stamp: None, op: Op::GatewayLost(gateway) };
+                if self.propose(group, &entry, now) {
+                    self.lost.insert(gateway);
+                }
+            }
+        }
+        for (shard, upto) in self.confirmed.clone() {
+            if self.trimmed.get(&shard).is_none_or(|trimmed| *trimmed < upto) {
+                let entry = Entry { at: time, stamp: None, op: Op::StreamConfirmed { shard, upto } };
+                if self.propose(group, &entry, now) {
+                    self.trimmed.insert(shard, upto);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,316 @@
+//! Planned leadership transfers: to a group's preferred leader, and away from a node that is
+//! stopping or whose disk is full.
+//!
+//! ```text
+//!   stable for 10 s ──► transfer to the preferred leader ──► it leads ──► next group
+//!           ▲                           │
+//!           └─────── still leader ◄─────┴── declined, or timed out after 1 s
+//! ```
+//!
+//! Time is counted in ticks, so a pause of the process does not count as a stable period.
+
+use super::Ownership;
+use super::replica::ShardReplica;
+use crate::base::ids::{NodeId, ShardId, Term};
+use crate::base::time::{Duration, Instant};
+use crate::membership::{META, MemberState};
+use crate::raft::{RaftGroup, Role};
+use std::collections::BTreeMap;
+
+/// Ten seconds, in [`TICK`](crate::raft::TICK)s. A transfer requires that the
+/// leadership, the link to the preferred leader and the directory have been stable for this long. A
+/// failed transfer restarts the period.
+const STABLE_TICKS: u64 = 100;
+
+/// Two seconds, in ticks. After this timeout the next group is transferred, even if the previous
+/// group has not announced a new leader.
+const ANNOUNCEMENT_TIMEOUT_TICKS: u64 = 20;
+
+/// How long a stopping node waits for other members to take over its groups.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Interval after which a node with a full disk retries the members that it has already asked to
+/// lead.
+const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A node's state for transferring leadership.
+#[derive(Debug, Default)]
+pub(super) struct LeadershipTransfers {
+    /// The number of ticks since startup. The times in the following fields are values of this
+    /// counter.
+    ticks: u64,
+    /// For each connected peer, the tick at which its link came up.
+    links: BTreeMap<NodeId, u64>,
+    /// The groups that this node leads and serves, each with its term and the start of its stable
+    /// period.
+    leads: BTreeMap<ShardId, (Term, u64)>,
+    /// The directory version, and the tick at which it was first seen.
+    directory: (u64, u64),
+    /// The preferred leader of each group, according to that directory version.
+    preferred: BTreeMap<ShardId, NodeId>,
+    /// The transfer in progress: the group, this node's term as its leader, and the starting tick.
+    current: Option<(ShardId, Term, u64)>,
+    stop: Option<Leave>,
+    /// Set while the disk is full.
+    relief: Option<Leave>,
+}
+
+/// The state of a node that must give up all leadership.
+#[derive(Debug)]
+struct Leave {
+    since: Instant,
+    /// The members that were asked to lead each group, in order. None is asked twice.
+    asked: BTreeMap<ShardId, Vec<NodeId>>,
+    /// The groups whose transfer was started, each with the term in which this node led it.
+    given: BTreeMap<ShardId, Term>,
+    /// Whether all transfers have finished or timed out.
+    over: bool,
+}
+
+impl Leave {
+    fn new(since: Instant) -> Self {
+        Leave { since, asked: BTreeMap::new(), given: BTreeMap::new(), over: false }
+    }
+}
+
+/// The result of choosing a group's next leader.
+enum Successor {
+    /// Transfer leadership to this member.
+    Member(NodeId),
+    /// There are candidates, but none is caught up at the moment.
+    Later,
+    /// No candidate is left.
+    Nobody,
+}
+
+impl LeadershipTransfers {
+    pub(super) fn on_peer_up(&mut self, peer: NodeId) {
+        self.links.insert(peer, self.ticks);
+    }
+
+    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.links.remove(&peer);
+    }
+
+    fn is_stable(&self, since: u64) -> bool {
+        self.ticks - since >= STABLE_TICKS
+    }
+}
+
+impl Ownership {
+    /// Advances the tick counter by `ticks`, and transfers at most one group to its preferred
+    /// leader.
+    pub(super) fn balance(&mut self, ticks: u32) {
+        self.update_stable_periods(ticks);
+        if self.is_stopping() || self.hand_overs.relief.is_some() || self.is_waiting_for_leader() {
+            return;
+        }
+        let Some((group, term, to)) = self.due() else { return };
+        if !self.is_quiet(group) {
+            return;
+        }
+        if let Some(held) = self.group_mut(group) {
+            held.transfer_leader(to);
+            self.hand_overs.current = Some((group, term, self.hand_overs.ticks));
+        }
+    }
+
+    /// Starts a graceful shutdown. From now on the node declines leadership, and transfers the
+    /// groups that it leads.
+    pub fn stop(&mut self, now: Instant) {
+        self.ticks.restore_skipped_tick(now);
+        for group in self.groups() {
+            self.group_mut(group).into_iter().for_each(RaftGroup::decline_to_lead);
+        }
+        self.hand_overs.stop.get_or_insert(Leave::new(now));
+    }
+
+    /// Makes this node avoid leadership from `since` on, where other members can lead. `None` ends
+    /// that.
+    pub(super) fn avoid_leading(&mut self, since: Option<Instant>) {
+        for group in self.groups() {
+            self.group_mut(group).into_iter().for_each(|held| held.set_reluctant(since.is_some()));
+        }
+        self.hand_overs.relief = since.map(Leave::new);
+    }
+
+    /// Whether a graceful shutdown has started.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.hand_overs.stop.is_some()
+    }
+
+    /// Whether the node is shedding all leadership, or has a transfer in progress.
+    pub(super) fn is_handing_over(&self) -> bool {
+        let LeadershipTransfers { stop, relief, current, .. } = &self.hand_overs;
+        stop.is_some() || relief.is_some() || current.is_some()
+    }
+
+    /// Whether the process may exit: all transfers of a graceful shutdown have finished or timed
+    /// out. Also true if no shutdown has started.
+    pub fn may_stop(&self) -> bool {
+        self.hand_overs.stop.as_ref().is_none_or(|stop| stop.over)
+    }
+
+    /// Transfers all groups concurrently, if the node is stopping or its disk is full. For each
+    /// group, the candidates are tried in turn until one takes over.
+    pub(super) fn shed_leadership(&mut self, now: Instant) {
+        if let Some(mut relief) = self.hand_overs.relief.take() {
+            if now.saturating_since(relief.since) >= FULL_DISK_RETRY_INTERVAL {
+                // Members that could not take over may be able to by now.
+                relief = Leave::new(now);
+            }
+            for group in self.groups() {
+                self.shed_group_leadership(group, &mut relief);
+            }
+            self.hand_overs.relief = Some(relief);
+        }
+        let Some(mut stop) = self.hand_overs.stop.take() else { return };
+        if !stop.over {
+            let mut open = false;
+            for group in self.groups() {
+                open |= self.shed_group_leadership(group, &mut stop);
+            }
+            stop.over = !open || now.saturating_since(stop.since) >= STOP_TIMEOUT;
+        }
+        self.hand_overs.stop = Some(stop);
+    }
+
+    /// Drives the transfer of one group. Returns true while there is something to wait for.
+    fn shed_group_leadership(&mut self, group: ShardId, stop: &mut Leave) -> bool {
+        let Some(held) = self.group(group) else { return false };
+        let Role::Leader { term } = held.role() else {
+            // Wait for the new leader's announcement. Until then it may not have applied the
+            // requests that this node accepted.
+            return stop.given.get(&group).is_some_and(|term| self.latest_term(group) <= term.0);
+        };
+        if held.handing_over_to().is_some() {
+            return true;
+        }
+        match self.choose_successor(group, held, stop) {
+            Successor::Nobody => false,
+            Successor::Later => true,
+            Successor::Member(_) if !self.is_quiet(group) => true,
+            Successor::Member(to) => {
+                stop.asked.entry(group).or_default().push(to);
+                stop.given.insert(group, term);
+                self.group_mut(group).into_iter().for_each(|held| held.transfer_leader(to));
+                true
+            }
+        }
+    }
+
+    /// Chooses the group's next leader: the preferred leader if possible, otherwise the serving
+    /// member that leads the fewest shards.
+    fn choose_successor(&self, group: ShardId, held: &RaftGroup, stop: &Leave) -> Successor {
+        let asked = stop.asked.get(&group).map_or(&[][..], |asked| asked);
+        let voters = held.members().voters.iter().copied();
+        let mut left = voters.filter(|node| self.up.contains(node) && !asked.contains(node)).peekable();
+        if left.peek().is_none() {
+            return Successor::Nobody;
+        }
+        let able = left.filter(|node| held.can_hand_over_to(*node));
+        let best = able.min_by_key(|node| {
+            let preferred = self.hand_overs.preferred.get(&group) == Some(node);
+            let member = self.directory.members().get(node);
+            let serves = member.is_some_and(|member| member.standing == MemberState::Serving);
+            (!preferred, !serves, self.load(*node, stop), *node)
+        });
+        best.map_or(Successor::Later, Successor::Member)
+    }
+
+    /// The number of shards that a member is known to lead, or has been asked to lead.
+    fn load(&self, node: NodeId, stop: &Leave) -> usize {
+        let leaders = (0..).map(ShardId).zip(&self.leaders);
+        let leads = |(shard, (leader, _)): &(ShardId, &(Option<NodeId>, u64))| match stop.asked.get(shard) {
+            Some(asked) => asked.last() == Some(&node),
+            None => *leader == Some(node),
+        };
+        leaders.filter(leads).count()
+    }
+
+    /// Advances the tick counter, and restarts the stable period of a leadership or directory that
+    /// has changed.
+    fn update_stable_periods(&mut self, ticks: u32) {
+        self.hand_overs.ticks += u64::from(ticks);
+        let served: Vec<(ShardId, Term)> = self.served().collect();
+        let LeadershipTransfers { ticks, leads, directory, preferred, .. } = &mut self.hand_overs;
+        leads.retain(|group, (term, _)| served.contains(&(*group, *term)));
+        for (group, term) in served {
+            leads.entry(group).or_insert((term, *ticks));
+        }
+        if directory.0 != self.directory.version() {
+            *directory = (self.directory.version(), *ticks);
+            *preferred = self.directory.leaders();
+        }
+    }
+
+    /// Whether the current transfer is still pending. Clears it once it has succeeded, failed or
+    /// timed out.
+    fn is_waiting_for_leader(&mut self) -> bool {
+        let Some((group, term, since)) = self.hand_overs.current else { return false };
+        if self.group(group).is_some_and(|held| held.handing_over_to().is_some()) {
+            return true;
+        }
+        let ticks = self.hand_overs.ticks;
+        if let Some((_, steady)) = self.hand_overs.leads.get_mut(&group).filter(|(led, _)| *led == term) {
+            // The transfer has failed, so restart the stable period.
+            *steady = ticks;
+        } else if self.latest_term(group) <= term.0 && ticks - since < ANNOUNCEMENT_TIMEOUT_TICKS {
+            return true;
+        }
+        self.hand_overs.current = None;
+        false
+    }
+
+    /// Finds a group that is ready for a transfer. Returns it with its term and its preferred
+    /// leader.
+    fn due(&self) -> Option<(ShardId, Term, NodeId)> {
+        let known = &self.hand_overs;
+        if !known.is_stable(known.directory.1) {
+            return None;
+        }
+        known.leads.iter().find_map(|(group, (term, since))| {
+            let to = *known.preferred.get(group)?;
+            let linked = known.links.get(&to).is_some_and(|since| known.is_stable(*since));
+            // During a reconfiguration, `steer` decides on leadership transfers.
+            let settled = self.directory.assignments().get(group).is_some_and(|held| held.settled);
+            let able = linked && settled && self.group(*group)?.can_hand_over_to(to);
+            (able && known.is_stable(*since)).then_some((*group, *term, to))
+        })
+    }
+
+    /// The groups of which this node has a replica.
+    fn groups(&self) -> Vec<ShardId> {
+        self.replicas.iter().map(|(shard, _)| shard).chain(self.meta.iter().map(|_| META)).collect()
+    }
+
+    /// The groups that this node leads and serves, each with its term.
+    fn served(&self) -> impl Iterator<Item = (ShardId, Term)> {
+        let meta = self.meta.iter().filter_map(|meta| Some((META, meta.serving_since()?)));
+        self.replicas.iter().filter_map(|(shard, held)| Some((shard, held.serving_since()?))).chain(meta)
+    }
+
+    /// The highest term that a leader of the group has announced to this node.
+    fn latest_term(&self, group: ShardId) -> u64 {
+        let shard = self.leaders.get(usize::from(group.0));
+        shard.map_or(self.meta_leader.1, |(_, term)| *term)
+    }
+
+    fn group(&self, group: ShardId) -> Option<&RaftGroup> {
+        if group == META {
+            return self.meta.as_ref().map(|meta| &meta.group);
+        }
+        self.replicas.get(group).map(|replica| replica.group())
+    }
+
+    fn is_quiet(&mut self, group: ShardId) -> bool {
+        self.replicas.get_mut(group).is_none_or(ShardReplica::is_quiet)
+    }
+
+    pub(super) fn group_mut(&mut self, group: ShardId) -> Option<&mut RaftGroup> {
+        if group == META {
+            return self.meta_mut().map(|meta| &mut meta.group);
+        }
+        self.replicas.get_mut(group).map(|replica| replica.group_mut())
+    }
+}

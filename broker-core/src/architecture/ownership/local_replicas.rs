@@ -1,0 +1,139 @@
+//! The shard replicas on this node, with dirty tracking: most event-loop turns affect only a few.
+
+use super::leader::LeaderContext;
+use super::peer::frame::OutgoingFrame;
+use super::peer::heartbeats::Heartbeats;
+use super::replica::ShardReplica;
+use super::ticks::Elapsed;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{NodeId, ShardId};
+use crate::gateway::Gateway;
+use crate::replication::node_log::NodeLog;
+use crate::shard::ShardSet;
+use std::collections::BTreeMap;
+
+/// The shard replicas on this node. A modified replica is advanced in the same event-loop turn.
+#[derive(Default)]
+pub(super) struct Replicas {
+    all: BTreeMap<ShardId, ShardReplica>,
+    /// The dirty set: replicas that may need to be advanced.
+    stirred: ShardSet,
+    /// Replicas that may need to prepare a snapshot for a lagging follower.
+    copied: ShardSet,
+}
+
+impl Replicas {
+    pub(super) fn contains(&self, shard: ShardId) -> bool {
+        self.all.contains_key(&shard)
+    }
+
+    pub(super) fn get(&self, shard: ShardId) -> Option<&ShardReplica> {
+        self.all.get(&shard)
+    }
+
+    pub(super) fn get_mut(&mut self, shard: ShardId) -> Option<&mut ShardReplica> {
+        let replica = self.all.get_mut(&shard)?;
+        self.stirred.insert(shard);
+        Some(replica)
+    }
+
+    /// Marks a replica dirty, because some of its WAL records have become durable.
+    pub(super) fn on_persisted(&mut self, shard: ShardId) {
+        self.get_mut(shard).into_iter().for_each(ShardReplica::on_persisted);
+    }
+
+    /// Whether any replica is dirty.
+    pub(super) fn any_dirty(&self) -> bool {
+        !self.stirred.is_empty()
+    }
+
+    /// Iterates over all replicas in shard order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (ShardId, &ShardReplica)> {
+        self.all.iter().map(|(shard, replica)| (*shard, replica))
+    }
+
+    /// Iterates mutably over all replicas without marking them dirty.
+    pub(super) fn iter_mut_untracked(&mut self) -> impl Iterator<Item = (ShardId, &mut ShardReplica)> {
+        self.all.iter_mut().map(|(shard, replica)| (*shard, replica))
+    }
+
+    /// Iterates mutably over all replicas, and marks them dirty.
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (ShardId, &mut ShardReplica)> {
+        self.stirred = self.all.keys().copied().collect();
+        self.all.iter_mut().map(|(shard, replica)| (*shard, replica))
+    }
+
+    /// Handles a coalesced heartbeat from `leader` for `shards`.
+    pub(super) fn hear_again(&mut self, leader: NodeId, shards: ShardSet) {
+        for shard in shards.iter() {
+            self.all.get_mut(&shard).into_iter().for_each(|replica| replica.hear_again(leader));
+        }
+    }
+
+    /// Advances the timers of all replicas. Returns whether all are idle enough to skip the next
+    /// tick.
+    pub(super) fn on_tick(
+        &mut self,
+        log: &NodeLog,
+        elapsed: Elapsed,
+        level: FeatureLevel,
+        heartbeats: &mut Heartbeats<'_>,
+        gateway: &Gateway,
+    ) -> bool {
+        let mut is_calm = true;
+        for (shard, replica) in &mut self.all {
+            if replica.on_tick(elapsed, level, heartbeats, gateway) || !replica.is_settled(log) {
+                self.stirred.insert(*shard);
+            }
+            is_calm &= replica.is_calm(gateway);
+        }
+        is_calm
+    }
+
+    pub(super) fn insert(&mut self, shard: ShardId, replica: ShardReplica) {
+        self.all.insert(shard, replica);
+        self.stirred.insert(shard);
+    }
+
+    pub(super) fn remove(&mut self, shard: ShardId) -> Option<ShardReplica> {
+        self.all.remove(&shard)
+    }
+
+    /// Advances the dirty replicas: appends to the WAL, sends messages, and applies committed
+    /// entries. Returns true if another pass is needed in this event-loop turn.
+    pub(super) fn advance(
+        &mut self,
+        log: &mut NodeLog,
+        gateway: &mut Gateway,
+        around: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
+    ) -> bool {
+        let mut unsaid = false;
+        for shard in std::mem::take(&mut self.stirred).iter() {
+            let Some(replica) = self.all.get_mut(&shard) else { continue };
+            replica.advance(log, gateway, around, out);
+            unsaid |= replica.is_unsaid();
+            if replica.is_settled(log) {
+                replica.rest();
+            } else {
+                self.stirred.insert(shard);
+            }
+            if replica.needs_follower_snapshot() {
+                self.copied.insert(shard);
+            }
+        }
+        unsaid
+    }
+
+    /// The first replica that needs to prepare a snapshot for a follower.
+    pub(super) fn next_needing_snapshot(&mut self) -> Option<(ShardId, &mut ShardReplica)> {
+        let next = self
+            .copied
+            .iter()
+            .find(|shard| self.get(*shard).is_some_and(ShardReplica::needs_follower_snapshot));
+        if next.is_none() {
+            self.copied = ShardSet::default();
+        }
+        next.and_then(|shard| Some((shard, self.get_mut(shard)?)))
+    }
+}

@@ -1,0 +1,286 @@
+//! The `ownership` architecture: shards are placed on a consistent-hash ring, and each shard is a
+//! Raft group.
+//!
+//! A session belongs to the shard of its client identifier, and a message to the shard of its
+//! topic, which queues it for subscribers. A logged publish is acknowledged only when a quorum of
+//! that shard's replicas has it on disk. It then survives the loss of any minority, and a crash of
+//! all nodes at once. `docs/protocol` describes the protocol and its rationale.
+//!
+//! A PUBLISH passes through these modules in order: `shard_client/publish` and
+//! `shard_client/requests` on the publisher's gateway (the node that the client is connected to),
+//! `leader/request` on the shard's leader, `replica` on every node that applies the entry,
+//! `leader/answer` on the leader again, and `shard_client/answers` back on the gateway.
+
+mod advance;
+mod architecture_impl;
+mod arrivals;
+mod clock;
+mod cluster;
+mod dirty;
+mod disk_space;
+mod health;
+mod leader;
+mod leadership_transfer;
+mod local_replicas;
+mod open;
+mod peer;
+mod replica;
+mod report;
+mod shard_client;
+mod snapshot_encoding;
+mod ticks;
+mod validate;
+
+use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::snapshot_policy::SnapshotPolicy;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{Lsn, NodeId, ShardId, WriteId};
+use crate::base::time::{Duration, Instant};
+use crate::gateway::{Gateway, Intent};
+use crate::limits::GroupLimits;
+use crate::membership::{Change, Directory, Introduction, META, Placement};
+use crate::replication::node_log::NodeLog;
+use crate::shard::{QueueLimits, ShardState};
+use cluster::cluster_id::FoundingGrace;
+use cluster::meta_group::MetaReplica;
+use health::Statuses;
+use leadership_transfer::LeadershipTransfers;
+use local_replicas::Replicas;
+#[expect(deprecated, reason = "released programs may use the former name")]
+pub use open::OpenError;
+pub use open::{MemberOpenError, MemberSetup};
+pub use peer::frame::told;
+use peer::frame::{Frame, OutgoingFrame};
+use peer::handshake::PeerHandshake;
+use peer::heartbeats::Heartbeats;
+use peer::piggyback::PiggybackQueue;
+use shard_client::ShardClient;
+use snapshot_encoding::SnapshotEncoders;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use ticks::Ticks;
+
+/// Interval at which a gateway renews its lease with each shard.
+const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_millis(1_500);
+
+/// Timeout after which an unanswered membership change is no longer retried. The operator may have
+/// requested a different change by then.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum number of clients that a drained node disconnects per tick.
+const DISCONNECTS_PER_TICK: usize = 64;
+
+/// One node of an `ownership` cluster: its gateway's shard client, its replicas and its peer state.
+pub struct Ownership {
+    node: NodeId,
+    /// The highest feature level that this binary supports.
+    program: FeatureLevel,
+    /// The highest feature level that each connected peer supports.
+    programs: BTreeMap<NodeId, FeatureLevel>,
+    placement: Placement,
+    seed: u64,
+    limits: QueueLimits,
+    group_limits: GroupLimits,
+    log: NodeLog,
+    edge: ShardClient,
+    /// This node's copy of the cluster directory: the members and the replica assignments.
+    directory: Directory,
+    replicas: Replicas,
+    /// This node's replica of the meta group, which replicates the directory.
+    meta: Option<MetaReplica>,
+    /// Dirty flag: whether the meta replica may need to be advanced.
+    meta_stirred: bool,
+    /// The last known leader of the meta group, and the highest term that a leader has announced.
+    meta_leader: (Option<NodeId>, u64),
+    /// Unanswered membership changes by request ID, each with the time it was requested.
+    changes: BTreeMap<u64, (Instant, Change)>,
+    /// For each shard, the last known leader and the highest term that a leader has announced.
+    leaders: Vec<(Option<NodeId>, u64)>,
+    /// The status frames that were sent and received.
+    statuses: Statuses,
+    /// Confirmations of `Vouch` frames to send with the next heartbeats: for each leader and shard,
+    /// the term and the last confirmed message.
+    vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
+    /// Low-priority frames that wait to be piggybacked on other frames.
+    unhurried: PiggybackQueue,
+    /// The identity that this node sends in the peer handshake.
+    introduction: Introduction,
+    /// The number that this node proposes as the identity of its cluster.
+    identity_candidate: u64,
+    founding: FoundingGrace,
+    /// The peer that rejected this node and thereby fenced it. See [`Ownership::fence_if_empty`].
+    fenced_by: Option<NodeId>,
+    /// Links whose handshake is not complete.
+    meetings: BTreeMap<NodeId, PeerHandshake>,
+    /// Connected peers that have completed the handshake.
+    up: BTreeSet<NodeId>,
+    /// This node and the peers in `up`.
+    linked: Vec<NodeId>,
+    hand_overs: LeadershipTransfers,
+    /// A reusable buffer for outgoing frames.
+    room: Vec<OutgoingFrame>,
+    /// Frames from this node to itself.
+    own: VecDeque<Frame>,
+    /// The WAL record of the current boot epoch. No request is sent to a shard before it is
+    /// durable.
+    life_record: Lsn,
+    ticks: Ticks,
+    next_renewal: Instant,
+    /// When the wall clock offsets are next checked.
+    next_look: Instant,
+    snapshots: SnapshotPolicy,
+    copies: SnapshotEncoders,
+    allowance: DiskQuota,
+    disks: disk_space::Disks,
+    /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
+    /// recovery event has been emitted.
+    found: Option<(u64, Lsn)>,
+}
+
+impl Ownership {
+    /// The node's boot epoch, which increases with every start.
+    pub fn life(&self) -> u64 {
+        self.log.life()
+    }
+
+    /// This node's copy of the cluster directory. It may be stale.
+    pub fn directory(&self) -> &Directory {
+        &self.directory
+    }
+
+    /// The applied state of each shard of which this node has a replica.
+    pub fn machines(&self) -> impl Iterator<Item = &ShardState> {
+        self.replicas.iter().map(|(_, replica)| &replica.machine)
+    }
+
+    /// Handles a client's request.
+    pub fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+        if self.fenced_by.is_some()
+            && let Intent::Attach { receipt, .. } = &intent
+        {
+            return gateway.give_up(receipt.conn(), cluster::cluster_id::FENCED);
+        }
+        let mut out = self.take_frame_buffer();
+        self.edge.on_intent(intent, gateway, &mut out);
+        self.send(out, gateway);
+    }
+
+    /// Starts the handshake on a new link to a node that claims to be the member `peer`.
+    pub fn on_peer_up(&mut self, peer: NodeId) {
+        self.meetings.insert(peer, PeerHandshake::default());
+    }
+
+    /// Puts a link into service after its handshake. Sends the peer the cluster identity, the
+    /// directory, and an announcement for each group that this node leads.
+    fn on_handshake_complete(&mut self, peer: NodeId, gateway: &mut Gateway) {
+        self.up.insert(peer);
+        self.update_linked();
+        self.hand_overs.on_peer_up(peer);
+        self.replicas.iter_mut_untracked().for_each(|(_, replica)| replica.on_peer_up(peer));
+        let mut frames = Vec::new();
+        if let Some(id) = self.cluster_id().filter(|_| self.exchanges_identity_with(peer)) {
+            frames.push(Frame::Identity(Some(id)));
+        }
+        if self.directory.version() > 0 {
+            frames.push(Frame::for_directory(&self.directory));
+        }
+        let meta = self.meta.as_ref().and_then(|meta| Some((META, meta.serving_since()?)));
+        let leading =
+            self.replicas.iter().filter_map(|(shard, replica)| Some((shard, replica.serving_since()?)));
+        frames.extend(leading.chain(meta).map(|(shard, term)| Frame::Leads { shard, term: term.0 }));
+        let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
+        self.send(frames, gateway);
+    }
+
+    /// Returns the meta replica for modification, and marks it dirty.
+    fn meta_mut(&mut self) -> Option<&mut MetaReplica> {
+        self.meta_stirred = true;
+        self.meta.as_mut()
+    }
+
+    fn update_linked(&mut self) {
+        self.meta_stirred = true;
+        self.linked = self.up.iter().copied().chain([self.node]).collect();
+    }
+
+    /// Handles the loss of the link to `peer`.
+    pub fn on_peer_down(&mut self, peer: NodeId) {
+        self.meetings.remove(&peer);
+        self.programs.remove(&peer);
+        self.up.remove(&peer);
+        self.update_linked();
+        self.unhurried.on_peer_down(peer);
+        self.statuses.on_peer_down(peer);
+        self.hand_overs.on_peer_down(peer);
+        self.edge.on_peer_down(peer);
+        self.disks.on_peer_down(peer);
+        for (leader, _) in self.leaders.iter_mut().filter(|(leader, _)| *leader == Some(peer)) {
+            *leader = None;
+        }
+        if self.meta_leader.0 == Some(peer) {
+            self.meta_leader.0 = None;
+        }
+        if let Some(meta) = self.meta_mut() {
+            meta.group.unreachable(peer);
+        }
+        for (_, replica) in self.replicas.iter_mut() {
+            replica.on_peer_down(peer);
+        }
+    }
+
+    /// Handles the report that `write` and all earlier writes are durable.
+    pub fn on_persisted(&mut self, write: WriteId) {
+        for shard in self.log.persisted(write) {
+            match shard {
+                META => self.meta_stirred = true,
+                shard => self.replicas.on_persisted(shard),
+            }
+        }
+    }
+
+    /// Handles the report that the node's snapshot is durable.
+    pub fn on_snapshot_stored(&mut self) {
+        self.snapshots.end(true);
+    }
+
+    /// Drives elections, heartbeats, leases and other periodic work.
+    pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
+        let mut out = Vec::new();
+        if let Some(elapsed) = self.ticks.pass(now).filter(|_| !self.suspends_elections(now)) {
+            let level = self.directory.level();
+            let speaks = elapsed.beats && level >= FeatureLevel::OWNED_SESSIONS;
+            let mut heartbeats = Heartbeats::new(speaks.then_some(&self.linked));
+            let mut is_calm = self.replicas.on_tick(&self.log, elapsed, level, &mut heartbeats, gateway);
+            self.meta_stirred = true;
+            if let Some(meta) = &mut self.meta {
+                if !heartbeats.coalesce(META, &mut meta.group) {
+                    meta.group.tick_in_step(elapsed.ticks, elapsed.beats);
+                }
+                is_calm &= meta.group.is_calm();
+            }
+            out.extend(heartbeats.into_frames());
+            self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
+            if !self.is_stopping() {
+                self.reconfigure_groups(&mut out);
+            }
+            self.help_stalled_followers();
+            self.balance(elapsed.ticks);
+            gateway.send_away(DISCONNECTS_PER_TICK);
+            self.edge.expire_leases(gateway);
+            self.edge.retry_timed_out_unlogged(now);
+            // Send deferred and periodic frames together with the heartbeats.
+            if elapsed.beats {
+                self.unhurried.send_all(gateway);
+                self.flush_vouch_confirmations(&mut out);
+                self.share_status(&mut out);
+                if self.next_renewal <= now {
+                    self.next_renewal = now + LEASE_RENEWAL_INTERVAL;
+                    self.edge.renew(gateway, &mut out);
+                }
+            }
+            if is_calm && !self.is_handing_over() && !gateway.is_turning_away() {
+                self.ticks.rest();
+            }
+        }
+        self.send(out, gateway);
+    }
+}

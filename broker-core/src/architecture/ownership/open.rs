@@ -1,0 +1,204 @@
+//! Opens a cluster member from the data recovered from its disk.
+
+use super::cluster::cluster_id::FoundingGrace;
+use super::cluster::{feature_levels, members};
+use super::health::Statuses;
+use super::leadership_transfer::LeadershipTransfers;
+use super::local_replicas::Replicas;
+use super::peer::piggyback::PiggybackQueue;
+use super::shard_client::ShardClient;
+use super::snapshot_encoding::SnapshotEncoders;
+use super::ticks::Ticks;
+use super::{LEASE_RENEWAL_INTERVAL, Ownership, validate};
+use crate::api::{ClusterSetup, Recovered};
+use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::snapshot_policy::SnapshotPolicy;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format::FormatError;
+use crate::base::ids::{Lsn, NodeId, ShardId};
+use crate::base::rng::Rng;
+use crate::base::time::Instant;
+use crate::membership::identity::Affiliation;
+use crate::membership::{Introduction, Placement};
+use crate::replication::node_log::{NodeLog, NodeLogError, Opened};
+use crate::shard::QueueLimits;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+
+/// Why a member cannot open its data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberOpenError {
+    /// The log cannot be read.
+    Log(NodeLogError),
+    /// The configured number of shards differs from the number in the stored data.
+    OtherShape {
+        /// The stored numbers of shards and of replicas per shard.
+        recorded: (u16, u8),
+        /// The configured numbers of shards and of replicas per shard.
+        configured: (u16, u8),
+    },
+    /// The node has no data, and is not among the configured founding members.
+    NotFounder(NodeId),
+    /// The cluster uses a feature level that this binary does not support.
+    Level {
+        /// The cluster's feature level.
+        used: FeatureLevel,
+        /// The highest feature level that this binary supports.
+        newest: FeatureLevel,
+    },
+    /// A stored replica contains data that this binary cannot apply.
+    Group {
+        /// The replica's group.
+        group: ShardId,
+        /// Why the data is unreadable.
+        why: FormatError,
+    },
+}
+
+/// The former name of [`MemberOpenError`].
+#[deprecated(note = "`MemberOpenError` says what it is")]
+pub type OpenError = MemberOpenError;
+
+impl fmt::Display for MemberOpenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            MemberOpenError::Log(error) => error.fmt(f),
+            MemberOpenError::OtherShape { recorded, configured } => write!(
+                f,
+                "by what is on disk the cluster has {} shards of {} replicas, and by the configuration {} of {}: start the node with \
+                 those with which the cluster was founded",
+                recorded.0, recorded.1, configured.0, configured.1
+            ),
+            MemberOpenError::Level { used, newest } => write!(
+                f,
+                "the cluster uses level {used}, and this program knows levels up to {newest}; start the newer program that the other members run"
+            ),
+            MemberOpenError::Group { group, why } => {
+                write!(f, "the replica of shard {group} cannot be used: {why}")?;
+                if *why == FormatError::Malformed {
+                    f.write_str(
+                        "; keep this data directory, and run `quorate members replace` for this node",
+                    )?;
+                }
+                Ok(())
+            }
+            MemberOpenError::NotFounder(node) => {
+                write!(f, "node {node} is not among the members with which the cluster is founded")
+            }
+        }
+    }
+}
+
+impl std::error::Error for MemberOpenError {}
+
+/// The settings for opening a cluster member, apart from those of its gateway.
+pub struct MemberSetup {
+    /// This node's ID.
+    pub node: NodeId,
+    /// The cluster configuration.
+    pub cluster: ClusterSetup,
+    /// The random seed for election timeouts, and for the node's and the cluster's identity
+    /// numbers.
+    pub seed: u64,
+    /// The queue limits that this node replicates to the shards that it leads.
+    pub limits: QueueLimits,
+    /// The WAL size, in bytes since the last snapshot, that triggers a new snapshot of a large
+    /// state.
+    pub snapshot_log_bytes: u64,
+}
+
+impl Ownership {
+    /// Opens a member with the data recovered from its disk.
+    ///
+    /// # Errors
+    /// If the data cannot be read, or does not match the configuration. Nothing is modified in that
+    /// case.
+    pub fn open(setup: MemberSetup, recovered: &Recovered, now: Instant) -> Result<Self, MemberOpenError> {
+        Ownership::open_as(FeatureLevel::NEWEST, setup, recovered, now)
+    }
+
+    /// Opens a member as a binary would whose highest feature level is `program`.
+    ///
+    /// # Errors
+    /// The same as for [`Ownership::open`].
+    pub fn open_as(
+        program: FeatureLevel,
+        setup: MemberSetup,
+        recovered: &Recovered,
+        now: Instant,
+    ) -> Result<Self, MemberOpenError> {
+        let MemberSetup { node, cluster, seed, limits, snapshot_log_bytes } = setup;
+        let placement = Placement::new(cluster.shards);
+        let last = recovered.records.last().map(|record| record.lsn);
+        let last = last.or(recovered.snapshot.as_ref().map(|snapshot| snapshot.upto)).unwrap_or_default();
+        let Opened { mut log, replicas: found, directory: recorded } =
+            NodeLog::open_as(program, recovered, now).map_err(MemberOpenError::Log)?;
+        feature_levels::check(program, recorded.as_ref(), &found)?;
+        let begins = recorded.is_none();
+        let directory = members::first_directory(node, &cluster, recorded)?;
+        if !validate::is_valid_directory(&directory) {
+            return Err(MemberOpenError::Log(NodeLogError::Directory(FormatError::Malformed)));
+        }
+        let machines = validate::restore_replicas(&found, placement)?;
+        let fenced_by = match log.affiliation() {
+            Some(Affiliation::Fenced { by }) => Some(by),
+            Some(Affiliation::Member(_)) | None => None,
+        };
+        if begins {
+            log.directory(&directory);
+        }
+        // The new boot epoch is recorded only below, after any new replicas, hence the `+ 1`.
+        let edge = ShardClient::new(node, log.life() + 1, placement, directory.level());
+        let mut ownership = Ownership {
+            node,
+            program,
+            programs: BTreeMap::new(),
+            placement,
+            seed,
+            limits,
+            group_limits: cluster.groups,
+            log,
+            edge,
+            directory,
+            replicas: Replicas::default(),
+            meta: None,
+            meta_stirred: true,
+            meta_leader: (None, 0),
+            changes: BTreeMap::new(),
+            statuses: Statuses::default(),
+            vouched: BTreeMap::new(),
+            unhurried: PiggybackQueue::default(),
+            leaders: vec![(None, 0); usize::from(cluster.shards)],
+            introduction: Introduction { folder: 0, life: 0, start: 0 },
+            identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),
+            founding: FoundingGrace::new(now),
+            fenced_by,
+            meetings: BTreeMap::new(),
+            up: BTreeSet::new(),
+            linked: vec![node],
+            hand_overs: LeadershipTransfers::default(),
+            room: Vec::new(),
+            own: VecDeque::new(),
+            life_record: Lsn(0),
+            ticks: Ticks::new(now),
+            next_renewal: now + LEASE_RENEWAL_INTERVAL,
+            next_look: now,
+            snapshots: SnapshotPolicy::new(snapshot_log_bytes, 0),
+            copies: SnapshotEncoders::default(),
+            allowance: DiskQuota::default(),
+            disks: super::disk_space::Disks::default(),
+            found: Some((recovered.records.len() as u64, last)),
+        };
+        ownership.open_replicas(found);
+        for (shard, machine) in machines {
+            ownership.replicas.get_mut(shard).expect("the replica was just opened").preload(machine);
+        }
+        ownership.reconcile_replicas(None);
+        let mut numbers = Rng::from_seed(seed).fork("introduction");
+        let folder = ownership.log.folder(numbers.next_u64());
+        ownership.life_record = ownership.log.begin_life();
+        let (life, start) = (ownership.log.life(), numbers.next_u64());
+        ownership.introduction = Introduction { folder, life, start };
+        Ok(ownership)
+    }
+}

@@ -1,0 +1,353 @@
+//! Sends frames to peers, and dispatches incoming frames to their handlers.
+
+use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, Passed};
+use crate::architecture::ownership::clock::{convert_item_expiry, moved};
+use crate::architecture::ownership::leader::SessionQuery;
+use crate::architecture::ownership::validate::is_valid_directory;
+use crate::architecture::ownership::{Ownership, disk_space};
+use crate::base::ids::{NodeId, ShardId, Term};
+use crate::base::time::{Instant, WallTime};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::gateway::hub::DeliveryPath;
+use crate::membership::{Directory, META};
+use crate::raft::{RaftGroup, StepError};
+use crate::shard::UnloggedPublishId;
+use bytes::Bytes;
+
+/// The frame buffer is reused only while its capacity is at most this many frames.
+const FRAME_BUFFER_CAPACITY_MAX: usize = 64;
+
+impl Ownership {
+    /// Handles a frame from a peer. An undecodable or invalid frame is logged and changes nothing.
+    /// Before the handshake is complete, all frames except those of the handshake are ignored.
+    pub fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
+        match Frame::decode(self.program, bytes) {
+            Ok(Frame::Introduction(as_whom, levels)) => {
+                self.on_introduction(peer, (as_whom, levels), gateway);
+            }
+            Ok(Frame::OutOfLevel(level)) => {
+                gateway.event(Event::ProgramTooOld { level, newest: self.program });
+            }
+            Ok(Frame::Stranger(why)) => self.on_refused(peer, why, gateway),
+            Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway),
+            Ok(_) if !self.up.contains(&peer) => {}
+            Ok(frame) if frame.is_sound(peer, self.placement) => self.on_frame(peer, frame, gateway),
+            _ => gateway.event(Event::PeerFrameRefused { peer }),
+        }
+    }
+
+    /// Takes the reusable buffer for outgoing frames.
+    pub(in crate::architecture::ownership) fn take_frame_buffer(&mut self) -> Vec<OutgoingFrame> {
+        std::mem::take(&mut self.room)
+    }
+
+    /// Sends `frames`, and keeps the emptied buffer for reuse.
+    #[inline]
+    pub(in crate::architecture::ownership) fn send(
+        &mut self,
+        mut frames: Vec<OutgoingFrame>,
+        gateway: &mut Gateway,
+    ) {
+        // Most calls have nothing to send.
+        if !frames.is_empty() {
+            self.send_each(&mut frames, gateway);
+        }
+        if (self.room.capacity()..=FRAME_BUFFER_CAPACITY_MAX).contains(&frames.capacity()) {
+            self.room = frames;
+        }
+    }
+
+    /// Encodes frames for peers in place, because they are costly to move, and queues loopback
+    /// frames.
+    fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
+        let mut has_own = false;
+        for OutgoingFrame { to, frame } in &*frames {
+            if *to == self.node {
+                has_own = true;
+            } else if self.up.contains(to) {
+                self.unhurried.send(*to, frame, gateway);
+            }
+        }
+        if has_own {
+            self.own.extend(frames.drain(..).filter(|one| one.to == self.node).map(|one| one.frame));
+        }
+        frames.clear();
+    }
+
+    pub(in crate::architecture::ownership) fn on_frame(
+        &mut self,
+        from: NodeId,
+        frame: Frame,
+        gateway: &mut Gateway,
+    ) {
+        let mut out = self.take_frame_buffer();
+        let (now, wall) = (gateway.now(), gateway.wall());
+        match frame {
+            Frame::Raft { shard, message } if !self.admit_raft_message(shard, &message) => {}
+            Frame::Disk(status) => self.on_disk_status(from, status, now),
+            Frame::Raft { shard, message } => {
+                let taken = match shard {
+                    META => self.meta_mut().map_or(Ok(()), |meta| meta.group.step(from, &message)),
+                    _ => self.replicas.get_mut(shard).map_or(Ok(()), |replica| replica.step(from, &message)),
+                };
+                match taken {
+                    Ok(()) => {}
+                    Err(StepError::Diverged { index }) => {
+                        self.group_mut(shard).into_iter().for_each(RaftGroup::quarantine);
+                        gateway.event(Event::ReplicaDiverged { shard, leader: from, index: index.0 });
+                    }
+                    Err(_) => gateway.event(Event::PeerFrameRefused { peer: from }),
+                }
+            }
+            Frame::Leads { shard, term } => self.on_leads(from, shard, term, gateway, &mut out),
+            Frame::Answer { shard, gateway: whose, sequence, verdict } => {
+                self.edge.on_answer(shard, whose, sequence, verdict, gateway, &mut out);
+            }
+            Frame::FeedStart { shard, session, base, sent } => gateway.open_feed(session, shard, base, sent),
+            Frame::Push { shard, session, wall: theirs, first, end, items } => {
+                let items = items.into_iter().map(|item| convert_item_expiry(item, theirs, wall)).collect();
+                gateway.push_feed(session, shard, first, end, items);
+            }
+            Frame::HubPush { shard, gateway: whose, wall: theirs, first, mut items } => {
+                for item in &mut items {
+                    item.message = item.message.take().map(|message| moved(message, theirs, wall));
+                }
+                self.edge.on_hub_push(shard, whose, first, items, gateway);
+            }
+            Frame::VolatilePush { shard, place, wall: theirs, message, live, targets } => {
+                // Drop frames from a previous leader, which could arrive after those of the current
+                // one.
+                if self.leader_of(shard).0 == Some(from) {
+                    let message = moved(message, theirs, wall);
+                    let targets = self.edge.on_volatile(shard, &message, live, targets, gateway);
+                    if !targets.is_empty() {
+                        let frame = Frame::Returned { shard, place, wall, message, targets };
+                        out.push(OutgoingFrame { to: from, frame });
+                    }
+                }
+            }
+            Frame::Passed { shard, gateway: whose, mut answers, provided } => {
+                let (hears, votes) = match provided {
+                    None => (true, true),
+                    Some(AnswerCondition { term, votes: must_vote }) => {
+                        let (hears, votes) = self.follows(shard, from, term);
+                        (hears, votes || !must_vote)
+                    }
+                };
+                if !votes {
+                    answers.iter_mut().for_each(|(_, answer)| *answer = None);
+                }
+                // If the leader has changed, the publishes are retried with the new leader.
+                if hears {
+                    self.edge.on_unlogged_answers(shard, whose, answers, gateway);
+                }
+            }
+            Frame::HubPushAgain { shard, gateway: whose, wall: theirs, position, message, passage } => {
+                let message =
+                    (!self.edge.was_delivered_unlogged(shard, passage)).then(|| moved(message, theirs, wall));
+                self.edge.on_hub_push(shard, whose, position, vec![HubItem { message, tag: None }], gateway);
+            }
+            // Drop frames from a previous leader, which could arrive after those of the current
+            // one.
+            Frame::PassPush { shard, term, wall: theirs, from: gateways, messages } => {
+                if self.leader_of(shard) == (Some(from), term) {
+                    self.edge.prune_unlogged_dedup(shard, &gateways);
+                    for Passed { from, number, message } in messages {
+                        let passage = UnloggedPublishId { gateway: gateways[usize::from(from)].0, number };
+                        if self.edge.record_unlogged_delivery(shard, passage) {
+                            gateway.deliver_heard(
+                                shard,
+                                DeliveryPath::Passing,
+                                &moved(message, theirs, wall),
+                                true,
+                            );
+                        }
+                    }
+                }
+            }
+            Frame::Follows { shard, term, upto } => {
+                let (hears, votes) = self.follows(shard, from, term);
+                if hears || votes {
+                    let frame = Frame::Following { shard, term, upto, hears, votes };
+                    out.push(OutgoingFrame { to: from, frame });
+                }
+            }
+            Frame::Vouch { shard, term, upto, gateway: whose, numbers } => {
+                let (to, frame) =
+                    if self.follows(shard, from, term) == (true, true) && self.up.contains(&whose.node) {
+                        self.vouched.insert((from, shard), (term, upto));
+                        let answers = numbers.into_iter().map(|number| (number, Some(true))).collect();
+                        (whose.node, Frame::Passed { shard, gateway: whose, answers, provided: None })
+                    } else {
+                        (from, Frame::NotVouched { shard, term, gateway: whose, numbers })
+                    };
+                out.push(OutgoingFrame { to, frame });
+            }
+            // Links are ordered, so all earlier messages for closed connections have already been
+            // returned.
+            Frame::Recall { shard, session } => {
+                out.push(OutgoingFrame { to: from, frame: Frame::Recalled { shard, session } });
+            }
+            Frame::SessionIs { client_id, last, .. } => {
+                self.edge.on_session_is(&client_id, None, last, gateway);
+            }
+            Frame::SessionIsTo { client_id, user, last, .. } => {
+                self.edge.on_session_is(&client_id, Some(&user), last, gateway);
+            }
+            Frame::Evicted { session } => self.edge.evict(session, gateway),
+            Frame::Yield { session } => self.edge.on_yield(session, from, gateway),
+            Frame::Renewed { shard, gateway: whose, at, last } => {
+                self.edge.on_renewed(shard, whose, at, last);
+            }
+            Frame::Directory(directory) => self.on_directory(*directory, gateway, &mut out),
+            Frame::Cluster(directory) => match Directory::decode(&directory) {
+                Ok(directory) if is_valid_directory(&directory) => {
+                    self.on_directory(directory, gateway, &mut out);
+                }
+                _ => gateway.event(Event::PeerFrameRefused { peer: from }),
+            },
+            Frame::Change { request, change } => {
+                self.meta_mut().into_iter().for_each(|meta| meta.on_change(from, request, change.clone()));
+            }
+            Frame::Changed { request, result } => self.on_changed(request, result, gateway),
+            Frame::Settled { group, epoch } => {
+                self.meta_mut().into_iter().for_each(|meta| meta.on_settled(group, epoch));
+            }
+            Frame::Status(status) => self.on_status(from, status),
+            Frame::StillLeads { shards, meta } => self.on_still_leads(from, shards, meta),
+            frame => self.on_leader_frame(from, frame, (now, wall), &mut out),
+        }
+        self.send(out, gateway);
+    }
+
+    /// The last known leader of the shard, and the highest term that a leader has announced.
+    fn leader_of(&self, shard: ShardId) -> (Option<NodeId>, u64) {
+        self.leaders.get(usize::from(shard.0)).copied().unwrap_or_default()
+    }
+
+    /// Returns whether this node's gateway accepts `leader` as the shard's leader in `term`, and
+    /// whether this node has a replica that has not seen a later term.
+    fn follows(&self, shard: ShardId, leader: NodeId, term: u64) -> (bool, bool) {
+        let replica = self.replicas.get(shard);
+        let votes = replica.is_some_and(|replica| replica.group().term() <= Term(term));
+        (self.leader_of(shard) == (Some(leader), term), votes)
+    }
+
+    /// Sends leaders the deferred confirmations for the `Vouch` frames that this node has answered.
+    pub(in crate::architecture::ownership) fn flush_vouch_confirmations(
+        &mut self,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        for ((to, shard), (term, upto)) in std::mem::take(&mut self.vouched) {
+            out.push(OutgoingFrame {
+                to,
+                frame: Frame::Following { shard, term, upto, hears: true, votes: true },
+            });
+        }
+    }
+
+    fn on_leads(
+        &mut self,
+        from: NodeId,
+        shard: ShardId,
+        term: u64,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if shard == META {
+            if self.meta_leader.1 <= term {
+                self.meta_leader = (Some(from), term);
+                self.send_pending_changes(out);
+            }
+            return;
+        }
+        let Some(known) = self.leaders.get_mut(usize::from(shard.0)).filter(|(_, latest)| *latest <= term)
+        else {
+            return;
+        };
+        *known = (Some(from), term);
+        self.edge.on_leads(from, shard, term, gateway, out);
+        for (_, replica) in self.replicas.iter_mut() {
+            if let Some((lead, ..)) = replica.leading() {
+                lead.on_leads(shard);
+            }
+        }
+    }
+
+    /// Handles frames for the leader of a shard.
+    fn on_leader_frame(
+        &mut self,
+        from: NodeId,
+        frame: Frame,
+        (now, wall): (Instant, WallTime),
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let has_room = match &frame {
+            Frame::Request { op, .. } => self.take_disk_space(disk_space::bytes_of(op)),
+            // Drop the session query for lack of disk space. The gateway retries it.
+            Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. }
+                if !self.may_connect(*shard, client_id) =>
+            {
+                return;
+            }
+            _ => true,
+        };
+        let Some(replica) = frame.shard().and_then(|shard| self.replicas.get_mut(shard)) else { return };
+        let time = replica.time(now, wall);
+        let frame = match frame {
+            Frame::Request { gateway, sequence, answered, wall: theirs, op, .. } => {
+                let Some((lead, machine, group)) = replica.leading_to_propose() else { return };
+                group.set_full(!has_room);
+                return lead.on_request(group, machine, gateway, (sequence, answered), theirs, op, time, now);
+            }
+            Frame::Forward { from: shard, sequence, op, .. } => {
+                let Some((lead, machine, group)) = replica.leading_to_propose() else { return };
+                return lead.on_forward(group, machine, from, shard, sequence, op, (time, now), out);
+            }
+            frame => frame,
+        };
+        let Some((lead, machine, group)) = replica.leading() else { return };
+        match frame {
+            Frame::Feed { session, next, .. } => lead.on_feed(from, session, next),
+            Frame::HubFeed { gateway, next, .. } => lead.on_hub_feed(from, gateway, next),
+            Frame::Volatile { session, wall: theirs, message, .. } => {
+                lead.on_volatile(session, message, theirs, (time, now), machine, out);
+            }
+            Frame::Pass { gateway, wall: theirs, answered, first, publishes, .. } => {
+                lead.on_unlogged_publishes(
+                    group,
+                    machine,
+                    gateway,
+                    (answered, first, publishes),
+                    theirs,
+                    (time, now),
+                );
+            }
+            Frame::Following { term, upto, hears, votes, .. } => {
+                lead.on_following(from, (term, upto), (hears, votes));
+            }
+            Frame::NotVouched { term, gateway, numbers, .. } => {
+                lead.on_not_vouched(term, gateway, &numbers);
+            }
+            Frame::Holds { sessions, .. } => lead.on_holds(from, sessions, machine, out),
+            Frame::Renew { gateway, at, .. } => lead.on_renew(gateway, at, machine, now, out),
+            Frame::AskSession { client_id, .. } => {
+                let question = SessionQuery { client_id, claim: None };
+                lead.on_ask_session(from, question, machine, &self.linked, now, out);
+            }
+            Frame::AskSessionAs { client_id, claim, .. } => {
+                let question = SessionQuery { client_id, claim: Some(claim) };
+                lead.on_ask_session(from, question, machine, &self.linked, now, out);
+            }
+            Frame::Confirmed { to, upto, .. } => lead.on_confirmed(to, upto, machine, now, out),
+            Frame::Returned { place, wall: theirs, message, targets, .. } => {
+                let message = moved(message, theirs, time);
+                lead.on_returned(place, &message, targets, machine, (time, now));
+            }
+            Frame::Recalled { session, .. } => lead.on_recalled(from, session),
+            Frame::Yielded { session } => lead.on_yielded(from, session),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,392 @@
+//! The wire format between cluster members: a version byte, then a postcard-encoded [`Frame`].
+//!
+//! An `Introduction` frame is followed by the feature levels that its sender supports. Binaries of
+//! feature level 1 neither send nor read that suffix.
+
+use super::status::{DiskStatus, Status};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format::{self, Versions};
+use crate::base::ids::{NodeId, Position, ShardId};
+use crate::base::time::{Instant, WallTime};
+use crate::gateway::outbound::queue_cache::Pushed;
+use crate::membership::identity::ClusterId;
+use crate::membership::{Change, Directory, FeatureLevels, IdentityMismatch, Introduction, Refusal};
+use crate::message::Message;
+use crate::raft;
+use crate::shard::{Attachment, Claim, GatewayId, Op, Owner, PeerOp, ShardSet, UnloggedPublishId, Verdict};
+use bytes::Bytes;
+use bytestring::ByteString;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::rc::Rc;
+
+/// The format versions of [`Frame`], each with the feature level that introduced it.
+const VERSIONS: Versions =
+    Versions(&[(5, FeatureLevel::FIRST), (6, FeatureLevel::OWNED_SESSIONS), (7, FeatureLevel::THIRD)]);
+
+/// A message between members. The order of variants is part of the wire format: append new
+/// variants, and assign each a feature level in [`Frame::level`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) enum Frame {
+    /// A Raft message between the replicas of a group.
+    Raft { shard: ShardId, message: Bytes },
+    /// Announces that the sender leads the group in `term` and is ready to serve requests.
+    Leads { shard: ShardId, term: u64 },
+    /// A request from a gateway to the leader of a shard.
+    Request {
+        shard: ShardId,
+        gateway: GatewayId,
+        sequence: u64,
+        /// The gateway has received the answers to all requests with a lower sequence number.
+        answered: u64,
+        /// The gateway's wall clock, to which the times in `op` refer.
+        wall: WallTime,
+        op: Op,
+    },
+    /// The leader's answer to a `Request`.
+    Answer { shard: ShardId, gateway: GatewayId, sequence: u64, verdict: Verdict },
+    /// A gateway asks the leader to stream a session's queue, from `next` or else from its start.
+    Feed { shard: ShardId, session: Attachment, next: Option<Position> },
+    /// The first reply to a `Feed` without `next`: the queue starts at `base`, and messages below
+    /// `sent` may already have been sent to the client.
+    FeedStart { shard: ShardId, session: Attachment, base: Position, sent: Position },
+    /// Items of a session's queue, starting at `first`. Positions from `end` on must not be sent to
+    /// the client until more delivery progress is committed.
+    Push {
+        shard: ShardId,
+        session: Attachment,
+        wall: WallTime,
+        first: Position,
+        end: Position,
+        items: Vec<Pushed>,
+    },
+    /// A gateway asks the leader to stream its hub queue, starting at `next`. The hub queue is the
+    /// one queue that a shard keeps for all clean sessions of a gateway.
+    HubFeed { shard: ShardId, gateway: GatewayId, next: Position },
+    /// Items of a gateway's hub queue, starting at `first`.
+    HubPush { shard: ShardId, gateway: GatewayId, wall: WallTime, first: Position, items: Vec<HubItem> },
+    /// A QoS 0 publish without RETAIN, for the leader of its topic's shard. It is never
+    /// retransmitted.
+    Volatile { shard: ShardId, session: Attachment, wall: WallTime, message: Rc<Message> },
+    /// A QoS 0 message for the sessions in `targets` and, if `live` is set, for the gateway's
+    /// matching clean sessions.
+    VolatilePush {
+        shard: ShardId,
+        place: Qos0Sequence,
+        wall: WallTime,
+        message: Rc<Message>,
+        live: bool,
+        targets: Vec<VolatileTarget>,
+    },
+    /// Notifies a gateway that this connection has lost its session and must be closed.
+    Evicted { session: Attachment },
+    /// A gateway lists its connections whose sessions belong to the shard. The leader replies with
+    /// `Evicted` for each stale connection.
+    Holds { shard: ShardId, sessions: Vec<Attachment> },
+    /// A gateway renews its lease. `at` is the send time on the gateway's monotonic clock.
+    Renew { shard: ShardId, gateway: GatewayId, at: Instant },
+    /// The leader confirms a lease renewal. It has applied the gateway's requests up to `last`.
+    Renewed { shard: ShardId, gateway: GatewayId, at: Instant, last: u64 },
+    /// An operation from the outbox of shard `from`, for the leader of shard `to`.
+    Forward { from: ShardId, to: ShardId, sequence: u64, op: PeerOp },
+    /// Acknowledges `Forward`: shard `to` has applied the outbox of shard `from` up to `upto`.
+    Confirmed { from: ShardId, to: ShardId, upto: u64 },
+    /// A gateway asks for the most recent attachment (connection) of a client's session.
+    AskSession { shard: ShardId, client_id: ByteString },
+    /// The answer to `AskSession`, sent once the previous connection has ended or cannot be
+    /// reached. It may be stale, so the shard checks it again when it applies the attach.
+    SessionIs { shard: ShardId, client_id: ByteString, last: Option<Attachment> },
+    /// The sender's copy of the directory, in the format used at feature level 1.
+    Directory(Box<Directory>),
+    /// A membership change requested by an operator, for the leader of the meta group.
+    Change { request: u64, change: Change },
+    /// The answer to `Change`: the directory version that includes the change, or the reason for
+    /// refusing it.
+    Changed { request: u64, result: Result<u64, Refusal> },
+    /// Reports to the meta group's leader that the committed configuration of `group` matches the
+    /// assignment of `epoch`.
+    Settled { group: ShardId, epoch: u64 },
+    /// Returns a `VolatilePush` message to the leader, because the connections in `targets` are
+    /// closed.
+    Returned {
+        shard: ShardId,
+        place: Qos0Sequence,
+        wall: WallTime,
+        message: Rc<Message>,
+        targets: Vec<VolatileTarget>,
+    },
+    /// Asks the gateway of a replaced connection to confirm that it has returned all QoS 0 messages
+    /// that the connection did not receive.
+    Recall { shard: ShardId, session: Attachment },
+    /// The answer to `Recall`: all undelivered messages have been returned.
+    Recalled { shard: ShardId, session: Attachment },
+    /// Asks a gateway to close this connection, because its client is reconnecting.
+    Yield { session: Attachment },
+    /// The answer to `Yield`: the connection is closed, and its delivery progress and detach are
+    /// committed.
+    Yielded { session: Attachment },
+    /// The sender's identity and supported feature levels. The first frame on each link.
+    Introduction(Introduction, #[serde(skip)] FeatureLevels),
+    /// Rejects the receiver's `Introduction`, which contradicts the sender's record of that member.
+    Stranger(IdentityMismatch),
+    /// The sender's copy of the directory, in the form of [`Directory::encode`].
+    Cluster(Bytes),
+    /// Rejects a receiver whose binary does not support this feature level, which the cluster uses.
+    OutOfLevel(FeatureLevel),
+    /// Like `AskSession`, but names the connecting user. If the session belongs to another user,
+    /// the leader answers immediately and closes no connection.
+    AskSessionAs { shard: ShardId, client_id: ByteString, claim: Claim },
+    /// The answer to `AskSessionAs`. Like `SessionIs`, but applies only to connections of `user`.
+    SessionIsTo { shard: ShardId, client_id: ByteString, user: Owner, last: Option<Attachment> },
+    /// QoS 1 and 2 publishes that the gateway offers to the shard's leader for unlogged delivery,
+    /// which bypasses the Raft log. They are numbered consecutively from `first`.
+    Pass {
+        shard: ShardId,
+        gateway: GatewayId,
+        wall: WallTime,
+        /// The gateway has received the answers to all unlogged publishes with a lower number.
+        answered: u64,
+        first: u64,
+        publishes: Vec<Passing>,
+    },
+    /// The answers to `Pass`, by publish number: whether any subscriber matched, or `None` if the
+    /// gateway must resend the publish through the Raft log.
+    Passed {
+        shard: ShardId,
+        gateway: GatewayId,
+        answers: Vec<(u64, Option<bool>)>,
+        provided: Option<AnswerCondition>,
+    },
+    /// Unlogged QoS 1 and 2 messages from the leader of `term` for the clean sessions of a gateway.
+    /// They bypass its hub queue.
+    PassPush {
+        shard: ShardId,
+        term: u64,
+        wall: WallTime,
+        /// The publishers' gateways, each with the number below which all its publishes are
+        /// answered.
+        from: Vec<(GatewayId, u64)>,
+        messages: Vec<Passed>,
+    },
+    /// Asks the receiver to confirm that the sender leads the shard in `term`. Links are ordered,
+    /// so a confirmation also acknowledges the `PassPush` messages up to `upto`.
+    Follows { shard: ShardId, term: u64, upto: u64 },
+    /// The answer to `Follows`. `hears`: the sender's gateway accepts this leader and term.
+    /// `votes`: the sender's replica has not seen a later term.
+    Following { shard: ShardId, term: u64, upto: u64, hears: bool, votes: bool },
+    /// One item of a hub queue whose message the gateway may already have received in a `PassPush`.
+    /// `passage` identifies the message for deduplication.
+    HubPushAgain {
+        shard: ShardId,
+        gateway: GatewayId,
+        wall: WallTime,
+        position: Position,
+        message: Rc<Message>,
+        passage: UnloggedPublishId,
+    },
+    /// Like `Follows`, for the only node with subscribers to these publishes of `gateway`. If that
+    /// node follows the leader, it sends `Passed` directly to `gateway`, and confirms to the leader
+    /// with its next heartbeats.
+    Vouch { shard: ShardId, term: u64, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
+    /// Declines a `Vouch`, so the leader must answer these publishes itself.
+    NotVouched { shard: ShardId, term: u64, gateway: GatewayId, numbers: Vec<u64> },
+    /// A coalesced heartbeat for idle groups whose followers are up to date. The sender still leads
+    /// `shards` and, if `meta` is set, the meta group.
+    StillLeads { shards: ShardSet, meta: bool },
+    /// The identity of the sender's cluster, if known. Sent to every peer that supports feature
+    /// level 3, even if the cluster uses a lower level.
+    Identity(Option<ClusterId>),
+    /// The sender's disk space status, sent when it changes.
+    Disk(DiskStatus),
+    /// The sender's links, and the groups that it leads.
+    Status(Status),
+}
+
+/// An unlogged message in a `PassPush` frame.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) struct Passed {
+    /// The index of the publisher's gateway in the frame's `from` list.
+    pub(in crate::architecture::ownership) from: u16,
+    /// The message's number among the unlogged publishes of that gateway.
+    pub(in crate::architecture::ownership) number: u64,
+    #[serde(deserialize_with = "Message::read_shared")]
+    pub(in crate::architecture::ownership) message: Rc<Message>,
+}
+
+/// A condition on a `Passed` frame: its answers are valid only if the receiver accepts the sender
+/// as the leader in `term`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) struct AnswerCondition {
+    pub(in crate::architecture::ownership) term: u64,
+    /// Whether the receiver must also be a replica that has not seen a later term.
+    pub(in crate::architecture::ownership) votes: bool,
+}
+
+/// A publish in a `Pass` frame: a candidate for unlogged delivery.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) struct Passing {
+    pub(in crate::architecture::ownership) session: Attachment,
+    #[serde(deserialize_with = "Message::read_shared")]
+    pub(in crate::architecture::ownership) message: Rc<Message>,
+}
+
+/// The sequence number of a QoS 0 message in a shard, ordered first by the leader's term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) struct Qos0Sequence {
+    pub(in crate::architecture::ownership) term: u64,
+    pub(in crate::architecture::ownership) number: u64,
+}
+
+/// One item of a hub queue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) struct HubItem {
+    /// `None` if the message was dropped.
+    pub(in crate::architecture::ownership) message: Option<Rc<Message>>,
+    /// For a retained message, the tag of the subscription that requested it. `None` for a message
+    /// to all matching subscribers.
+    pub(in crate::architecture::ownership) tag: Option<u64>,
+}
+
+/// A session that receives a QoS 0 message.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) struct VolatileTarget {
+    /// The only connection that may receive the message. On a later connection it could arrive out
+    /// of order.
+    pub(in crate::architecture::ownership) session: Attachment,
+    pub(in crate::architecture::ownership) retain: bool,
+    pub(in crate::architecture::ownership) subscription_ids: Vec<u32>,
+}
+
+/// An outgoing frame and its destination.
+#[derive(Debug)]
+pub(in crate::architecture::ownership) struct OutgoingFrame {
+    pub(in crate::architecture::ownership) to: NodeId,
+    pub(in crate::architecture::ownership) frame: Frame,
+}
+
+/// The error for bytes from a peer that do not decode to a frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::architecture::ownership) struct BadFrame;
+
+/// Returns a short description of the encoded frame in `bytes`. Returns `None` for routine frames
+/// such as heartbeats, and for undecodable bytes.
+pub fn told(bytes: &[u8]) -> Option<String> {
+    Some(match Frame::decode(FeatureLevel::NEWEST, bytes).ok()? {
+        Frame::Raft { message, .. } => return raft::told(&message),
+        Frame::Request { op, .. } => format!("Request: {}", variant(&op)),
+        Frame::Answer { verdict, .. } => format!("Answer: {}", variant(&verdict)),
+        Frame::Feed { .. } => "Feed".to_owned(),
+        Frame::FeedStart { .. } => "FeedStart".to_owned(),
+        Frame::Push { items, .. } if !items.is_empty() => {
+            let items: Vec<String> = items.iter().map(variant).collect();
+            format!("Push: {}", items.join(", "))
+        }
+        Frame::HubPush { items, .. } => format!("HubPush of {}", items.len()),
+        Frame::HubPushAgain { .. } => "HubPushAgain".to_owned(),
+        Frame::Pass { publishes, .. } => format!("Pass of {}", publishes.len()),
+        Frame::PassPush { messages, .. } => format!("PassPush of {}", messages.len()),
+        Frame::Passed { answers, .. } => format!("Passed: {}", answers.len()),
+        Frame::Vouch { numbers, .. } => format!("Vouch for {}", numbers.len()),
+        Frame::Forward { op, .. } => format!("Forward: {}", variant(&op)),
+        Frame::Confirmed { .. } => "Confirmed".to_owned(),
+        _ => return None,
+    })
+}
+
+/// The name of an enum variant, without its fields.
+fn variant(value: &impl fmt::Debug) -> String {
+    let text = format!("{value:?}");
+    text.chars().take_while(|letter| letter.is_alphanumeric()).collect()
+}
+
+impl Frame {
+    /// The frame that carries `directory`, in the format of the cluster's feature level.
+    pub(in crate::architecture::ownership) fn for_directory(directory: &Directory) -> Frame {
+        match directory.level() {
+            FeatureLevel::FIRST => Frame::Directory(Box::new(directory.clone())),
+            _ => Frame::Cluster(directory.encode()),
+        }
+    }
+
+    /// The lowest feature level that can decode this frame.
+    fn level(&self) -> FeatureLevel {
+        match self {
+            Frame::Request { op, .. } => op.level(),
+            Frame::Change { change, .. } => change.level(),
+            Frame::Changed { result: Err(Refusal::ReplicaCount(_)), .. } => FeatureLevel::THIRD,
+            Frame::Forward { op, .. } => op.level(),
+            Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
+            | Frame::Cluster(_)
+            | Frame::OutOfLevel(_)
+            | Frame::AskSessionAs { .. }
+            | Frame::SessionIsTo { .. }
+            | Frame::Pass { .. }
+            | Frame::Passed { .. }
+            | Frame::PassPush { .. }
+            | Frame::Follows { .. }
+            | Frame::Following { .. }
+            | Frame::HubPushAgain { .. }
+            | Frame::Vouch { .. }
+            | Frame::NotVouched { .. }
+            | Frame::StillLeads { .. } => FeatureLevel::OWNED_SESSIONS,
+            Frame::Identity(_) | Frame::Disk(_) | Frame::Status(_) => FeatureLevel::THIRD,
+            _ => FeatureLevel::FIRST,
+        }
+    }
+
+    /// The shard whose leader handles this frame. `None` if the frame is not for a shard leader.
+    pub(in crate::architecture::ownership) fn shard(&self) -> Option<ShardId> {
+        match self {
+            Frame::Request { shard, .. }
+            | Frame::Feed { shard, .. }
+            | Frame::HubFeed { shard, .. }
+            | Frame::Volatile { shard, .. }
+            | Frame::Holds { shard, .. }
+            | Frame::AskSession { shard, .. }
+            | Frame::AskSessionAs { shard, .. }
+            | Frame::Returned { shard, .. }
+            | Frame::Recalled { shard, .. }
+            | Frame::Renew { shard, .. }
+            | Frame::Pass { shard, .. }
+            | Frame::Following { shard, .. }
+            | Frame::NotVouched { shard, .. } => Some(*shard),
+            Frame::Forward { to, .. } => Some(*to),
+            Frame::Confirmed { from, .. } => Some(*from),
+            Frame::Yielded { session } => Some(session.incarnation.shard()),
+            _ => None,
+        }
+    }
+
+    pub(in crate::architecture::ownership) fn encode(&self) -> Bytes {
+        let version = VERSIONS.of(self.level());
+        match self {
+            Frame::Introduction(_, levels) if *levels != FeatureLevels::default() => {
+                format::encode(version, &(self, levels))
+            }
+            _ => format::encode(version, self),
+        }
+    }
+
+    /// Decodes `bytes` as a binary would whose highest feature level is `program`.
+    pub(in crate::architecture::ownership) fn decode(
+        program: FeatureLevel,
+        bytes: &[u8],
+    ) -> Result<Frame, BadFrame> {
+        let (version, body) = bytes.split_first().ok_or(BadFrame)?;
+        if !VERSIONS.is_readable_by(program, *version) {
+            return Err(BadFrame);
+        }
+        match postcard::take_from_bytes(body) {
+            Ok((frame, [])) => Ok(frame),
+            // Binaries of feature level 1 ignore the bytes after an introduction.
+            Ok((frame @ Frame::Introduction(..), _)) if program == FeatureLevel::FIRST => Ok(frame),
+            Ok((Frame::Introduction(as_whom, _), levels)) => {
+                format::exactly(levels).map(|levels| Frame::Introduction(as_whom, levels)).ok_or(BadFrame)
+            }
+            _ => Err(BadFrame),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,109 @@
+use super::{
+    AnswerCondition, Attachment, Bytes, Claim, DiskStatus, FeatureLevel, FeatureLevels, Frame, GatewayId,
+    Introduction, Message, NodeId, Op, Owner, Passed, Passing, Position, Pushed, Rc, ShardId,
+    UnloggedPublishId, Verdict,
+};
+use crate::architecture::ownership::peer::status::Status;
+use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
+use crate::base::ids::{Epoch, Incarnation};
+use crate::base::time::WallTime;
+use crate::codec::packet::{PublishProperties, QoS};
+use crate::membership::{Change, Refusal, ReplicaCountError};
+use crate::replication::configuration::Configuration;
+use crate::shard::tests::attach_as;
+use crate::topic::TopicName;
+
+const SHARD: ShardId = ShardId(9);
+const GATEWAY: GatewayId = GatewayId { node: NodeId(2), life: 300, generation: 2 };
+
+fn request(op: Op) -> Frame {
+    let wall = WallTime::from_millis(1_797_000_000_000);
+    Frame::Request { shard: SHARD, gateway: GATEWAY, sequence: 1_000, answered: 999, wall, op }
+}
+
+fn introduction(levels: FeatureLevels) -> Frame {
+    Frame::Introduction(Introduction { folder: 77, life: 3, start: 5 }, levels)
+}
+
+#[test]
+fn frame_encodings_are_stable() {
+    let user = Owner::User("alice".into());
+    let answer = Verdict::NotOwner { owner: user.clone() };
+    let claim = Claim { user: user.clone(), takes_anonymous: false };
+    let client_id = || "sensor 1".into();
+    let wall = WallTime::from_millis(1_797_000_000_000);
+    let message = Rc::new(Message {
+        topic: TopicName::parse("hall/1".into()).expect("valid"),
+        payload: Bytes::from_static(b"21"),
+        qos: QoS::AtLeastOnce,
+        retain: false,
+        properties: PublishProperties::default(),
+        publisher: "sensor 2".into(),
+        expires_at: None,
+    });
+    let session = Attachment { incarnation: Incarnation(7), epoch: Epoch(3) };
+    let passage = UnloggedPublishId { gateway: GATEWAY, number: 300 };
+    let messages = vec![Passed { from: 0, number: 300, message: message.clone() }];
+    let position = Position(7);
+    let provided = Some(AnswerCondition { term: 2, votes: true });
+    let publishes = vec![Passing { session, message: message.clone() }];
+    let voters = Configuration::of(&[NodeId(1), NodeId(2), NodeId(3)]);
+    let new = [
+        ("Request", request(attach_as("alice"))),
+        ("Answer", Frame::Answer { shard: SHARD, gateway: GATEWAY, sequence: 7, verdict: answer }),
+        ("Introduction", introduction(FeatureLevels::of(FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST))),
+        ("Cluster", Frame::Cluster(Bytes::from_static(b"directory"))),
+        ("OutOfLevel", Frame::OutOfLevel(FeatureLevel::OWNED_SESSIONS)),
+        ("AskSessionAs", Frame::AskSessionAs { shard: SHARD, client_id: client_id(), claim }),
+        ("SessionIsTo", Frame::SessionIsTo { shard: SHARD, client_id: client_id(), user, last: None }),
+        ("Pass", Frame::Pass { shard: SHARD, gateway: GATEWAY, wall, answered: 4, first: 300, publishes }),
+        (
+            "Passed",
+            Frame::Passed {
+                shard: SHARD,
+                gateway: GATEWAY,
+                answers: vec![(4, None), (5, Some(true))],
+                provided,
+            },
+        ),
+        ("PassPush", Frame::PassPush { shard: SHARD, term: 2, wall, from: vec![(GATEWAY, 4)], messages }),
+        ("Follows", Frame::Follows { shard: SHARD, term: 2, upto: 300 }),
+        ("Following", Frame::Following { shard: SHARD, term: 2, upto: 300, hears: true, votes: false }),
+        (
+            "HubPushAgain",
+            Frame::HubPushAgain { shard: SHARD, gateway: GATEWAY, wall, position, message, passage },
+        ),
+        ("Vouch", Frame::Vouch { shard: SHARD, term: 2, upto: 300, gateway: GATEWAY, numbers: vec![4, 300] }),
+        ("NotVouched", Frame::NotVouched { shard: SHARD, term: 2, gateway: GATEWAY, numbers: vec![4, 300] }),
+        ("StillLeads", Frame::StillLeads { shards: [ShardId(0), SHARD].into_iter().collect(), meta: true }),
+        ("Identity", Frame::Identity(Some(crate::membership::identity::ClusterId::Founded(300)))),
+        ("Identity", Frame::Identity(Some(crate::membership::identity::ClusterId::Upgraded(300)))),
+        ("Change", Frame::Change { request: 902, change: Change::Replicas(5) }),
+        (
+            "Changed",
+            Frame::Changed { request: 902, result: Err(Refusal::ReplicaCount(ReplicaCountError::Zero)) },
+        ),
+        ("Disk", Frame::Disk(DiskStatus { is_full: true, credit_bytes: 300, stalled: [(SHARD, 7)].into() })),
+        (
+            "Status",
+            Frame::Status(Status { linked: vec![NodeId(1), NodeId(2)], led: [(SHARD, voters)].into() }),
+        ),
+    ];
+    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    check_golden_nested::<Pushed>("Pushed", &[]);
+}
+
+#[test]
+fn older_binary_decodes_introduction_but_not_newer_frames() {
+    let newer = introduction(FeatureLevels::of(FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST));
+    assert_eq!(Frame::decode(FeatureLevel::NEWEST, &newer.encode()), Ok(newer.clone()));
+    assert_eq!(
+        Frame::decode(FeatureLevel::FIRST, &newer.encode()),
+        Ok(introduction(FeatureLevels::default()))
+    );
+    assert!(Frame::decode(FeatureLevel::FIRST, &request(attach_as("alice")).encode()).is_err());
+    assert!(Frame::decode(FeatureLevel::FIRST, &request(Op::Tick).encode()).is_ok());
+    let mut longer = request(Op::Tick).encode().to_vec();
+    longer.push(0);
+    assert!(Frame::decode(FeatureLevel::NEWEST, &longer).is_err(), "nothing left over is ignored");
+}

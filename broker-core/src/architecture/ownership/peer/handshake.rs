@@ -1,0 +1,134 @@
+//! The peer handshake. Each side first sends an introduction, which identifies its data directory
+//! and boot epoch. The receiver compares it with its stored record of that member.
+//!
+//! This detects a member that has lost its data, which could vote twice in a term and lacks entries
+//! that it has acknowledged. The introduction is written to the WAL before any state that depends
+//! on the member's messages. So a crash that loses the introduction also loses that state.
+
+use super::frame::Frame;
+use crate::api::Output;
+use crate::architecture::ownership::Ownership;
+use crate::base::ids::NodeId;
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::membership::{FeatureLevels, IdentityMismatch, Introduction};
+
+/// The state of a handshake in progress.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::architecture::ownership) struct PeerHandshake {
+    /// Whether this node has sent its introduction.
+    said: bool,
+    /// Whether the peer's introduction has been received and accepted.
+    met: bool,
+    /// Whether the other side has sent a cluster identity that is compatible with this node's.
+    is_identified: bool,
+    /// Whether the link must not be used.
+    is_excluded: bool,
+}
+
+impl Ownership {
+    /// Whether an introduction is ready to be sent on a new link.
+    pub(in crate::architecture::ownership) fn has_pending_introductions(&self) -> bool {
+        self.edge.alive && self.meetings.values().any(|meeting| !meeting.said)
+    }
+
+    /// Sends this node's introduction on new links, once its boot epoch is durable. Otherwise the
+    /// next process could reuse the same epoch.
+    pub(in crate::architecture::ownership) fn introduce(&mut self, gateway: &mut Gateway) {
+        if !self.has_pending_introductions() {
+            return;
+        }
+        let unsaid = self.meetings.iter().filter(|(_, meeting)| !meeting.said).map(|(peer, _)| *peer);
+        for peer in unsaid.collect::<Vec<_>>() {
+            let frame = Frame::Introduction(self.introduction, self.levels()).encode();
+            gateway.output(Output::SendPeer { peer, frame });
+            self.meetings.entry(peer).or_default().said = true;
+            self.try_complete_handshake(peer, gateway);
+        }
+    }
+
+    /// Handles a peer's introduction.
+    pub(in crate::architecture::ownership) fn on_introduction(
+        &mut self,
+        peer: NodeId,
+        (as_whom, levels): (Introduction, FeatureLevels),
+        gateway: &mut Gateway,
+    ) {
+        if !self.meetings.contains_key(&peer) {
+            gateway.event(Event::PeerFrameRefused { peer });
+            return;
+        }
+        if !self.check_peer_levels(peer, levels, gateway) {
+            return;
+        }
+        self.founding.on_introduction(peer);
+        let has_restarted = self.log.introduction_of(peer).is_some_and(|known| known != as_whom);
+        match self.log.meet(peer, as_whom) {
+            Ok(()) => self.meetings.entry(peer).or_default().met = true,
+            Err(why) => {
+                gateway.event(Event::StrangerRefused { peer, why });
+                gateway.output(Output::SendPeer { peer, frame: Frame::Stranger(why).encode() });
+            }
+        }
+        if has_restarted {
+            self.reset_progress(peer);
+        }
+        // Without this frame, the peer does not count a fenced node as linked.
+        if self.exchanges_identity_with(peer) && self.fenced_by.is_none() {
+            gateway.output(Output::SendPeer { peer, frame: Frame::Identity(self.cluster_id()).encode() });
+        }
+        self.try_complete_handshake(peer, gateway);
+    }
+
+    /// Continues the handshake after the cluster identity of `peer` was found to be compatible.
+    pub(in crate::architecture::ownership) fn on_identity_checked(
+        &mut self,
+        peer: NodeId,
+        gateway: &mut Gateway,
+    ) {
+        if let Some(meeting) = self.meetings.get_mut(&peer) {
+            meeting.is_identified = true;
+            self.try_complete_handshake(peer, gateway);
+        }
+    }
+
+    /// Handles the rejection of this node's introduction by `peer`.
+    pub(in crate::architecture::ownership) fn on_refused(
+        &mut self,
+        peer: NodeId,
+        why: IdentityMismatch,
+        gateway: &mut Gateway,
+    ) {
+        gateway.event(Event::TakenForStranger { peer, why });
+        self.exclude(peer);
+        self.fence_if_empty(peer, gateway);
+    }
+
+    /// Treats `peer` as unreachable for as long as its current link lasts.
+    pub(in crate::architecture::ownership) fn exclude(&mut self, peer: NodeId) {
+        if let Some(meeting) = self.meetings.get_mut(&peer) {
+            meeting.is_excluded = true;
+        } else if self.up.contains(&peer) {
+            self.on_peer_down(peer);
+        }
+    }
+
+    /// Makes all leaders on this node verify the logs of a restarted member again.
+    fn reset_progress(&mut self, peer: NodeId) {
+        self.meta_mut().into_iter().for_each(|meta| meta.group.reset_progress(peer));
+        for (_, replica) in self.replicas.iter_mut() {
+            replica.group_mut().reset_progress(peer);
+        }
+    }
+
+    fn try_complete_handshake(&mut self, peer: NodeId, gateway: &mut Gateway) {
+        let Some(&PeerHandshake { said, met, is_identified, is_excluded }) = self.meetings.get(&peer) else {
+            return;
+        };
+        let is_same_cluster = is_identified || !self.exchanges_identity_with(peer);
+        if said && met && is_same_cluster && !is_excluded && self.fenced_by.is_none() {
+            self.meetings.remove(&peer);
+            self.on_handshake_complete(peer, gateway);
+        }
+    }
+}

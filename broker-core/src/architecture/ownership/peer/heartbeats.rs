@@ -1,0 +1,69 @@
+//! Coalesces the heartbeats of idle Raft groups. The node sends each peer one frame that lists the
+//! groups that it still leads.
+
+use super::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::Ownership;
+use crate::base::ids::{NodeId, ShardId};
+use crate::membership::META;
+use crate::raft::RaftGroup;
+use crate::shard::ShardSet;
+use std::collections::BTreeMap;
+
+/// Collects the coalesced heartbeats during one tick.
+pub(in crate::architecture::ownership) struct Heartbeats<'a> {
+    /// This node and its connected peers. `None` disables coalescing: in a tick without heartbeats,
+    /// or because the cluster's feature level does not support it.
+    linked: Option<&'a [NodeId]>,
+    /// For each follower: the shards to list in its heartbeat, and whether to include the meta
+    /// group.
+    led: BTreeMap<NodeId, (ShardSet, bool)>,
+}
+
+impl<'a> Heartbeats<'a> {
+    pub(in crate::architecture::ownership) fn new(linked: Option<&'a [NodeId]>) -> Self {
+        Heartbeats { linked, led: BTreeMap::new() }
+    }
+
+    /// Adds a group to the coalesced heartbeats if it is an idle leader. Returns false if the group
+    /// must be ticked individually.
+    pub(in crate::architecture::ownership) fn coalesce(
+        &mut self,
+        shard: ShardId,
+        group: &mut RaftGroup,
+    ) -> bool {
+        if !self.linked.is_some_and(|linked| group.leads_on(linked)) {
+            return false;
+        }
+        for follower in group.followers() {
+            let (shards, leads_meta) = self.led.entry(follower).or_default();
+            if shard == META {
+                *leads_meta = true;
+            } else {
+                shards.insert(shard);
+            }
+        }
+        true
+    }
+
+    pub(in crate::architecture::ownership) fn into_frames(self) -> impl Iterator<Item = OutgoingFrame> {
+        self.led
+            .into_iter()
+            .map(|(to, (shards, meta))| OutgoingFrame { to, frame: Frame::StillLeads { shards, meta } })
+    }
+}
+
+impl Ownership {
+    /// Handles a coalesced heartbeat: `from` still leads `shards` and, if `meta` is set, the meta
+    /// group.
+    pub(in crate::architecture::ownership) fn on_still_leads(
+        &mut self,
+        from: NodeId,
+        shards: ShardSet,
+        meta: bool,
+    ) {
+        self.replicas.hear_again(from, shards);
+        if let Some(replica) = self.meta.as_mut().filter(|_| meta) {
+            replica.group.hear_again(from);
+        }
+    }
+}

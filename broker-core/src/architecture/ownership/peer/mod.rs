@@ -1,0 +1,9 @@
+//! The protocol between cluster members: frames, the handshake and heartbeats.
+
+pub(super) mod dispatch;
+pub(super) mod frame;
+pub(super) mod handshake;
+pub(super) mod heartbeats;
+pub(super) mod piggyback;
+pub(super) mod status;
+pub(super) mod validate_frame;

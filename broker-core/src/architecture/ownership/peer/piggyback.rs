@@ -1,0 +1,53 @@
+//! Piggybacks low-priority Raft messages on the next frame to the same peer, or on the next
+//! heartbeats. Sent separately, each would cost the peer an extra wake-up.
+
+use super::frame::Frame;
+use crate::api::Output;
+use crate::base::ids::NodeId;
+use crate::gateway::Gateway;
+use crate::raft;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The deferred frames for each peer, already encoded.
+#[derive(Debug, Default)]
+pub(in crate::architecture::ownership) struct PiggybackQueue(BTreeMap<NodeId, Vec<Bytes>>);
+
+impl PiggybackQueue {
+    /// Defers `frame` if it has low priority. Otherwise sends the peer's deferred frames, then
+    /// `frame`.
+    pub(in crate::architecture::ownership) fn send(
+        &mut self,
+        to: NodeId,
+        frame: &Frame,
+        gateway: &mut Gateway,
+    ) {
+        let bytes = frame.encode();
+        if matches!(frame, Frame::Raft { message, .. } if raft::may_wait(message)) {
+            self.0.entry(to).or_default().push(bytes);
+            return;
+        }
+        if !self.0.is_empty() {
+            self.send_to(to, gateway);
+        }
+        gateway.output(Output::SendPeer { peer: to, frame: bytes });
+    }
+
+    /// Sends all deferred frames.
+    pub(in crate::architecture::ownership) fn send_all(&mut self, gateway: &mut Gateway) {
+        while let Some((&to, _)) = self.0.first_key_value() {
+            self.send_to(to, gateway);
+        }
+    }
+
+    fn send_to(&mut self, to: NodeId, gateway: &mut Gateway) {
+        for frame in self.0.remove(&to).into_iter().flatten() {
+            gateway.output(Output::SendPeer { peer: to, frame });
+        }
+    }
+
+    /// Discards the deferred frames for a peer whose link is lost.
+    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+        self.0.remove(&peer);
+    }
+}

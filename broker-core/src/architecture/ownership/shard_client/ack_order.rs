@@ -1,0 +1,53 @@
+//! Sends a connection's publish acknowledgements in the order of its PUBLISH packets, regardless of
+//! the order in which shards answer. \[MQTT-4.6.0-2, -3\]
+
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::replication::{Committed, Receipt};
+use std::collections::VecDeque;
+
+/// The sequence number of a publish within its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PublishSequence(u64);
+
+#[derive(Debug)]
+struct PendingAck {
+    receipt: Receipt,
+    /// The outcome, once known. `Some(None)` means that no acknowledgement is sent.
+    answer: Option<Option<(Committed, Answer)>>,
+}
+
+/// The unacknowledged publishes of one connection, in order.
+#[derive(Debug, Default)]
+pub(super) struct AckQueue {
+    first: u64,
+    places: VecDeque<PendingAck>,
+}
+
+impl AckQueue {
+    /// Appends a publish and returns its sequence number.
+    pub(super) fn take(&mut self, receipt: Receipt) -> PublishSequence {
+        self.places.push_back(PendingAck { receipt, answer: None });
+        PublishSequence(self.first + self.places.len() as u64 - 1)
+    }
+
+    /// Records the answer to a publish. `None` means no acknowledgement, because the connection is
+    /// closing.
+    pub(super) fn finish(&mut self, turn: PublishSequence, answer: Option<(Committed, Answer)>) {
+        let index = turn.0.checked_sub(self.first).and_then(|index| usize::try_from(index).ok());
+        if let Some(place) = index.and_then(|index| self.places.get_mut(index)) {
+            place.answer = Some(answer);
+        }
+    }
+
+    /// Removes and returns the oldest publish if its answer is known.
+    pub(super) fn next(&mut self) -> Option<(Receipt, Option<(Committed, Answer)>)> {
+        let place = self.places.pop_front_if(|place| place.answer.is_some())?;
+        self.first += 1;
+        Some((place.receipt, place.answer.expect("it was just looked at")))
+    }
+
+    /// Whether no publish is waiting for its acknowledgement.
+    pub(super) fn is_empty(&self) -> bool {
+        self.places.is_empty()
+    }
+}

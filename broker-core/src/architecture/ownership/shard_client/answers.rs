@@ -1,0 +1,197 @@
+//! Turns the answers of shards into packets for clients. This is the last step of a request.
+
+use super::ShardClient;
+use super::ack_order::PublishSequence;
+use super::client::RefusedPublish;
+use super::stream::OnAnswer;
+use crate::architecture::effects;
+use crate::architecture::ownership::peer::frame::OutgoingFrame;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{ConnId, PacketId, ShardId};
+use crate::codec::ReasonCode;
+use crate::gateway::Gateway;
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::replication::Committed;
+use crate::shard::{GatewayId, Verdict};
+
+impl ShardClient {
+    /// Handles a shard's answer to a request.
+    pub(in crate::architecture::ownership) fn on_answer(
+        &mut self,
+        shard: ShardId,
+        from: GatewayId,
+        sequence: u64,
+        verdict: Verdict,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let stream = self.stream(shard);
+        if stream.gateway != from {
+            return;
+        }
+        match verdict {
+            Verdict::OutOfTurn { expected } => return stream.requests.resend_from(expected),
+            Verdict::UnknownProducer => return self.lose(shard, gateway),
+            Verdict::AnsweredBefore => return,
+            _ => {}
+        }
+        let Some((ticket, committed)) = stream.requests.on_answer(sequence) else { return };
+        self.yields.on_answer(ticket.of_session());
+        self.on_verdict(ticket, committed, verdict, shard, gateway, out);
+    }
+
+    fn on_verdict(
+        &mut self,
+        ticket: OnAnswer,
+        committed: Committed,
+        verdict: Verdict,
+        shard: ShardId,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        match ticket {
+            OnAnswer::Silent | OnAnswer::Report => {}
+            OnAnswer::Attach { receipt, claim, named, attach } => match verdict {
+                // Another connection attached first, or this was the probe before an attach with a
+                // will. Start over with the session's current attachment.
+                Verdict::AttachedSince { .. } if gateway.is_attaching(receipt.conn()) => {
+                    gateway.set_will_in_doubt(receipt.conn(), false);
+                    self.begin_attach(receipt, claim, attach, out);
+                }
+                Verdict::NotOwner { owner } => {
+                    gateway.refuse_stranger(receipt, committed, &owner);
+                    // During a feature level upgrade, an `AskSession` without a user may have
+                    // frozen the owner's connection. Close it, so that it does not stay frozen.
+                    gateway.abandon_attach(&attach.client_id);
+                }
+                Verdict::AttachedSince { .. } => gateway.abandon_attach(&attach.client_id),
+                verdict => {
+                    self.on_attached(receipt, committed, &verdict, gateway, out);
+                    if let Verdict::Attached { session, .. } = verdict
+                        && !named
+                        && self.level >= FeatureLevel::OWNED_SESSIONS
+                    {
+                        self.own(session, claim.user, gateway.now());
+                    }
+                }
+            },
+            OnAnswer::Detach { receipt, .. } => {
+                if let Some(receipt) = receipt {
+                    gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
+                }
+            }
+            OnAnswer::Publish { conn, session, turn, id, passage } => {
+                self.stream(shard).settled(passage);
+                match publish_reason(&verdict) {
+                    Some(reason) => self.on_published(conn, (turn, id), committed, reason, shard, gateway),
+                    None => self.evict(session, gateway),
+                }
+            }
+            OnAnswer::Refusal { conn, session, turn } => match verdict {
+                Verdict::Released { known } => self.on_refused(conn, turn, known, committed, gateway),
+                _ => self.evict(session, gateway),
+            },
+            OnAnswer::Touch { conn, session, shard } => match verdict {
+                Verdict::Touched => {
+                    if let Some(client) = self.clients.get_mut(&conn) {
+                        client.touched.insert(shard);
+                    }
+                    self.send_held_publishes(conn, gateway.now());
+                }
+                _ => self.evict(session, gateway),
+            },
+            OnAnswer::Part { gather, part } => {
+                let is_hear = part.is_hear();
+                self.on_part(gather, part, committed, verdict, shard, gateway, out);
+                if is_hear {
+                    self.on_hub_subscription_answered(shard, out);
+                }
+            }
+            OnAnswer::Progress { session, receipt } => match (verdict, receipt) {
+                (Verdict::Fenced, _) => self.evict(session, gateway),
+                (_, Some(receipt)) => {
+                    gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
+                }
+                (_, None) => {}
+            },
+        }
+    }
+
+    /// Records a shard's verdict on a publish. The acknowledgement is sent after those of the
+    /// connection's earlier publishes.
+    fn on_published(
+        &mut self,
+        conn: ConnId,
+        (turn, id): (Option<PublishSequence>, Option<PacketId>),
+        committed: Committed,
+        reason: ReasonCode,
+        shard: ShardId,
+        gateway: &mut Gateway,
+    ) {
+        let (_, term) = self.stream(shard).requests.leadership();
+        let Some(client) = self.clients.get_mut(&conn) else { return };
+        client.way(shard).on_entry(term);
+        if let Some(id) = id.filter(|_| reason.is_error()) {
+            client.inbound.remove(&id);
+        }
+        match turn {
+            Some(turn) => {
+                client.turns.finish(turn, Some((committed, Answer::Reason(reason))));
+                self.flush_publish_acks(conn, gateway);
+            }
+            // QoS 0 is not acknowledged.
+            None => {
+                client.answered_qos0(shard);
+                gateway.waited_for_log(conn);
+            }
+        }
+        self.send_held_publishes(conn, gateway.now());
+    }
+
+    /// Handles a shard's answer about a refused QoS 2 publish. `was_taken` means that the shard
+    /// accepted the publish on an earlier connection.
+    fn on_refused(
+        &mut self,
+        conn: ConnId,
+        turn: PublishSequence,
+        was_taken: bool,
+        committed: Committed,
+        gateway: &mut Gateway,
+    ) {
+        let Some(client) = self.clients.get_mut(&conn) else { return };
+        let Some(refused) = client.refusals.get_mut(&turn) else { return };
+        refused.remaining -= 1;
+        if was_taken {
+            refused.reason = ReasonCode::Success;
+        }
+        if refused.remaining > 0 {
+            return;
+        }
+        if let Some(RefusedPublish { reason, .. }) = client.refusals.remove(&turn) {
+            client.turns.finish(turn, Some((committed, Answer::Reason(reason))));
+            self.flush_publish_acks(conn, gateway);
+        }
+    }
+
+    /// Sends a connection's publish acknowledgements in order, up to the first unanswered publish.
+    pub(super) fn flush_publish_acks(&mut self, conn: ConnId, gateway: &mut Gateway) {
+        while let Some((receipt, answer)) = self.clients.get_mut(&conn).and_then(|client| client.turns.next())
+        {
+            gateway.waited_for_log(conn);
+            self.admission.on_answered(&receipt);
+            if let Some((committed, answer)) = answer {
+                gateway.confirm(receipt, committed, answer);
+            }
+        }
+    }
+}
+
+/// The reason code for the publisher, or `None` if another connection has taken over its session.
+fn publish_reason(verdict: &Verdict) -> Option<ReasonCode> {
+    match verdict {
+        Verdict::Accepted { matched } => Some(effects::accepted(*matched)),
+        Verdict::Duplicate => Some(ReasonCode::Success),
+        Verdict::RetainedFull => Some(ReasonCode::QuotaExceeded),
+        _ => None,
+    }
+}

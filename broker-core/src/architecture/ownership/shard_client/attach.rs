@@ -1,0 +1,199 @@
+//! Attaches new connections to their sessions.
+//!
+//! An attach is a compare-and-set. The gateway asks for the session's most recent attachment (its
+//! incarnation and connection epoch), and the shard applies the attach only if that is unchanged.
+//! So a CONNECT that was delayed by a partition cannot take the session from a client that has
+//! since connected elsewhere. If the delayed client is still waiting, the gateway retries.
+//!
+//! A CONNECT with a will first probes the shard. A leader that has lost its quorum still appends
+//! entries for a while, and they may commit long after the client was refused. The will would then
+//! be published. So the will is sent only to a shard that has committed an entry since the CONNECT
+//! arrived.
+
+use super::ShardClient;
+use super::client::{ClientState, PendingAttach};
+use super::stream::OnAnswer;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{ConnId, Epoch, Incarnation, ShardId};
+use crate::base::time::Instant;
+use crate::codec::ReasonCode;
+use crate::gateway::Gateway;
+use crate::gateway::connect::session_takeover::Attached;
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::replication::{Committed, Receipt};
+use crate::shard::{Attach, Attachment, Claim, Expected, OldConnection, Op, Owner, ShardSet, Verdict};
+use bytestring::ByteString;
+
+/// The precondition of a probe. It is never met, because connection epochs start at 1.
+const NEVER: Expected = Expected::Last(Some(Attachment { incarnation: Incarnation(0), epoch: Epoch(0) }));
+
+impl ShardClient {
+    /// Handles CONNECT.
+    pub(super) fn on_connect(
+        &mut self,
+        receipt: Receipt,
+        claim: Claim,
+        attach: Box<Attach>,
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if attach.will.is_none() {
+            return self.begin_attach(receipt, claim, attach, out);
+        }
+        // The probe is an attach whose precondition always fails, so it changes nothing. That
+        // failure triggers the usual retry, which sends the real attach.
+        let probe = Attach {
+            client_id: attach.client_id.clone(),
+            will: None,
+            old: OldConnection::Unknown,
+            expected: NEVER,
+            ..*attach
+        };
+        self.request_attach(Box::new(probe), PendingAttach { receipt, claim, attach }, now);
+    }
+
+    /// Starts an attach by asking the shard for the session's most recent attachment.
+    pub(super) fn begin_attach(
+        &mut self,
+        receipt: Receipt,
+        claim: Claim,
+        attach: Box<Attach>,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        self.query_session(&attach.client_id, &claim, out);
+        self.arriving
+            .insert((attach.client_id.clone(), receipt.conn()), PendingAttach { receipt, claim, attach });
+    }
+
+    fn query_session(&mut self, client_id: &ByteString, claim: &Claim, out: &mut Vec<OutgoingFrame>) {
+        let shard = self.placement.session_shard(client_id);
+        if let Some(to) = self.stream(shard).requests.leader() {
+            let client_id = client_id.clone();
+            let frame = if self.level < FeatureLevel::OWNED_SESSIONS {
+                Frame::AskSession { shard, client_id }
+            } else {
+                Frame::AskSessionAs { shard, client_id, claim: claim.clone() }
+            };
+            out.push(OutgoingFrame { to, frame });
+        }
+    }
+
+    /// Resends the unanswered session queries to the new leader of `shard`.
+    pub(super) fn ask_again(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
+        self.resend_session_queries(Some(shard), out);
+    }
+
+    /// Resends the unanswered session queries to the shard `only`, or to all shards if it is
+    /// `None`.
+    fn resend_session_queries(&mut self, only: Option<ShardId>, out: &mut Vec<OutgoingFrame>) {
+        let all = self.arriving.values().map(|arriving| (&arriving.attach.client_id, &arriving.claim));
+        let wanted = all.filter(|(client_id, _)| {
+            only.is_none_or(|shard| self.placement.session_shard(client_id) == shard)
+        });
+        let asked: Vec<(ByteString, Claim)> =
+            wanted.map(|(client_id, claim)| (client_id.clone(), claim.clone())).collect();
+        for (client_id, claim) in asked {
+            self.query_session(&client_id, &claim, out);
+        }
+    }
+
+    /// Drops the pending attaches of closed connections, and resends the remaining session queries.
+    pub(super) fn retry_pending_attaches(&mut self, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
+        let gone = self.arriving.extract_if(.., |(_, conn), _| !gateway.is_attaching(*conn));
+        let left: Vec<ByteString> = gone.map(|(_, arriving)| arriving.attach.client_id).collect();
+        for client_id in left {
+            gateway.abandon_attach(&client_id);
+        }
+        self.resend_session_queries(None, out);
+    }
+
+    /// Handles the answer to a session query: requests the attach for each waiting connection of
+    /// `client_id`. If `user` is given, only that user's connections proceed.
+    pub(in crate::architecture::ownership) fn on_session_is(
+        &mut self,
+        client_id: &ByteString,
+        user: Option<&Owner>,
+        last: Option<Attachment>,
+        gateway: &mut Gateway,
+    ) {
+        let of_client = (client_id.clone(), ConnId(0))..=(client_id.clone(), ConnId(u64::MAX));
+        let theirs = self
+            .arriving
+            .extract_if(of_client, |_, arriving| user.is_none_or(|user| arriving.claim.user == *user));
+        for arriving in theirs.map(|(_, arriving)| arriving).collect::<Vec<_>>() {
+            self.attach(arriving, last, gateway);
+        }
+    }
+
+    /// Requests the attach, unless the connection has closed in the meantime.
+    fn attach(&mut self, arriving: PendingAttach, last: Option<Attachment>, gateway: &mut Gateway) {
+        let PendingAttach { receipt, claim, mut attach } = arriving;
+        if !gateway.is_attaching(receipt.conn()) {
+            gateway.abandon_attach(&attach.client_id);
+            return;
+        }
+        attach.expected = Expected::Last(last);
+        attach.old = gateway.old_connection(last);
+        gateway.set_will_in_doubt(receipt.conn(), attach.will.is_some());
+        self.request_attach(attach.clone(), PendingAttach { receipt, claim, attach }, gateway.now());
+    }
+
+    /// Sends `sent`, which is the probe or the real attach of `arriving`, to the session's shard.
+    fn request_attach(&mut self, sent: Box<Attach>, arriving: PendingAttach, now: Instant) {
+        let PendingAttach { receipt, claim, attach } = arriving;
+        let shard = self.placement.session_shard(&attach.client_id);
+        let named = self.level >= FeatureLevel::OWNED_SESSIONS;
+        let op = if named { Op::AttachAs { claim: claim.clone(), attach: sent } } else { Op::Attach(sent) };
+        self.request(shard, op, OnAnswer::Attach { receipt, claim, named, attach }, now);
+    }
+
+    /// Records `user` as the owner of a session that was attached before the cluster's feature
+    /// level supported session owners.
+    pub(in crate::architecture::ownership) fn own(&mut self, session: Attachment, user: Owner, now: Instant) {
+        self.request(session.incarnation.shard(), Op::Own { session, user }, OnAnswer::Silent, now);
+    }
+
+    pub(super) fn on_attached(
+        &mut self,
+        receipt: Receipt,
+        committed: Committed,
+        verdict: &Verdict,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let conn = receipt.conn();
+        let &Verdict::Attached { session, present, durable, consuming, touched } = verdict else {
+            gateway.limit_reached("sessions_max", conn);
+            gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::QuotaExceeded));
+            return;
+        };
+        // An answer that was delayed by a will can arrive after the answer to a later attach. Its
+        // connection is closed by then.
+        if !self.has_later(session) {
+            self.clients.insert(conn, ClientState::new(session, touched));
+            if let Some(earlier) = self.conns.insert(session.incarnation, conn) {
+                self.forget_conn(earlier, gateway.now());
+            }
+        }
+        gateway.confirm_attach(receipt, committed, &Attached { session, present, durable, from: &[] });
+        self.feed(session, consuming, gateway, out);
+    }
+
+    /// Asks the leaders of `shards` to stream their queues for `session`.
+    pub(super) fn feed(
+        &mut self,
+        session: Attachment,
+        shards: ShardSet,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        for shard in shards.iter() {
+            if gateway.await_feed(session, shard)
+                && let Some(to) = self.stream(shard).requests.leader()
+            {
+                out.push(OutgoingFrame { to, frame: Frame::Feed { shard, session, next: None } });
+            }
+        }
+    }
+}

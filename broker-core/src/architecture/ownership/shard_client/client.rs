@@ -1,0 +1,113 @@
+//! The routing state that a gateway keeps for each connected client.
+
+use super::ack_order::{AckQueue, PublishSequence};
+use super::unlogged_state::PublishPath;
+use crate::base::ids::{PacketId, ShardId};
+use crate::codec::ReasonCode;
+use crate::replication::Receipt;
+use crate::shard::{Attach, Attachment, Claim, Publish, ShardSet, UnloggedPublishId};
+use crate::topic::TopicFilter;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// A publish that waits to be sent to its shard.
+#[derive(Debug)]
+pub(super) struct HeldPublish {
+    pub(super) shard: ShardId,
+    pub(super) publish: Publish,
+    pub(super) turn: Option<PublishSequence>,
+    /// Set if the publish was already sent unlogged and may have been delivered. Subscriber
+    /// gateways use it for deduplication.
+    pub(super) passage: Option<UnloggedPublishId>,
+}
+
+/// A QoS 2 publish that will be refused, unless a shard accepted it on an earlier connection.
+#[derive(Debug)]
+pub(super) struct RefusedPublish {
+    pub(super) reason: ReasonCode,
+    /// The number of shards that have not yet reported whether they hold its packet identifier.
+    pub(super) remaining: usize,
+}
+
+/// The routing state of one connected client.
+#[derive(Debug)]
+pub(super) struct ClientState {
+    pub(super) session: Attachment,
+    /// The shards that the session record lists as possibly holding its QoS 2 packet identifiers.
+    pub(super) touched: ShardSet,
+    /// The shards for which an `Op::Touch` was sent, to add them to `touched`.
+    pub(super) touching: ShardSet,
+    /// The shard of each unreleased QoS 2 publish received on this connection.
+    pub(super) inbound: BTreeMap<PacketId, ShardId>,
+    /// The number of unanswered PUBRELs per packet identifier. A PUBLISH that reuses the identifier
+    /// waits for them. Otherwise the client would match the old PUBCOMP to the new message.
+    pub(super) releasing: BTreeMap<PacketId, u32>,
+    /// Refused QoS 2 publishes for which the shards in `touched` are being queried.
+    pub(super) refusals: BTreeMap<PublishSequence, RefusedPublish>,
+    pub(super) held: VecDeque<HeldPublish>,
+    pub(super) turns: AckQueue,
+    /// The number of unanswered logged QoS 0 publishes per shard. A QoS 0 publish is logged if it
+    /// has RETAIN or follows an unanswered logged one.
+    pub(super) unanswered_qos0: BTreeMap<ShardId, u32>,
+    /// Per shard, the state that selects the logged or the unlogged path for this client's
+    /// publishes.
+    pub(super) ways: Vec<(ShardId, PublishPath)>,
+    /// The filters that this client has subscribed to through the gateway's hub queues.
+    pub(super) hears: BTreeSet<TopicFilter>,
+    /// Whether the connection was closed because a publish could not be stored. Its later publishes
+    /// are then ignored too.
+    pub(super) cut_off: bool,
+}
+
+impl ClientState {
+    pub(super) fn new(session: Attachment, touched: ShardSet) -> Self {
+        ClientState {
+            session,
+            touched,
+            touching: ShardSet::default(),
+            inbound: BTreeMap::new(),
+            releasing: BTreeMap::new(),
+            refusals: BTreeMap::new(),
+            held: VecDeque::new(),
+            turns: AckQueue::default(),
+            unanswered_qos0: BTreeMap::new(),
+            ways: Vec::new(),
+            hears: BTreeSet::new(),
+            cut_off: false,
+        }
+    }
+
+    /// The publish path state for `shard`, created on first use.
+    pub(super) fn way(&mut self, shard: ShardId) -> &mut PublishPath {
+        let at = self.ways.iter().position(|(to, _)| *to == shard).unwrap_or_else(|| {
+            self.ways.push((shard, PublishPath::default()));
+            self.ways.len() - 1
+        });
+        &mut self.ways[at].1
+    }
+
+    /// Counts the answer to a PUBREL for `id`.
+    pub(super) fn released(&mut self, id: PacketId) {
+        let count = self.releasing.get_mut(&id).expect("what is answered was counted");
+        *count -= 1;
+        if *count == 0 {
+            self.releasing.remove(&id);
+        }
+    }
+
+    /// Counts the answer to a logged QoS 0 publish to `shard`.
+    pub(super) fn answered_qos0(&mut self, shard: ShardId) {
+        let count = self.unanswered_qos0.get_mut(&shard).expect("what is answered was counted");
+        *count -= 1;
+        if *count == 0 {
+            self.unanswered_qos0.remove(&shard);
+        }
+    }
+}
+
+/// A connection whose attach has not completed yet.
+#[derive(Debug)]
+pub(super) struct PendingAttach {
+    pub(super) receipt: Receipt,
+    pub(super) claim: Claim,
+    pub(super) attach: Box<Attach>,
+}

@@ -1,0 +1,175 @@
+//! Scatter-gather state for acknowledgements that combine the answers of several shards: SUBACK,
+//! UNSUBACK and PUBCOMP.
+
+use crate::base::ids::{ConnId, PacketId, ShardId};
+use crate::codec::ReasonCode;
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::replication::{Committed, Receipt};
+use crate::shard::{Attachment, ShardSet};
+use crate::topic::TopicFilter;
+use std::collections::BTreeMap;
+
+/// The kind of request that was sent to one shard.
+#[derive(Debug)]
+pub(super) enum GatherPart {
+    /// The release of a QoS 2 packet identifier after PUBREL.
+    Release,
+    /// The filters at these indices of a SUBSCRIBE or UNSUBSCRIBE, which the session's shard
+    /// stores.
+    Machine(Vec<usize>),
+    /// A clean session's subscription, which adds a filter to the gateway's hub queue.
+    Hear { filter: TopicFilter, tag: u64 },
+    /// A query for the hub queue position at which a clean session's UNSUBSCRIBE takes effect.
+    LastHeard,
+}
+
+impl GatherPart {
+    /// Whether the request concerns the hub queue.
+    pub(super) fn is_hear(&self) -> bool {
+        matches!(self, GatherPart::Hear { .. } | GatherPart::LastHeard)
+    }
+}
+
+#[derive(Debug)]
+enum GatherKind {
+    /// PUBCOMP. `known`: whether any shard knew the identifier.
+    Release { id: PacketId, known: bool },
+    /// SUBACK or UNSUBACK, with the reason codes that are known so far.
+    Reasons(Vec<Option<ReasonCode>>),
+}
+
+/// An acknowledgement that still waits for answers from shards.
+#[derive(Debug)]
+pub(super) struct Gather {
+    receipt: Receipt,
+    session: Attachment,
+    remaining: usize,
+    kind: GatherKind,
+    feeds: ShardSet,
+    ends: Vec<TopicFilter>,
+}
+
+/// An acknowledgement that is complete and ready to send.
+#[derive(Debug)]
+pub(super) struct Done {
+    pub(super) receipt: Receipt,
+    pub(super) session: Attachment,
+    pub(super) committed: Committed,
+    pub(super) answer: Answer,
+    /// The released packet identifier, if this is a PUBCOMP.
+    pub(super) released: Option<PacketId>,
+    /// Shards that now have a queue for the session.
+    pub(super) feeds: ShardSet,
+    /// The clean-session subscriptions to remove when the UNSUBACK is sent.
+    pub(super) ends: Vec<TopicFilter>,
+}
+
+impl Gather {
+    pub(super) fn release(receipt: Receipt, session: Attachment, id: PacketId, shards: usize) -> Self {
+        let kind = GatherKind::Release { id, known: false };
+        Gather { receipt, session, remaining: shards, kind, feeds: ShardSet::default(), ends: Vec::new() }
+    }
+
+    /// Starts a SUBACK or UNSUBACK with `filters` reason codes.
+    pub(super) fn filters(receipt: Receipt, session: Attachment, filters: usize) -> Self {
+        let kind = GatherKind::Reasons(vec![None; filters]);
+        Gather { receipt, session, remaining: 0, kind, feeds: ShardSet::default(), ends: Vec::new() }
+    }
+
+    /// Adds `shards` to the number of outstanding answers.
+    pub(super) fn expect(&mut self, shards: usize) {
+        self.remaining += shards;
+    }
+
+    /// Records the shards that will have a queue for the session once the SUBSCRIBE is applied.
+    pub(super) fn add_feed_shards(&mut self, shards: Vec<ShardId>) {
+        self.feeds = self.feeds.union(shards.into_iter().collect());
+    }
+
+    /// Records the subscriptions to remove when the UNSUBACK is complete.
+    pub(super) fn set_ending_filters(&mut self, filters: Vec<TopicFilter>) {
+        self.ends = filters;
+    }
+
+    /// Sets the reason code of the filter at index `place`.
+    pub(super) fn settle(&mut self, place: usize, reason: ReasonCode) {
+        if let GatherKind::Reasons(reasons) = &mut self.kind {
+            reasons[place] = Some(reason);
+        }
+    }
+
+    /// Records whether a shard held the released packet identifier.
+    pub(super) fn released(&mut self, was_known: bool) {
+        if let GatherKind::Release { known, .. } = &mut self.kind {
+            *known |= was_known;
+        }
+    }
+
+    /// Counts one shard's answer.
+    pub(super) fn answered(&mut self) {
+        self.remaining -= 1;
+    }
+
+    /// The connection that waits for the acknowledgement.
+    pub(super) fn conn(&self) -> ConnId {
+        self.receipt.conn()
+    }
+
+    /// The session attachment of the waiting connection.
+    pub(super) fn session(&self) -> Attachment {
+        self.session
+    }
+
+    fn is_complete(&self) -> bool {
+        self.remaining == 0
+    }
+
+    fn finish(self, committed: Committed) -> Done {
+        let Gather { receipt, session, kind, feeds, ends, .. } = self;
+        let released = match &kind {
+            GatherKind::Release { id, .. } => Some(*id),
+            GatherKind::Reasons(_) => None,
+        };
+        let answer = match kind {
+            GatherKind::Release { known: true, .. } => Answer::Reason(ReasonCode::Success),
+            GatherKind::Release { known: false, .. } => Answer::Reason(ReasonCode::PacketIdentifierNotFound),
+            GatherKind::Reasons(reasons) => {
+                let known =
+                    |reason: Option<ReasonCode>| reason.expect("every shard that was asked has answered");
+                Answer::Reasons(reasons.into_iter().map(known).collect())
+            }
+        };
+        Done { receipt, session, committed, answer, released, feeds, ends }
+    }
+}
+
+/// All incomplete acknowledgements of a gateway.
+#[derive(Debug, Default)]
+pub(super) struct Gathers {
+    next: u64,
+    open: BTreeMap<u64, Gather>,
+}
+
+impl Gathers {
+    pub(super) fn open(&mut self, gather: Gather) -> u64 {
+        self.next += 1;
+        self.open.insert(self.next, gather);
+        self.next
+    }
+
+    pub(super) fn get_mut(&mut self, number: u64) -> Option<&mut Gather> {
+        self.open.get_mut(&number)
+    }
+
+    /// Removes and returns an acknowledgement if it is complete. `committed` is the token of its
+    /// last part.
+    pub(super) fn take_complete(&mut self, number: u64, committed: Committed) -> Option<Done> {
+        self.open.get(&number).filter(|gather| gather.is_complete())?;
+        self.open.remove(&number).map(|gather| gather.finish(committed))
+    }
+
+    /// Abandons an acknowledgement. Returns the connection that was waiting for it.
+    pub(super) fn give_up(&mut self, number: u64) -> Option<ConnId> {
+        self.open.remove(&number).map(|gather| gather.conn())
+    }
+}

@@ -1,0 +1,193 @@
+//! Subscriptions of clean sessions. Each shard delivers their messages through the hub queue, which
+//! is one queue for all clean sessions of this gateway.
+
+use super::ShardClient;
+use super::gather::GatherPart;
+use super::stream::{OnAnswer, RequestStream, Tag};
+use crate::architecture::ownership::peer::frame::{Frame, HubItem, OutgoingFrame};
+use crate::base::ids::{ConnId, Position, ShardId};
+use crate::base::time::Instant;
+use crate::codec::packet::{RetainHandling, SubscriptionOptions};
+use crate::gateway::Gateway;
+use crate::gateway::hub::DeliveryPath;
+use crate::shard::{GatewayId, Op};
+use crate::topic::TopicFilter;
+use std::ops::RangeToInclusive;
+
+/// The gateway reports its progress to the shard after consuming this many hub queue positions.
+const HUB_PROGRESS_STEP: u64 = 64;
+
+impl ShardClient {
+    #[expect(clippy::too_many_arguments, reason = "one subscription")]
+    pub(super) fn hear(
+        &mut self,
+        conn: ConnId,
+        gather: u64,
+        filter: &TopicFilter,
+        options: SubscriptionOptions,
+        subscription_id: Option<u32>,
+        new: bool,
+        now: Instant,
+    ) {
+        let retained = match options.retain_handling {
+            RetainHandling::Always => true,
+            RetainHandling::IfNew => new,
+            RetainHandling::Never => false,
+        };
+        for shard in self.shards_of(filter) {
+            self.next_tag += 1;
+            let tag = self.next_tag;
+            if retained {
+                self.stream(shard).tags.insert(tag, Tag { conn, qos: options.qos, subscription_id });
+            }
+            let op = Op::Hear { filter: filter.clone(), retained, tag };
+            let part = GatherPart::Hear { filter: filter.clone(), tag };
+            self.request(shard, op, OnAnswer::Part { gather, part }, now);
+            if !new {
+                // The client already has this subscription. The shard reference-counts filters, so
+                // undo the extra reference.
+                self.request(shard, Op::Unhear { filter: filter.clone() }, OnAnswer::Silent, now);
+            }
+        }
+        if let Some(client) = self.clients.get_mut(&conn) {
+            client.hears.insert(filter.clone());
+        }
+    }
+
+    pub(super) fn unhear(&mut self, filter: &TopicFilter, now: Instant) {
+        for shard in self.shards_of(filter) {
+            self.request(shard, Op::Unhear { filter: filter.clone() }, OnAnswer::Silent, now);
+        }
+    }
+
+    /// Removes one client's subscription to `filter`. Messages published earlier must still be
+    /// delivered, so the filter is subscribed once more to learn the current end of the hub queue.
+    pub(super) fn begin_hub_unsubscribe(&mut self, gather: u64, filter: &TopicFilter, now: Instant) {
+        for shard in self.shards_of(filter) {
+            self.next_tag += 1;
+            let op = Op::Hear { filter: filter.clone(), retained: false, tag: self.next_tag };
+            self.request(shard, op, OnAnswer::Part { gather, part: GatherPart::LastHeard }, now);
+        }
+        // Release two references: one for the request above, and one for the subscription.
+        self.unhear(filter, now);
+        self.unhear(filter, now);
+    }
+
+    /// Asks the shard's leader to stream the hub queue from the next undelivered position.
+    pub(super) fn request_hub_feed(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
+        let stream = self.stream(shard);
+        if let Some((next, to)) = stream.hub_next.zip(stream.requests.leader()) {
+            out.push(OutgoingFrame { to, frame: Frame::HubFeed { shard, gateway: stream.gateway, next } });
+        }
+    }
+
+    /// Counts the answer to a hub subscription. Resumes the hub queue once a new leader has
+    /// answered all that were outstanding.
+    pub(super) fn on_hub_subscription_answered(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
+        let stream = self.stream(shard);
+        if stream.unanswered_hears > 0 {
+            stream.unanswered_hears -= 1;
+            if stream.unanswered_hears == 0 {
+                self.request_hub_feed(shard, out);
+            }
+        }
+    }
+
+    /// Handles a confirmed hub subscription: `filter` takes effect at position `from` of the hub
+    /// queue.
+    pub(super) fn on_hub_subscribed(
+        &mut self,
+        conn: ConnId,
+        shard: ShardId,
+        filter: TopicFilter,
+        (from, tag): (Position, u64),
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let stream = self.stream(shard);
+        stream.tags_end.insert((from, tag));
+        if stream.hub_next.is_none() {
+            stream.hub_next = Some(Position(0));
+            if stream.unanswered_hears == 0 {
+                self.request_hub_feed(shard, out);
+            }
+        }
+        gateway.hub_hear(conn, &filter, shard, DeliveryPath::Passing);
+        self.stream(shard).beginning.insert((from, tag), (conn, filter));
+        self.advance_hub_subscriptions(shard, gateway);
+    }
+
+    /// Activates the subscriptions, and completes the UNSUBSCRIBEs, whose hub queue position has
+    /// been reached.
+    pub(super) fn advance_hub_subscriptions(&mut self, shard: ShardId, gateway: &mut Gateway) {
+        let Some(next) = self.stream(shard).hub_next else { return };
+        self.activate_hub_subscriptions(shard, next, gateway);
+        let RequestStream { tags, tags_end, ending, .. } = self.stream(shard);
+        for (_, tag) in tags_end.extract_if(reached(next), |_| true) {
+            tags.remove(&tag);
+        }
+        let ended: Vec<_> = ending.extract_if(reached(next), |_, _| true).collect();
+        for ((_, number), parts) in ended {
+            if let Some(gather) = self.gathers.get_mut(number) {
+                (0..parts).for_each(|_| gather.answered());
+            }
+            let committed = self.at_once();
+            self.finish_gather(number, committed, gateway);
+        }
+    }
+
+    /// Activates the subscriptions that start at or before hub queue position `next`. They receive
+    /// no earlier messages, except the retained messages that they requested.
+    fn activate_hub_subscriptions(&mut self, shard: ShardId, next: Position, gateway: &mut Gateway) {
+        for (_, (conn, filter)) in self.stream(shard).beginning.extract_if(reached(next), |_, _| true) {
+            gateway.hub_hear(conn, &filter, shard, DeliveryPath::Queued);
+            gateway.caught_up(conn, shard);
+        }
+    }
+
+    /// Delivers hub queue items to clean sessions.
+    pub(in crate::architecture::ownership) fn on_hub_push(
+        &mut self,
+        shard: ShardId,
+        from: GatewayId,
+        first: Position,
+        items: Vec<HubItem>,
+        gateway: &mut Gateway,
+    ) {
+        let now = gateway.now();
+        let stream = self.stream(shard);
+        let (same, Some(mut next)) = (stream.gateway == from, stream.hub_next) else { return };
+        if !same {
+            return;
+        }
+        for (position, item) in (first.0..).map(Position).zip(items) {
+            if position != next {
+                continue;
+            }
+            self.activate_hub_subscriptions(shard, position, gateway);
+            next = next.next();
+            let Some(message) = item.message else { continue };
+            match item.tag {
+                None => drop(gateway.deliver_heard(shard, DeliveryPath::Queued, &message, true)),
+                Some(tag) => {
+                    if let Some(Tag { conn, qos, subscription_id }) =
+                        self.stream(shard).tags.get(&tag).copied()
+                    {
+                        gateway.deliver_retained(conn, &message, qos, subscription_id);
+                    }
+                }
+            }
+        }
+        self.stream(shard).hub_next = Some(next);
+        self.advance_hub_subscriptions(shard, gateway);
+        let stream = self.stream(shard);
+        if next.0 - stream.hub_told.0 >= HUB_PROGRESS_STEP {
+            stream.report_hub_progress(now);
+        }
+    }
+}
+
+/// The range of all keys whose hub queue position is at most `next`.
+fn reached(next: Position) -> RangeToInclusive<(Position, u64)> {
+    ..=(next, u64::MAX)
+}

@@ -1,0 +1,107 @@
+//! Gateway leases. A shard keeps a gateway's state only while the gateway renews its lease there.
+
+use super::ShardClient;
+use super::stream::OnAnswer;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::ids::{ConnId, ShardId};
+use crate::base::time::{Duration, Instant};
+use crate::gateway::Gateway;
+use crate::shard::GatewayId;
+use std::collections::BTreeSet;
+
+/// How long a gateway keeps serving without a renewed lease, measured from the send time of the
+/// last confirmed renewal. It then closes the clients that depend on the shard, two seconds before
+/// the shard may drop the gateway.
+const GATEWAY_LEASE: Duration = Duration::from_secs(8);
+
+impl ShardClient {
+    /// Handles a leader's confirmation of a lease renewal.
+    pub(in crate::architecture::ownership) fn on_renewed(
+        &mut self,
+        shard: ShardId,
+        from: GatewayId,
+        at: Instant,
+        last: u64,
+    ) {
+        let stream = self.stream(shard);
+        if stream.gateway == from {
+            stream.renewed_at = stream.renewed_at.max(Some(at));
+            stream.note_applied(last);
+        }
+    }
+
+    /// Checks all leases, and closes the clients that depend on a shard whose lease has expired.
+    pub(in crate::architecture::ownership) fn expire_leases(&mut self, gateway: &mut Gateway) {
+        for shard in self.placement.clone().all() {
+            let stream = self.stream(shard);
+            let Some(used_since) = stream.used_since else { continue };
+            let renewed_at = stream.renewed_at.map_or(used_since, |renewed_at| renewed_at.max(used_since));
+            if gateway.now().saturating_since(renewed_at) > GATEWAY_LEASE {
+                self.lose(shard, gateway);
+            }
+        }
+    }
+
+    /// Renews the lease with each shard in use. Also reports hub queue progress and resends session
+    /// queries.
+    pub(in crate::architecture::ownership) fn renew(
+        &mut self,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let at = gateway.now();
+        self.retry_pending_attaches(gateway, out);
+        for shard in self.placement.clone().all() {
+            let stream = self.stream(shard);
+            if stream.used_since.is_none() {
+                continue;
+            }
+            if stream.hub_next.is_some_and(|next| next > stream.hub_told) {
+                stream.report_hub_progress(at);
+            }
+            let gateway = stream.gateway;
+            if let Some(to) = stream.requests.leader() {
+                out.push(OutgoingFrame { to, frame: Frame::Renew { shard, gateway, at } });
+            }
+        }
+    }
+
+    /// Handles an expired or rejected lease. Closes every client that depends on the shard (for its
+    /// session, a subscription or a pending answer), and starts a new generation of the request
+    /// stream.
+    pub(super) fn lose(&mut self, shard: ShardId, gateway: &mut Gateway) {
+        let mut lost: BTreeSet<ConnId> = BTreeSet::new();
+        for (conn, client) in &self.clients {
+            let hears =
+                client.hears.iter().any(|filter| self.placement.filter_shards(filter).contains(shard));
+            let held = client.held.iter().any(|held| held.shard == shard);
+            if client.session.incarnation.shard() == shard || hears || held || gateway.is_fed(*conn, shard) {
+                lost.insert(*conn);
+            }
+        }
+        for ((_, gather), _) in std::mem::take(&mut self.stream(shard).ending) {
+            lost.extend(self.gathers.give_up(gather));
+        }
+        lost.extend(self.stream(shard).passages.take_all().iter().map(|(_, handed)| handed.conn));
+        for ticket in self.stream(shard).start_next_generation() {
+            self.yields.on_answer(ticket.of_session());
+            match ticket {
+                OnAnswer::Silent | OnAnswer::Report => {}
+                OnAnswer::Attach { receipt, .. } | OnAnswer::Detach { receipt: Some(receipt), .. } => {
+                    lost.insert(receipt.conn());
+                }
+                OnAnswer::Publish { conn, .. }
+                | OnAnswer::Refusal { conn, .. }
+                | OnAnswer::Touch { conn, .. } => {
+                    lost.insert(conn);
+                }
+                OnAnswer::Part { gather, .. } => lost.extend(self.gathers.give_up(gather)),
+                OnAnswer::Progress { session, .. } => lost.extend(self.conns.get(&session.incarnation)),
+                OnAnswer::Detach { receipt: None, .. } => {}
+            }
+        }
+        for conn in lost {
+            gateway.give_up(conn, "the shard it depends on cannot be reached");
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! The gateway's client of the shards. It turns client intents into shard requests (`publish`,
+//! `subscribe`, `attach`), sends them to the leaders (`requests`), and turns the answers into MQTT
+//! packets (`answers`).
+
+mod ack_order;
+mod admission;
+mod answers;
+mod attach;
+mod client;
+mod gather;
+mod hub_subscriptions;
+mod leases;
+mod pending_takeovers;
+mod publish;
+mod requests;
+mod stream;
+mod subscribe;
+mod takeover;
+mod unlogged_dedup;
+mod unlogged_publish;
+mod unlogged_state;
+
+use super::peer::frame::{OutgoingFrame, VolatileTarget};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
+use crate::base::time::Instant;
+use crate::gateway::hub::DeliveryPath;
+use crate::gateway::{Gateway, Intent};
+use crate::membership::Placement;
+use crate::message::Message;
+use crate::replication::{Committed, Receipt};
+use crate::shard::{Attachment, DeliveryStep, Detach, GatewayId, Op, ShardSet};
+use crate::topic::TopicFilter;
+pub(super) use admission::Admission;
+use bytestring::ByteString;
+use client::{ClientState, PendingAttach};
+use gather::Gathers;
+use pending_takeovers::Yields;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use stream::{OnAnswer, RequestStream};
+use unlogged_dedup::UnloggedDedup;
+
+/// The state of a gateway as a client of all shards.
+#[derive(Debug)]
+pub(super) struct ShardClient {
+    placement: Placement,
+    /// One stream of requests for each shard.
+    streams: Vec<RequestStream>,
+    /// Dirty sets: the shards that may have unsent requests, and unsent unlogged publishes.
+    requesting: ShardSet,
+    passing: ShardSet,
+    clients: BTreeMap<ConnId, ClientState>,
+    conns: BTreeMap<Incarnation, ConnId>,
+    gathers: Gathers,
+    next_tag: u64,
+    passed_here: UnloggedDedup,
+    /// Connections that wait for the answer to `AskSession` before they can request their attach.
+    arriving: BTreeMap<(ByteString, ConnId), PendingAttach>,
+    /// Connections that a leader has asked to close for a session takeover, until `Yielded` is
+    /// sent.
+    yields: Yields,
+    /// Whether the current boot epoch is durable. The gateway sends no requests before that.
+    pub(super) alive: bool,
+    /// The cluster's feature level.
+    pub(super) level: FeatureLevel,
+    /// Admission control that refuses publishes when disk space is low.
+    pub(super) admission: Admission,
+}
+
+impl ShardClient {
+    /// Creates the state for boot epoch `life` of `node`, in a cluster at feature level `level`.
+    pub(super) fn new(node: NodeId, life: u64, placement: Placement, level: FeatureLevel) -> Self {
+        let gateway = GatewayId { node, life, generation: 0 };
+        let streams = placement.all().map(|_| RequestStream::new(gateway)).collect();
+        ShardClient {
+            placement,
+            streams,
+            requesting: ShardSet::default(),
+            passing: ShardSet::default(),
+            clients: BTreeMap::new(),
+            conns: BTreeMap::new(),
+            gathers: Gathers::default(),
+            next_tag: 0,
+            passed_here: UnloggedDedup::default(),
+            arriving: BTreeMap::new(),
+            yields: Yields::default(),
+            alive: false,
+            level,
+            admission: Admission::default(),
+        }
+    }
+
+    fn stream(&mut self, shard: ShardId) -> &mut RequestStream {
+        self.requesting.insert(shard);
+        self.passing.insert(shard);
+        &mut self.streams[usize::from(shard.0)]
+    }
+
+    /// Whether there is nothing to send.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.requesting.is_empty() && self.passing.is_empty() && !self.yields.has_changed()
+    }
+
+    /// A `Committed` token for an answer that does not depend on a log entry.
+    fn at_once(&self) -> Committed {
+        self.streams[0].requests.at_once()
+    }
+
+    fn request(&mut self, shard: ShardId, op: Op, ticket: OnAnswer, now: Instant) {
+        self.yields.on_request(ticket.of_session());
+        self.stream(shard).request(op, ticket, now);
+    }
+
+    /// Handles a client's request.
+    pub(super) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
+        let now = gateway.now();
+        match intent {
+            Intent::Attach { receipt, claim, attach } => self.on_connect(receipt, claim, attach, now, out),
+            Intent::Publish { conn, session, durable, receipt, inbound, message } => {
+                let inbound = inbound.filter(|_| durable);
+                self.on_publish(conn, session, receipt, inbound, message, gateway, out);
+            }
+            Intent::Answer { receipt, reason, unless_taken } => match unless_taken {
+                Some((_, id)) => self.refuse_unless_taken(receipt, reason, id, gateway),
+                None => self.answer_in_turn(receipt, reason, gateway),
+            },
+            Intent::Release { session, receipt, id } => self.on_release(session, receipt, id, gateway),
+            Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {
+                self.on_subscribe(session, durable, receipt, subscription_id, filters, gateway);
+            }
+            Intent::Unsubscribe { session, durable, receipt, filters } => {
+                self.on_unsubscribe(session, durable, receipt, filters, gateway);
+            }
+            Intent::Progress { session, shard, receipt, steps } => {
+                self.request(
+                    shard,
+                    Op::Progress { session, steps: DeliveryStep::at_level(self.level, steps) },
+                    OnAnswer::Progress { session, receipt },
+                    now,
+                );
+            }
+            Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, now),
+            Intent::ReadRules { conn, session, permissions, is_joining } => {
+                self.on_read_rules(conn, session, &permissions, is_joining, gateway);
+            }
+        }
+    }
+
+    fn on_detach(&mut self, receipt: Option<Receipt>, detach: Detach, now: Instant) {
+        let session = detach.session;
+        self.forget_client(session, now);
+        self.request(
+            session.incarnation.shard(),
+            Op::Detach(detach),
+            OnAnswer::Detach { session, receipt },
+            now,
+        );
+    }
+
+    /// Drops the state of a closed connection, and releases its hub subscriptions at the shards.
+    fn forget_client(&mut self, session: Attachment, now: Instant) {
+        // A later connection of the session may already be here.
+        if !self.has(session) {
+            return;
+        }
+        if let Some(conn) = self.conns.remove(&session.incarnation) {
+            self.forget_conn(conn, now);
+        }
+    }
+
+    fn forget_conn(&mut self, conn: ConnId, now: Instant) {
+        let Some(client) = self.clients.remove(&conn) else { return };
+        self.admission.on_closed(conn);
+        self.yields.note_changed(client.session);
+        for held in client.held {
+            self.stream(held.shard).settled(held.passage);
+        }
+        for filter in client.hears {
+            self.unhear(&filter, now);
+        }
+    }
+
+    fn shards_of(&self, filter: &TopicFilter) -> Vec<ShardId> {
+        let which = self.placement.filter_shards(filter);
+        self.placement.all().filter(|shard| which.contains(*shard)).collect()
+    }
+
+    /// Whether `session` is the attachment of a local connection.
+    fn has(&self, session: Attachment) -> bool {
+        let current = self.conns.get(&session.incarnation).and_then(|conn| self.clients.get(conn));
+        current.is_some_and(|client| client.session == session)
+    }
+
+    /// Whether a local connection holds the same session with a higher epoch.
+    fn has_later(&self, session: Attachment) -> bool {
+        let current = self.conns.get(&session.incarnation).and_then(|conn| self.clients.get(conn));
+        current.is_some_and(|client| client.session.epoch > session.epoch)
+    }
+
+    /// Closes the local connection `session`, because another connection has taken over its
+    /// session.
+    pub(super) fn evict(&mut self, session: Attachment, gateway: &mut Gateway) {
+        if self.has(session) {
+            self.forget_client(session, gateway.now());
+            gateway.evict(session);
+        }
+    }
+
+    /// Delivers a QoS 0 message to `targets` and, if `live` is set, to matching clean sessions.
+    /// Returns the targets whose connections are closed.
+    pub(super) fn on_volatile(
+        &mut self,
+        shard: ShardId,
+        message: &Rc<Message>,
+        live: bool,
+        targets: Vec<VolatileTarget>,
+        gateway: &mut Gateway,
+    ) -> Vec<VolatileTarget> {
+        if live {
+            gateway.deliver_heard(shard, DeliveryPath::Passing, message, true);
+        }
+        let mut gone = Vec::new();
+        for target in targets {
+            let VolatileTarget { session, retain, subscription_ids } = &target;
+            if self.has(*session) {
+                gateway.deliver_volatile(session.incarnation, message, *retain, subscription_ids);
+            } else {
+                gone.push(target);
+            }
+        }
+        gone
+    }
+}

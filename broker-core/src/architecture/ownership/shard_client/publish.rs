@@ -1,0 +1,224 @@
+//! Turns PUBLISH and PUBREL into shard requests.
+
+use super::ShardClient;
+use super::client::{HeldPublish, RefusedPublish};
+use super::gather::{Gather, GatherPart};
+use super::stream::OnAnswer;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{ConnId, PacketId, ShardId};
+use crate::base::time::Instant;
+use crate::codec::ReasonCode;
+use crate::codec::packet::QoS;
+use crate::event::DropReason;
+use crate::gateway::Gateway;
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::outbound::deliver::drop_event;
+use crate::message::Message;
+use crate::replication::Receipt;
+use crate::shard::{Attachment, Op, Publish};
+use std::rc::Rc;
+
+impl ShardClient {
+    /// Handles PUBLISH.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one intent")]
+    pub(super) fn on_publish(
+        &mut self,
+        conn: ConnId,
+        session: Attachment,
+        receipt: Option<Receipt>,
+        inbound: Option<PacketId>,
+        message: Rc<Message>,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let shard = self.placement.topic_shard(&message.topic);
+        if self.clients.get(&conn).is_none_or(|client| client.cut_off) {
+            return;
+        }
+        if self.is_refused(shard, &message, gateway.now()) {
+            return self.refuse_publish(conn, receipt, inbound, &message, gateway);
+        }
+        if !gateway.keeps_order(conn, &message) {
+            return;
+        }
+        receipt.iter().for_each(|receipt| self.admission.on_accepted(receipt, &message));
+        let message = Rc::new(Rc::unwrap_or_clone(message).owned());
+        let Some(client) = self.clients.get_mut(&conn) else { return };
+        if message.qos == QoS::AtMostOnce {
+            // To preserve order, a QoS 0 publish that follows an unanswered one with RETAIN is
+            // logged too. [MQTT-4.6.0-6]
+            if !message.retain && !client.unanswered_qos0.contains_key(&shard) {
+                let wall = gateway.wall();
+                if let Some(to) = self.stream(shard).requests.leader() {
+                    out.push(OutgoingFrame { to, frame: Frame::Volatile { shard, session, wall, message } });
+                }
+                return;
+            }
+            *client.unanswered_qos0.entry(shard).or_default() += 1;
+        }
+        let turn = receipt.map(|receipt| client.turns.take(receipt));
+        gateway.wait_for_log(conn);
+        let publish = Publish { session, inbound, message };
+        client.held.push_back(HeldPublish { shard, publish, turn, passage: None });
+        self.send_held_publishes(conn, gateway.now());
+    }
+
+    /// Sends a connection's held publishes in order, until one has to wait. Before a durable
+    /// session's QoS 2 publish goes to a shard, the session's shard must have committed that this
+    /// shard may hold its packet identifier.
+    pub(super) fn send_held_publishes(&mut self, conn: ConnId, now: Instant) {
+        loop {
+            let Some(client) = self.clients.get_mut(&conn) else { return };
+            let Some(held) = client.held.front() else { return };
+            let (shard, session) = (held.shard, held.publish.session);
+            if held.publish.inbound.is_some_and(|id| client.releasing.contains_key(&id)) {
+                return;
+            }
+            if held.publish.inbound.is_some() && !client.touched.contains(shard) {
+                if client.touching.insert(shard) {
+                    let op = Op::Touch { session, shard };
+                    self.request(
+                        session.incarnation.shard(),
+                        op,
+                        OnAnswer::Touch { conn, session, shard },
+                        now,
+                    );
+                }
+                return;
+            }
+            if !self.send_next(conn, shard, now) {
+                return;
+            }
+        }
+    }
+
+    /// Whether an unreleased QoS 2 publish with this packet identifier was sent to a shard.
+    pub(super) fn has_taken(&self, conn: ConnId, id: PacketId) -> bool {
+        self.clients.get(&conn).is_some_and(|client| client.inbound.contains_key(&id))
+    }
+
+    /// Acknowledges a publish that needs no shard request, in order with the connection's other
+    /// publishes.
+    pub(super) fn answer_in_turn(&mut self, receipt: Receipt, reason: ReasonCode, gateway: &mut Gateway) {
+        let (conn, committed) = (receipt.conn(), self.at_once());
+        match self.clients.get_mut(&conn).filter(|client| !client.turns.is_empty()) {
+            Some(client) => {
+                let turn = client.turns.take(receipt);
+                gateway.wait_for_log(conn);
+                client.turns.finish(turn, Some((committed, Answer::Reason(reason))));
+            }
+            None => gateway.confirm(receipt, committed, Answer::Reason(reason)),
+        }
+    }
+
+    /// Refuses a QoS 2 publish of a durable session, unless a shard accepted it on an earlier
+    /// connection. In that case it is acknowledged as successful, and the packet identifier stays
+    /// in use until PUBREL: the client may miss this answer too and resend the message.
+    pub(super) fn refuse_unless_taken(
+        &mut self,
+        receipt: Receipt,
+        reason: ReasonCode,
+        id: PacketId,
+        gateway: &mut Gateway,
+    ) {
+        let conn = receipt.conn();
+        if self.has_taken(conn, id) {
+            return self.answer_in_turn(receipt, ReasonCode::Success, gateway);
+        }
+        let Some(client) =
+            self.clients.get_mut(&conn).filter(|client| client.touched.iter().next().is_some())
+        else {
+            return self.answer_in_turn(receipt, reason, gateway);
+        };
+        let (session, turn) = (client.session, client.turns.take(receipt));
+        let shards: Vec<ShardId> = client.touched.iter().collect();
+        client.refusals.insert(turn, RefusedPublish { reason, remaining: shards.len() });
+        gateway.wait_for_log(conn);
+        // At feature level 1, the only way to query a packet identifier is to release it.
+        let asks = self.level >= FeatureLevel::OWNED_SESSIONS;
+        for shard in shards {
+            let op = if asks { Op::AskTaken { session, id } } else { Op::Release { session, id } };
+            self.request(shard, op, OnAnswer::Refusal { conn, session, turn }, gateway.now());
+        }
+    }
+
+    /// Handles PUBREL.
+    pub(super) fn on_release(
+        &mut self,
+        session: Attachment,
+        receipt: Receipt,
+        id: PacketId,
+        gateway: &mut Gateway,
+    ) {
+        let Some(client) = self.clients.get_mut(&receipt.conn()) else { return };
+        let shards: Vec<ShardId> = match client.inbound.remove(&id) {
+            Some(shard) => vec![shard],
+            // PUBREL carries no topic, so send it to every shard that may hold the identifier.
+            None => client.touched.iter().collect(),
+        };
+        if shards.is_empty() {
+            let (reason, committed) = (ReasonCode::PacketIdentifierNotFound, self.at_once());
+            gateway.confirm(receipt, committed, Answer::Reason(reason));
+            return;
+        }
+        gateway.wait_for_log(receipt.conn());
+        *client.releasing.entry(id).or_default() += 1;
+        let gather = self.gathers.open(Gather::release(receipt, session, id, shards.len()));
+        for shard in shards {
+            let ticket = OnAnswer::Part { gather, part: GatherPart::Release };
+            self.request(shard, Op::Release { session, id }, ticket, gateway.now());
+        }
+    }
+
+    /// Whether a publish is refused, because the replicas of its shard have no disk space for it.
+    fn is_refused(&self, shard: ShardId, message: &Message, now: Instant) -> bool {
+        let leader = self.streams[usize::from(shard.0)].requests.leader();
+        (message.retain || message.qos > QoS::AtMostOnce)
+            && self.admission.refuses(shard, leader, message, now)
+    }
+
+    /// Refuses a publish for lack of disk space. A client that cannot receive an error reason code
+    /// is disconnected. Otherwise it would treat the message as acknowledged, and the message would
+    /// be lost.
+    pub(super) fn refuse_publish(
+        &mut self,
+        conn: ConnId,
+        receipt: Option<Receipt>,
+        id: Option<PacketId>,
+        message: &Message,
+        gateway: &mut Gateway,
+    ) {
+        let Some(receipt) = receipt else {
+            return gateway.event(drop_event(None, message, DropReason::NoRoom));
+        };
+        if id.is_some_and(|id| self.has_taken(conn, id)) {
+            self.answer_in_turn(receipt, ReasonCode::Success, gateway);
+        } else if gateway.can_be_told(conn) {
+            gateway.note_refusal(&receipt, &message.topic);
+            match id {
+                Some(id) => self.refuse_unless_taken(receipt, ReasonCode::QuotaExceeded, id, gateway),
+                None => self.answer_in_turn(receipt, ReasonCode::QuotaExceeded, gateway),
+            }
+        } else {
+            self.clients.get_mut(&conn).into_iter().for_each(|client| client.cut_off = true);
+            gateway.refuse_for_room(conn);
+        }
+    }
+
+    /// Publishes the node's `$SYS` statistics.
+    pub(in crate::architecture::ownership) fn report(&mut self, messages: Vec<Message>, now: Instant) {
+        for message in messages {
+            let shard = self.placement.topic_shard(&message.topic);
+            if !self.is_refused(shard, &message, now) {
+                self.request(shard, Op::Report(Rc::new(message)), OnAnswer::Report, now);
+            }
+        }
+    }
+
+    /// Whether part of an earlier `$SYS` report is still unanswered.
+    pub(in crate::architecture::ownership) fn is_reporting(&self) -> bool {
+        let mut tickets = self.streams.iter().flat_map(|stream| stream.requests.tickets());
+        tickets.any(|ticket| matches!(ticket, OnAnswer::Report))
+    }
+}

@@ -1,0 +1,83 @@
+//! Sends requests to the leaders of their shards, and resends them after a leader change.
+
+use super::ShardClient;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::WallTime;
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::gateway::outbound::queue_cache::PushRequest;
+use crate::shard::Attachment;
+
+impl ShardClient {
+    /// Handles the announcement that `node` leads `shard`. Resends the unanswered requests, then
+    /// asks it to resume the session queues and the hub queue.
+    pub(in crate::architecture::ownership) fn on_leads(
+        &mut self,
+        node: NodeId,
+        shard: ShardId,
+        term: u64,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if usize::from(shard.0) >= self.streams.len() || !self.stream(shard).requests.on_leader(node, term) {
+            return;
+        }
+        gateway.event(Event::LeaderKnown { shard, leader: node, term });
+        self.retry_unlogged_through_log(shard, None, gateway.now());
+        let ways = self.clients.values_mut().flat_map(|client| &mut client.ways);
+        ways.filter(|(to, _)| *to == shard).for_each(|(_, way)| way.on_leader());
+        let own = self.clients.values().map(|client| client.session);
+        let sessions: Vec<Attachment> = own.filter(|session| session.incarnation.shard() == shard).collect();
+        out.push(OutgoingFrame { to: node, frame: Frame::Holds { shard, sessions } });
+        self.send_requests(shard, gateway.wall(), out);
+        self.ask_again(shard, out);
+        for PushRequest { session, next } in gateway.feeds_from(shard) {
+            out.push(OutgoingFrame { to: node, frame: Frame::Feed { shard, session, next } });
+        }
+        let stream = self.stream(shard);
+        stream.unanswered_hears = stream.requests.tickets().filter(|ticket| ticket.is_hear()).count();
+        if stream.unanswered_hears == 0 {
+            self.request_hub_feed(shard, out);
+        }
+    }
+
+    /// Handles the loss of the link to `node`.
+    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, node: NodeId) {
+        for stream in &mut self.streams {
+            stream.requests.on_link_down(node);
+        }
+    }
+
+    /// Whether [`ShardClient::send_all_requests`] may have something to send.
+    pub(in crate::architecture::ownership) fn has_requests(&self) -> bool {
+        self.alive && !self.requesting.is_empty()
+    }
+
+    /// Sends all new requests to shards whose leader is known.
+    pub(in crate::architecture::ownership) fn send_all_requests(
+        &mut self,
+        wall: WallTime,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if self.alive {
+            for shard in std::mem::take(&mut self.requesting).iter() {
+                self.send_requests(shard, wall, out);
+            }
+        }
+    }
+
+    fn send_requests(&mut self, shard: ShardId, wall: WallTime, out: &mut Vec<OutgoingFrame>) {
+        let stream = &mut self.streams[usize::from(shard.0)];
+        if !self.alive || !stream.requests.has_unsent() {
+            return;
+        }
+        let gateway = stream.gateway;
+        let Some(to) = stream.requests.leader() else { return };
+        for request in stream.requests.unsent() {
+            let (sequence, answered, op) = (request.sequence, request.answered, request.op.clone());
+            let frame = Frame::Request { shard, gateway, sequence, answered, wall, op };
+            out.push(OutgoingFrame { to, frame });
+        }
+    }
+}

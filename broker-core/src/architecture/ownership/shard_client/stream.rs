@@ -1,0 +1,152 @@
+//! The stream of requests from this gateway to one shard.
+
+use super::ack_order::PublishSequence;
+use super::gather::GatherPart;
+use super::unlogged_state::UnloggedPublishes;
+use crate::base::ids::{ConnId, PacketId, Position, ShardId};
+use crate::base::time::Instant;
+use crate::codec::packet::QoS;
+use crate::replication::{Receipt, Upstream};
+use crate::shard::{Attach, Attachment, Claim, GatewayId, Op, UnloggedPublishId};
+use crate::topic::TopicFilter;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The context needed to handle the answer to a request.
+#[derive(Debug)]
+pub(super) enum OnAnswer {
+    /// The answer is ignored.
+    Silent,
+    /// A publish of the node's `$SYS` statistics.
+    Report,
+    /// CONNECT. `named` is set if the request included the client's user.
+    Attach { receipt: Receipt, claim: Claim, named: bool, attach: Box<Attach> },
+    /// A disconnect. `receipt` is set if the client waits for it to be committed.
+    Detach { session: Attachment, receipt: Option<Receipt> },
+    /// PUBLISH.
+    Publish {
+        conn: ConnId,
+        session: Attachment,
+        turn: Option<PublishSequence>,
+        id: Option<PacketId>,
+        passage: Option<UnloggedPublishId>,
+    },
+    /// A query whether a shard holds the packet identifier of a refused QoS 2 publish.
+    Refusal { conn: ConnId, session: Attachment, turn: PublishSequence },
+    /// A request to record in the session that `shard` may hold its QoS 2 packet identifiers.
+    Touch { conn: ConnId, session: Attachment, shard: ShardId },
+    /// One part of an acknowledgement that combines the answers of several shards.
+    Part { gather: u64, part: GatherPart },
+    /// Delivery progress in a session's queue. A PUBREL or the next message may wait for the
+    /// answer.
+    Progress { session: Attachment, receipt: Option<Receipt> },
+}
+
+impl OnAnswer {
+    /// Whether the request belongs to a SUBSCRIBE or UNSUBSCRIBE of a clean session.
+    pub(super) fn is_hear(&self) -> bool {
+        matches!(self, OnAnswer::Part { part, .. } if part.is_hear())
+    }
+}
+
+/// The subscriber that receives the retained messages with one tag in a hub queue.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tag {
+    pub(super) conn: ConnId,
+    pub(super) qos: QoS,
+    pub(super) subscription_id: Option<u32>,
+}
+
+/// The request stream to one shard. A new generation replaces it when the lease is lost.
+#[derive(Debug)]
+pub(super) struct RequestStream {
+    pub(super) gateway: GatewayId,
+    pub(super) requests: Upstream<Op, OnAnswer>,
+    /// The unlogged publishes to this shard.
+    pub(super) passages: UnloggedPublishes,
+    /// When the first request was queued. From then on the gateway renews its lease with the shard.
+    pub(super) used_since: Option<Instant>,
+    /// The send time of the last lease renewal that the leader confirmed.
+    pub(super) renewed_at: Option<Instant>,
+    /// The last request that the shard had applied when it confirmed a renewal.
+    pub(super) applied: u64,
+    /// The next position to consume from the hub queue. `None` until the first hub subscription.
+    pub(super) hub_next: Option<Position>,
+    /// After a leader change, the number of hub subscriptions that must be answered before the hub
+    /// queue is resumed. The previous leader may have applied them, and their messages must not
+    /// arrive before their answers.
+    pub(super) unanswered_hears: usize,
+    /// The hub queue position last reported to the shard as delivered.
+    pub(super) hub_told: Position,
+    /// Subscriptions that start at a hub queue position that has not been reached yet, by position
+    /// and tag.
+    pub(super) beginning: BTreeMap<(Position, u64), (ConnId, TopicFilter)>,
+    /// UNSUBACKs that wait for a hub queue position, by position and gather ID, each with the
+    /// number of waiting parts.
+    pub(super) ending: BTreeMap<(Position, u64), usize>,
+    pub(super) tags: BTreeMap<u64, Tag>,
+    /// Entries of `tags` to remove when the hub queue reaches the given position.
+    pub(super) tags_end: BTreeSet<(Position, u64)>,
+}
+
+impl RequestStream {
+    pub(super) fn new(gateway: GatewayId) -> Self {
+        RequestStream {
+            gateway,
+            requests: Upstream::new(),
+            passages: UnloggedPublishes::default(),
+            used_since: None,
+            renewed_at: None,
+            applied: 0,
+            hub_next: None,
+            unanswered_hears: 0,
+            hub_told: Position(0),
+            beginning: BTreeMap::new(),
+            ending: BTreeMap::new(),
+            tags: BTreeMap::new(),
+            tags_end: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn request(&mut self, op: Op, ticket: OnAnswer, now: Instant) {
+        self.used_since.get_or_insert(now);
+        self.requests.request(op, ticket);
+    }
+
+    /// Records that the logged retry of an unlogged publish was answered or abandoned.
+    pub(super) fn settled(&mut self, passage: Option<UnloggedPublishId>) {
+        if let Some(passage) = passage.filter(|passage| passage.gateway == self.gateway) {
+            self.passages.settled(passage.number);
+        }
+    }
+
+    /// Records that the leader has applied the requests up to `last`. Without progress since the
+    /// previous renewal, the later requests are resent: a leader may have dropped them during a
+    /// leadership transfer or while full. The shard deduplicates by sequence number.
+    pub(super) fn note_applied(&mut self, last: u64) {
+        if last == self.applied {
+            self.requests.resend_from(last + 1);
+        }
+        self.applied = last;
+    }
+
+    /// Reports to the shard how far the hub queue has been delivered.
+    pub(super) fn report_hub_progress(&mut self, now: Instant) {
+        if let Some(upto) = self.hub_next.filter(|next| *next > self.hub_told) {
+            self.hub_told = upto;
+            self.request(Op::Heard { upto }, OnAnswer::Silent, now);
+        }
+    }
+
+    /// Starts the next generation after the shard has dropped this gateway, or may have. Returns
+    /// the contexts of the unanswered requests.
+    pub(super) fn start_next_generation(&mut self) -> Vec<OnAnswer> {
+        let generation = self.gateway.generation + 1;
+        let gateway = GatewayId { generation, ..self.gateway };
+        let (leader, term) = self.requests.leadership();
+        let mut fresh = RequestStream::new(gateway);
+        if let Some(leader) = leader {
+            fresh.requests.on_leader(leader, term);
+        }
+        std::mem::replace(self, fresh).requests.abandon().collect()
+    }
+}

@@ -1,0 +1,199 @@
+//! Turns SUBSCRIBE and UNSUBSCRIBE into requests to every affected shard. The client receives one
+//! acknowledgement when all of them have answered.
+
+use super::ShardClient;
+use super::gather::{Gather, GatherPart};
+use super::stream::OnAnswer;
+use crate::architecture::effects;
+use crate::architecture::ownership::peer::frame::OutgoingFrame;
+use crate::auth::Permissions;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{ConnId, ShardId};
+use crate::codec::ReasonCode;
+use crate::codec::packet::SubscriptionOptions;
+use crate::gateway::Gateway;
+use crate::replication::{Committed, Receipt};
+use crate::shard::{Attachment, Op, ReadRules, ShardSet, Verdict};
+use crate::topic::TopicFilter;
+
+impl ShardClient {
+    /// Sends the session's read permissions to its shard.
+    pub(super) fn on_read_rules(
+        &mut self,
+        conn: ConnId,
+        session: Attachment,
+        permissions: &Permissions,
+        is_joining: bool,
+        gateway: &Gateway,
+    ) {
+        // A session without queues has no subscription.
+        let may_be_member = is_joining || self.placement.all().any(|shard| gateway.is_fed(conn, shard));
+        if self.level >= FeatureLevel::THIRD && may_be_member {
+            let op = Op::SetReadRules { session, rules: ReadRules::of(permissions), is_joining };
+            self.request(session.incarnation.shard(), op, OnAnswer::Silent, gateway.now());
+        }
+    }
+
+    pub(super) fn on_subscribe(
+        &mut self,
+        session: Attachment,
+        durable: bool,
+        receipt: Receipt,
+        subscription_id: Option<u32>,
+        filters: Vec<Result<(TopicFilter, SubscriptionOptions), ReasonCode>>,
+        gateway: &mut Gateway,
+    ) {
+        let (conn, now) = (receipt.conn(), gateway.now());
+        let mut gather = Gather::filters(receipt, session, filters.len());
+        let (mut for_machine, mut places) = (Vec::new(), Vec::new());
+        let mut hears = Vec::new();
+        for (place, filter) in filters.into_iter().enumerate() {
+            match filter {
+                Err(reason) => gather.settle(place, reason),
+                Ok((filter, options)) if durable || filter.share().is_some() => {
+                    gather.add_feed_shards(self.shards_of(&filter));
+                    places.push(place);
+                    for_machine.push((filter, options));
+                }
+                Ok((filter, options)) => match gateway.hub_prepare(conn, &filter, options, subscription_id) {
+                    Err(reason) => gather.settle(place, reason),
+                    Ok(new) => {
+                        gather.settle(place, effects::granted(options.qos));
+                        hears.push((filter, options, new));
+                    }
+                },
+            }
+        }
+        gateway.wait_for_log(conn);
+        let hub_parts: usize = hears.iter().map(|(filter, ..)| self.shards_of(filter).len()).sum();
+        gather.expect(hub_parts + usize::from(!for_machine.is_empty()));
+        let gather = self.gathers.open(gather);
+        if !for_machine.is_empty() {
+            let op = Op::Subscribe { session, subscription_id, filters: for_machine };
+            let ticket = OnAnswer::Part { gather, part: GatherPart::Machine(places) };
+            self.request(session.incarnation.shard(), op, ticket, now);
+        }
+        for (filter, options, new) in hears {
+            self.shards_of(&filter).into_iter().for_each(|shard| gateway.fall_behind(conn, shard));
+            self.hear(conn, gather, &filter, options, subscription_id, new, now);
+        }
+        let committed = self.at_once();
+        self.finish_gather(gather, committed, gateway);
+    }
+
+    pub(super) fn on_unsubscribe(
+        &mut self,
+        session: Attachment,
+        durable: bool,
+        receipt: Receipt,
+        filters: Vec<Result<TopicFilter, ReasonCode>>,
+        gateway: &mut Gateway,
+    ) {
+        let (conn, now) = (receipt.conn(), gateway.now());
+        let mut gather = Gather::filters(receipt, session, filters.len());
+        let (mut for_machine, mut places) = (Vec::new(), Vec::new());
+        let mut unheard = Vec::new();
+        for (place, filter) in filters.into_iter().enumerate() {
+            match filter {
+                Err(reason) => gather.settle(place, reason),
+                Ok(filter) if durable || filter.share().is_some() => {
+                    places.push(place);
+                    for_machine.push(filter);
+                }
+                Ok(filter) => {
+                    let existed =
+                        self.clients.get_mut(&conn).is_some_and(|client| client.hears.remove(&filter));
+                    gather.settle(place, effects::unsubscribed(existed));
+                    if existed {
+                        unheard.push(filter);
+                    }
+                }
+            }
+        }
+        gateway.wait_for_log(conn);
+        let hub_parts: usize = unheard.iter().map(|filter| self.shards_of(filter).len()).sum();
+        gather.expect(hub_parts + usize::from(!for_machine.is_empty()));
+        gather.set_ending_filters(unheard.clone());
+        let gather = self.gathers.open(gather);
+        unheard.iter().for_each(|filter| self.begin_hub_unsubscribe(gather, filter, now));
+        if !for_machine.is_empty() {
+            let op = Op::Unsubscribe { session, filters: for_machine };
+            let ticket = OnAnswer::Part { gather, part: GatherPart::Machine(places) };
+            self.request(session.incarnation.shard(), op, ticket, now);
+        }
+        let committed = self.at_once();
+        self.finish_gather(gather, committed, gateway);
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "an answer and its surroundings")]
+    pub(super) fn on_part(
+        &mut self,
+        number: u64,
+        part: GatherPart,
+        committed: Committed,
+        verdict: Verdict,
+        shard: ShardId,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let Some(gather) = self.gathers.get_mut(number) else { return };
+        let (conn, session) = (gather.conn(), gather.session());
+        match (part, verdict) {
+            (GatherPart::Release, Verdict::Released { known }) => gather.released(known),
+            (GatherPart::Machine(places), Verdict::Subscribed(answers)) if places.len() == answers.len() => {
+                for (place, answer) in places.into_iter().zip(answers) {
+                    gather.settle(place, answer.map_or_else(|reason| reason, effects::granted));
+                }
+            }
+            (GatherPart::Machine(places), Verdict::Unsubscribed(existed))
+                if places.len() == existed.len() =>
+            {
+                for (place, existed) in places.into_iter().zip(existed) {
+                    gather.settle(place, effects::unsubscribed(existed));
+                }
+            }
+            (GatherPart::Hear { filter, tag }, Verdict::Hearing { from }) => {
+                self.on_hub_subscribed(conn, shard, filter, (from, tag), gateway, out);
+            }
+            (GatherPart::LastHeard, Verdict::Hearing { from }) => {
+                *self.stream(shard).ending.entry((from, number)).or_default() += 1;
+                self.advance_hub_subscriptions(shard, gateway);
+                return;
+            }
+            // Another connection has taken the session over.
+            _ => {
+                self.gathers.give_up(number);
+                self.evict(session, gateway);
+                return;
+            }
+        }
+        if let Some(gather) = self.gathers.get_mut(number) {
+            gather.answered();
+        }
+        if let Some((session, shards)) = self.finish_gather(number, committed, gateway) {
+            self.feed(session, shards, gateway, out);
+        }
+    }
+
+    /// Sends the acknowledgement of `gather` if it is complete. Returns the session and the shards
+    /// that now have a queue for it.
+    pub(super) fn finish_gather(
+        &mut self,
+        gather: u64,
+        committed: Committed,
+        gateway: &mut Gateway,
+    ) -> Option<(Attachment, ShardSet)> {
+        let done = self.gathers.take_complete(gather, committed)?;
+        let conn = done.receipt.conn();
+        if let (Some(id), Some(client)) = (done.released, self.clients.get_mut(&conn)) {
+            client.released(id);
+            self.send_held_publishes(conn, gateway.now());
+        }
+        for filter in &done.ends {
+            gateway.hub_unsubscribe(conn, filter);
+        }
+        gateway.waited_for_log(conn);
+        gateway.confirm(done.receipt, done.committed, done.answer);
+        Some((done.session, done.feeds))
+    }
+}

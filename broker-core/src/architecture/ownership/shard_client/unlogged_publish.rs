@@ -1,0 +1,165 @@
+//! Sends QoS 1 and 2 publishes on the unlogged path, which bypasses the Raft log. The shard's
+//! leader either confirms that all subscriber gateways have the message, or has the gateway retry
+//! it through the log.
+
+use super::super::leader::portions;
+use super::ShardClient;
+use super::client::HeldPublish;
+use super::stream::OnAnswer;
+use super::unlogged_state::Handed;
+use crate::architecture::effects;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Passing};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{ConnId, ShardId};
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::codec::packet::QoS;
+use crate::gateway::Gateway;
+use crate::gateway::inbound::acknowledge::Answer;
+use crate::shard::{GatewayId, Op, UnloggedPublishId};
+
+/// Backoff after an unlogged publish falls back to the log. For this long, the connection's
+/// publishes to that shard are logged directly.
+const UNLOGGED_BACKOFF: Duration = Duration::from_secs(10);
+/// Timeout for an unlogged publish. The leader's own timeout is shorter, so this one expires when
+/// the answer was delegated to a subscriber gateway and then lost.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+impl ShardClient {
+    /// Sends a connection's first held publish, which must be for `shard`. Returns false if it has
+    /// to wait for unanswered publishes on the other path (logged or unlogged).
+    pub(super) fn send_next(&mut self, conn: ConnId, shard: ShardId, now: Instant) -> bool {
+        let leadership = self.stream(shard).requests.leadership();
+        let can_pass = self.level >= FeatureLevel::OWNED_SESSIONS;
+        let Some(client) = self.clients.get_mut(&conn) else { return false };
+        let way = client.way(shard);
+        let may_pass = can_pass && way.may_pass(leadership, now);
+        let (entries, passing) = (way.entries, way.passing);
+        let passes = |held: &HeldPublish| {
+            let message = &held.publish.message;
+            let is_first = held.passage.is_none() && held.publish.inbound.is_none();
+            may_pass && is_first && message.qos > QoS::AtMostOnce && !message.retain
+        };
+        let is_next = |held: &mut HeldPublish| if passes(held) { entries == 0 } else { passing == 0 };
+        let Some(held) = client.held.pop_front_if(is_next) else { return false };
+        let passes = passes(&held);
+        let HeldPublish { publish, turn, passage, .. } = held;
+        if passes {
+            client.way(shard).passing += 1;
+            self.stream(shard).passages.push(Handed { conn, turn, publish, since: now });
+        } else {
+            client.way(shard).entries += 1;
+            client.inbound.extend(publish.inbound.map(|id| (id, shard)));
+            let (session, id) = (publish.session, publish.inbound);
+            let op = match passage {
+                None => Op::Publish(publish),
+                Some(passage) => Op::PublishAgain { publish, passage },
+            };
+            self.request(shard, op, OnAnswer::Publish { conn, session, turn, id, passage }, now);
+        }
+        true
+    }
+
+    /// Sends the queued unlogged publishes to their leaders, batched per event-loop turn.
+    pub(in crate::architecture::ownership) fn send_unlogged_publishes(
+        &mut self,
+        wall: WallTime,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        for shard in std::mem::take(&mut self.passing).iter() {
+            let stream = &mut self.streams[usize::from(shard.0)];
+            let Some(to) = stream.requests.leader().filter(|_| stream.passages.has_unsent()) else {
+                continue;
+            };
+            let (gateway, answered) = (stream.gateway, stream.passages.answered());
+            let (mut first, unsent) = stream.passages.take_unsent();
+            let publishes =
+                unsent.map(|publish| Passing { session: publish.session, message: publish.message.clone() });
+            for publishes in portions(publishes.collect(), |publish: &Passing| publish.message.size()) {
+                let count = publishes.len() as u64;
+                out.push(OutgoingFrame {
+                    to,
+                    frame: Frame::Pass { shard, gateway, wall, answered, first, publishes },
+                });
+                first += count;
+            }
+        }
+    }
+
+    /// Handles the answers to unlogged publishes: acknowledges each, or retries it through the log.
+    pub(in crate::architecture::ownership) fn on_unlogged_answers(
+        &mut self,
+        shard: ShardId,
+        from: GatewayId,
+        answers: Vec<(u64, Option<bool>)>,
+        gateway: &mut Gateway,
+    ) {
+        if self.stream(shard).gateway != from {
+            return;
+        }
+        for (number, answer) in answers {
+            let Some(handed) = self.stream(shard).passages.take(number) else { continue };
+            let Some(matched) = answer else {
+                let conn = handed.conn;
+                self.requeue_for_log(shard, (Some(number), handed), Some(gateway.now() + UNLOGGED_BACKOFF));
+                self.send_held_publishes(conn, gateway.now());
+                continue;
+            };
+            let Handed { conn, turn, .. } = handed;
+            let committed = self.at_once();
+            let Some(client) = self.clients.get_mut(&conn) else { continue };
+            client.way(shard).passing -= 1;
+            if let Some(turn) = turn {
+                let reason = effects::accepted(matched);
+                client.turns.finish(turn, Some((committed, Answer::Reason(reason))));
+                self.flush_publish_acks(conn, gateway);
+            }
+            self.send_held_publishes(conn, gateway.now());
+        }
+    }
+
+    /// Retries timed-out unlogged publishes through the Raft log.
+    pub(in crate::architecture::ownership) fn retry_timed_out_unlogged(&mut self, now: Instant) {
+        for shard in self.placement.all() {
+            let stream = &self.streams[usize::from(shard.0)];
+            let waits_since =
+                stream.passages.oldest_pending_since().filter(|_| stream.requests.leader().is_some());
+            if waits_since.is_some_and(|since| now.saturating_since(since) >= PATIENCE) {
+                self.retry_unlogged_through_log(shard, Some(now + UNLOGGED_BACKOFF), now);
+            }
+        }
+    }
+
+    /// Retries all unanswered unlogged publishes to `shard` through the log. Their outcome is
+    /// unknown after a leader change, a reconnect or a timeout. Their connections keep to the
+    /// logged path at least until `from`.
+    pub(super) fn retry_unlogged_through_log(&mut self, shard: ShardId, from: Option<Instant>, now: Instant) {
+        for (number, handed) in self.stream(shard).passages.take_all() {
+            let conn = handed.conn;
+            self.requeue_for_log(shard, (number, handed), from);
+            self.send_held_publishes(conn, now);
+        }
+    }
+
+    /// Puts an unlogged publish back among its connection's held publishes, in the original order.
+    /// `number` is set if it was already sent. The connection keeps to the logged path for this
+    /// shard until `from`.
+    fn requeue_for_log(
+        &mut self,
+        shard: ShardId,
+        (number, handed): (Option<u64>, Handed),
+        from: Option<Instant>,
+    ) {
+        let Handed { conn, turn, publish, .. } = handed;
+        if !self.clients.contains_key(&conn) {
+            return;
+        }
+        let stream = self.stream(shard);
+        let gateway = stream.gateway;
+        number.into_iter().for_each(|number| stream.passages.repeat(number));
+        let passage = number.map(|number| UnloggedPublishId { gateway, number });
+        let Some(client) = self.clients.get_mut(&conn) else { return };
+        client.way(shard).on_fallback_to_log(from);
+        let later = client.held.iter().position(|held| held.turn > turn);
+        client.held.insert(later.unwrap_or(client.held.len()), HeldPublish { shard, publish, turn, passage });
+    }
+}

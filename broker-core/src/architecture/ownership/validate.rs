@@ -1,0 +1,57 @@
+//! Validates stored or received state before a member uses it.
+//!
+//! Checksums catch corruption in storage or transit. These checks catch well-formed bytes with
+//! impossible values, which would otherwise be stored and cause a panic at every start.
+
+use super::MemberOpenError;
+use crate::api::SHARDS_MAX;
+use crate::base::format::FormatError;
+use crate::base::ids::{COUNTER_MAX, ShardId};
+use crate::membership::{Directory, META, Placement};
+use crate::replication::replica::Replica;
+use crate::shard::ShardState;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// Whether a directory has a valid shard count, assigns only existing groups, and has counters that
+/// cannot overflow.
+pub(super) fn is_valid_directory(directory: &Directory) -> bool {
+    let (shards, _) = directory.shape();
+    let mut assignments = directory.assignments().iter();
+    (1..=SHARDS_MAX).contains(&shards)
+        && directory.version() <= COUNTER_MAX
+        && assignments.all(|(group, held)| (*group == META || group.0 < shards) && held.epoch <= COUNTER_MAX)
+}
+
+/// The state of `shard` in a snapshot, or `None` if the snapshot is invalid or of another shard.
+pub(super) fn restore_shard(shard: ShardId, placement: Placement, chunks: &[Bytes]) -> Option<ShardState> {
+    ShardState::restore(chunks, placement).ok().filter(|machine| machine.shard() == shard)
+}
+
+/// Validates the replicas on a member's disk, and returns the state of each shard with a snapshot.
+pub(super) fn restore_replicas(
+    replicas: &BTreeMap<ShardId, Replica>,
+    placement: Placement,
+) -> Result<BTreeMap<ShardId, ShardState>, MemberOpenError> {
+    let mut machines = BTreeMap::new();
+    for (&group, replica) in replicas {
+        let malformed = || MemberOpenError::Group { group, why: FormatError::Malformed };
+        if !is_valid_raft_state(replica) || (group != META && group.0 >= placement.shards()) {
+            return Err(malformed());
+        }
+        if group != META && !replica.machine.is_empty() {
+            machines.insert(group, restore_shard(group, placement, &replica.machine).ok_or_else(malformed)?);
+        }
+    }
+    Ok(machines)
+}
+
+fn is_valid_raft_state(replica: &Replica) -> bool {
+    let Replica { hard, base, entries, .. } = replica;
+    let terms = std::iter::once(base.term).chain(entries.iter().map(|entry| entry.term));
+    base.members.is_valid()
+        && base.index.0 <= COUNTER_MAX
+        && (base.index.0 == 0) == (base.term.0 == 0)
+        && hard.term.0 <= COUNTER_MAX
+        && terms.chain([hard.term]).is_sorted()
+}

@@ -1,0 +1,268 @@
+//! The snapshot policy. A snapshot costs a write of the whole state, and allows earlier WAL records
+//! to be deleted.
+//!
+//! A snapshot is taken when the log written since the previous one reaches either of these sizes:
+//! 1. [`LOG_BYTES_MIN`] and [`LOG_PER_STATE`] times the current state size. A log of delivered
+//!    messages is thus compacted soon, while messages that are still stored are not rewritten
+//!    repeatedly.
+//! 2. The configured size and twice the size of the previous snapshot.
+//!
+//! Under the first rule, a node writes at most 0.25 snapshot bytes for each log byte. With a state
+//! too large for that rule, it writes 0.5 bytes plus the growth of the state, which is at most the
+//! size of the log.
+//!
+//! Records are deleted in whole segments once two later snapshots are stored. The log on disk is
+//! therefore at most two snapshot intervals long, plus the records written during a snapshot, plus
+//! two segments. When the disk is nearly full, snapshots are taken sooner.
+
+use super::disk_quota::DiskQuota;
+use crate::base::time::{Duration, Instant};
+
+/// The delay between snapshots while the disk is full or after a snapshot did not fit. It grows by
+/// one second for each [`BYTES_A_SECOND`] of snapshot size, so that snapshots do not monopolize the
+/// node.
+const PAUSE: Duration = Duration::from_secs(2);
+const BYTES_A_SECOND: u64 = 10 << 20;
+
+/// While the disk is full, a snapshot is taken at once when the log has used this fraction of the
+/// reserve.
+///
+/// The budget leaves a margin of a quarter of the state for that log, and the log is allocated in whole
+/// segments. A snapshot that starts later may not fit, and then no later one does either.
+const URGENT_SHARE: u64 = 16;
+/// While the disk is nearly full, a log below this fraction of the reserve is not worth a snapshot.
+const WORTHWHILE_SHARE: u64 = 32;
+
+/// A shorter log is not worth a snapshot: this is the usual segment size, and only whole segments
+/// are deleted.
+const LOG_BYTES_MIN: u64 = 16 << 20;
+/// The minimum ratio of log size to state size for an early snapshot.
+const LOG_PER_STATE: u64 = 4;
+
+/// The state of a node's snapshot policy.
+#[derive(Debug)]
+pub(super) struct SnapshotPolicy {
+    /// The configured log size that triggers a snapshot.
+    log_bytes_max: u64,
+    last_bytes: u64,
+    /// The estimated size of the state when the last snapshot was taken.
+    last_state_bytes: u64,
+    is_pending: bool,
+    was_given_up: bool,
+    /// Whether a second snapshot is needed to free space. Records are deleted only up to the older
+    /// of the last two snapshots, which predates the full disk.
+    wants_another: bool,
+    /// Whether a no-op record was written to enable that second snapshot.
+    for_another: bool,
+    /// When the last snapshot finished. Set at the end of that event-loop turn, and `None` until
+    /// then.
+    ended_at: Option<Instant>,
+}
+
+impl SnapshotPolicy {
+    /// Creates a policy that takes a snapshot at the latest when the log reaches both
+    /// `log_bytes_max` and twice `last_bytes`, the size of the last snapshot.
+    pub(super) fn new(log_bytes_max: u64, last_bytes: u64) -> Self {
+        SnapshotPolicy {
+            log_bytes_max,
+            last_bytes,
+            last_state_bytes: last_bytes,
+            is_pending: false,
+            was_given_up: false,
+            wants_another: false,
+            for_another: false,
+            ended_at: None,
+        }
+    }
+
+    /// Whether to take a snapshot at the end of this event-loop turn. `log_bytes` is the log size
+    /// since the last snapshot, and `state_bytes` estimates the size of the state.
+    pub(super) fn is_due(
+        &mut self,
+        log_bytes: u64,
+        state_bytes: impl Fn() -> u64,
+        allowance: &DiskQuota,
+        now: Instant,
+    ) -> bool {
+        let ended_at = *self.ended_at.get_or_insert(now);
+        if self.is_pending || log_bytes == 0 {
+            return false;
+        }
+        if log_bytes >= self.log_bytes_max.max(2 * self.last_bytes) {
+            return true;
+        }
+        if log_bytes >= LOG_BYTES_MIN && log_bytes / LOG_PER_STATE >= self.cost(state_bytes()) {
+            return true;
+        }
+        let room = allowance.room();
+        if allowance.is_short() || self.was_given_up {
+            // Snapshot before consumers' progress records use up the space that it needs, or once
+            // the state has halved, to reclaim that space soon.
+            let is_urgent =
+                log_bytes * URGENT_SHARE > room.reserve || 2 * self.cost(state_bytes()) < self.last_bytes;
+            return (is_urgent && !self.was_given_up) || now.saturating_since(ended_at) >= self.pause();
+        }
+        log_bytes >= room.unreserved().max(room.reserve / WORTHWHILE_SHARE)
+    }
+
+    /// Estimates the size of a new snapshot: the size of the last one plus the change in state size
+    /// since.
+    fn cost(&self, state_bytes: u64) -> u64 {
+        (self.last_bytes + state_bytes).saturating_sub(self.last_state_bytes)
+    }
+
+    fn pause(&self) -> Duration {
+        PAUSE + Duration::from_secs(self.last_bytes / BYTES_A_SECOND)
+    }
+
+    /// Returns when to check again, if a snapshot can become due through time alone.
+    pub(super) fn next_check_at(&self, allowance: &DiskQuota, now: Instant) -> Option<Instant> {
+        let waits = !self.is_pending && (allowance.is_short() || self.was_given_up);
+        self.ended_at.filter(|_| waits).map(|ended_at| ended_at + self.pause()).filter(|at| *at > now)
+    }
+
+    /// Whether to write a no-op record so that a second snapshot can be taken. Without it, obsolete
+    /// records would occupy the disk for as long as all new data is refused.
+    pub(super) fn needs_record(&mut self, log_bytes: u64, allowance: &DiskQuota, now: Instant) -> bool {
+        let is_over = !self.is_pending
+            && !self.for_another
+            && self.ended_at.is_some_and(|ended_at| now.saturating_since(ended_at) >= self.pause());
+        if !(allowance.is_short() && self.wants_another && log_bytes == 0 && is_over) {
+            return false;
+        }
+        self.for_another = true;
+        true
+    }
+
+    /// Records the start of a snapshot of a state whose estimated size is `state_bytes`.
+    pub(super) fn begin(&mut self, state_bytes: u64) {
+        self.last_state_bytes = state_bytes;
+        self.is_pending = true;
+        self.wants_another = !std::mem::take(&mut self.for_another);
+    }
+
+    /// Records the encoded size of the pending snapshot.
+    pub(super) fn note_size(&mut self, bytes: u64) {
+        self.last_bytes = bytes;
+    }
+
+    /// Records that the pending snapshot was stored, or discarded for lack of disk space.
+    pub(super) fn end(&mut self, is_stored: bool) {
+        (self.is_pending, self.was_given_up, self.ended_at) = (false, !is_stored, None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DiskQuota, Instant, LOG_BYTES_MIN, LOG_PER_STATE, SnapshotPolicy};
+    use crate::wal::DiskSpace;
+
+    fn take(snapshots: &mut SnapshotPolicy, bytes: u64, state_bytes: u64) {
+        snapshots.begin(state_bytes);
+        snapshots.note_size(bytes);
+    }
+
+    #[test]
+    fn snapshot_is_due_when_the_log_grows_and_sooner_on_a_nearly_full_disk() {
+        let (mut snapshots, mut allowance) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
+        let due = |snapshots: &mut SnapshotPolicy, allowance: &DiskQuota, bytes| {
+            snapshots.is_due(bytes, || 0, allowance, Instant::ZERO)
+        };
+        assert!(!due(&mut snapshots, &allowance, 999) && due(&mut snapshots, &allowance, 1_000));
+        allowance.set(DiskSpace { bytes: 310, reserve: 10 });
+        assert!(!due(&mut snapshots, &allowance, 299) && due(&mut snapshots, &allowance, 300));
+        take(&mut snapshots, 600, 0);
+        assert!(!due(&mut snapshots, &allowance, 5_000), "one is under way");
+        snapshots.end(true);
+        assert!(due(&mut snapshots, &allowance, 300), "it is larger, and lets the log go all the same");
+        allowance.set(DiskSpace::AMPLE);
+        assert!(!due(&mut snapshots, &allowance, 1_199) && due(&mut snapshots, &allowance, 1_200));
+    }
+
+    #[test]
+    fn log_is_compacted_early_only_if_its_messages_are_no_longer_stored() {
+        const MIB: u64 = 1 << 20;
+        let mut snapshots = SnapshotPolicy::new(256 * MIB, 0);
+        let allowance = DiskQuota::default();
+        // Returns the MiB logged until the next snapshot, given the state size as a function of the
+        // log size.
+        let mut next = |state_bytes: &dyn Fn(u64) -> u64| {
+            let due =
+                |log: &u64| snapshots.is_due(log * MIB, || state_bytes(log * MIB), &allowance, Instant::ZERO);
+            let log = (1..1_000).find(due).expect("one is due some day");
+            let state_bytes = state_bytes(log * MIB);
+            // Each snapshot has a fixed overhead beyond the estimated state size.
+            take(&mut snapshots, state_bytes + MIB, state_bytes);
+            snapshots.end(true);
+            log
+        };
+        assert_eq!(next(&|_| 0), LOG_BYTES_MIN / MIB, "nothing is held");
+        assert_eq!(next(&|log| log), 256, "all is held");
+        assert_eq!(next(&|_| 256 * MIB), 514, "twice the last one, which was large");
+        assert_eq!(next(&|_| 10 * MIB), 11 * LOG_PER_STATE, "most of it has gone");
+        assert_eq!(next(&|_| 0), LOG_BYTES_MIN / MIB, "all of it");
+    }
+
+    #[test]
+    fn a_state_of_any_size_costs_a_bounded_part_of_the_log() {
+        for state_mib in [0, 1, 5, 50, 500, 5_000_u64] {
+            let mut snapshots = SnapshotPolicy::new(256 << 20, state_mib << 20);
+            let (mut logged, mut written) = (0, 0);
+            for _ in 0..20 {
+                let due = |log: &u64| {
+                    snapshots.is_due(log << 20, || state_mib << 20, &DiskQuota::default(), Instant::ZERO)
+                };
+                logged += (1..).find(due).expect("one is due some day");
+                written += state_mib;
+                take(&mut snapshots, state_mib << 20, state_mib << 20);
+                snapshots.end(true);
+            }
+            let part = if state_mib <= 50 { LOG_PER_STATE } else { 2 };
+            assert!(written * part <= logged, "{written} MiB for {logged} of log");
+        }
+    }
+
+    #[test]
+    fn second_snapshot_gets_a_no_op_record_if_the_log_is_idle() {
+        let (mut snapshots, mut allowance) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
+        allowance.set(DiskSpace { bytes: 5, reserve: 20 });
+        let at = Instant::from_millis;
+        assert!(!snapshots.needs_record(0, &allowance, at(9_000)), "there was no first one");
+        take(&mut snapshots, 1, 0);
+        snapshots.end(true);
+        assert!(
+            !snapshots.is_due(0, || 0, &allowance, at(10_000))
+                && !snapshots.needs_record(0, &allowance, at(11_999))
+        );
+        assert!(snapshots.needs_record(0, &allowance, at(12_000)));
+        assert!(snapshots.is_due(1, || 0, &allowance, at(12_000)));
+        take(&mut snapshots, 1, 0);
+        snapshots.end(true);
+        assert!(
+            !snapshots.is_due(0, || 0, &allowance, at(13_000))
+                && !snapshots.needs_record(0, &allowance, at(60_000)),
+            "two are enough"
+        );
+    }
+
+    #[test]
+    fn snapshots_are_periodic_while_the_disk_is_full() {
+        let (mut snapshots, mut allowance) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
+        allowance.set(DiskSpace { bytes: 5, reserve: 20 });
+        let at = Instant::from_millis;
+        assert!(
+            !snapshots.is_due(1, || 0, &allowance, at(0))
+                && !snapshots.is_due(1, || 0, &allowance, at(1_999))
+        );
+        assert!(!snapshots.is_due(0, || 0, &allowance, at(2_000)), "nothing new would be in it");
+        assert!(snapshots.is_due(1, || 0, &allowance, at(2_000)));
+        take(&mut snapshots, 1, 0);
+        snapshots.end(false);
+        allowance.set(DiskSpace::AMPLE);
+        assert!(
+            !snapshots.is_due(1, || 0, &allowance, at(3_000))
+                && !snapshots.is_due(1, || 0, &allowance, at(4_999))
+        );
+        assert!(snapshots.is_due(1, || 0, &allowance, at(5_000)), "there was no room for the last one");
+    }
+}

@@ -1,0 +1,166 @@
+//! Authentication of clients, and authorization of publishes and subscriptions.
+//!
+//! The core emits a request ([`crate::Output::Authenticate`]) and continues when the result arrives
+//! as an input ([`crate::Input::Authenticated`]), so a check may be slow or remote. The result
+//! carries the client's [`Permissions`] as data. The core evaluates them on publish, on subscribe
+//! and on delivery.
+
+mod client_ids;
+
+pub use crate::base::password::Password;
+pub use client_ids::ClientIds;
+pub(crate) use client_ids::Name;
+
+use crate::base::ids::ConnId;
+use crate::topic::{TopicFilter, TopicName};
+use bytes::Bytes;
+use bytestring::ByteString;
+use std::sync::Arc;
+
+/// Authenticates clients and determines their permissions. Implemented by drivers.
+pub trait AuthProvider {
+    /// Checks `credentials`. The driver passes the decision to the core as an input, now or later.
+    fn authenticate(&mut self, credentials: &Credentials) -> Decision;
+}
+
+/// The credentials from a client's CONNECT.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Credentials {
+    /// The client identifier; empty if the broker is to assign one.
+    pub client_id: ByteString,
+    /// The user name, if one was given.
+    pub user_name: Option<ByteString>,
+    /// The password, if one was given.
+    pub password: Option<Password>,
+    /// The client's remote address, as formatted by the driver.
+    pub peer: String,
+}
+
+/// The result of checking [`Credentials`].
+#[derive(Clone, Debug)]
+pub enum Decision {
+    /// The client is accepted with these permissions.
+    Allowed(Arc<Permissions>),
+    /// 0x86 Bad User Name or Password (v3.1.1: 0x04).
+    BadUserNameOrPassword,
+    /// 0x87 Not authorized (v3.1.1: 0x05).
+    NotAuthorized,
+    /// 0x88 Server unavailable (v3.1.1: 0x03): the check could not be performed.
+    Unavailable,
+}
+
+/// A client's step in an enhanced authentication exchange. \[MQTT-4.12\]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuthRequest {
+    /// The connection.
+    pub conn: ConnId,
+    /// The method, such as `SCRAM-SHA-256`.
+    pub method: ByteString,
+    /// The authentication data sent by the client.
+    pub data: Bytes,
+    /// Whether this step starts a new exchange.
+    pub is_first: bool,
+}
+
+/// The result of an [`AuthRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AuthAnswer {
+    /// Send this challenge to the client and continue the exchange.
+    Continue(Bytes),
+    /// The client is authenticated.
+    Proven {
+        /// The authenticated user name.
+        user: ByteString,
+        /// The final authentication data to send to the client.
+        data: Bytes,
+    },
+    /// The client is refused. The reason is logged but not sent to the client.
+    Refused(String),
+}
+
+/// An operation that requires authorization.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Publishing to a topic, including as a will message.
+    Publish,
+    /// Subscribing to a topic and receiving its messages.
+    Subscribe,
+}
+
+/// One rule of an access control list. The driver expands `%c` and `%u` before passing it to the
+/// core.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rule {
+    /// Allow or deny.
+    pub allow: bool,
+    /// The operation that the rule applies to.
+    pub action: Action,
+    /// The topics that the rule applies to.
+    pub filter: TopicFilter,
+}
+
+/// An ordered access control list. The first matching rule decides; `otherwise` is the default.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Permissions {
+    /// The rules, first match wins.
+    pub rules: Vec<Rule>,
+    /// Whether to allow an operation that no rule matches.
+    pub otherwise: bool,
+}
+
+impl Permissions {
+    /// Permissions that allow everything.
+    pub fn all() -> Self {
+        Permissions { rules: Vec::new(), otherwise: true }
+    }
+
+    /// Whether `action` is allowed on `topic`.
+    pub fn allows(&self, action: Action, topic: &TopicName) -> bool {
+        let mut relevant = self.rules.iter().filter(|rule| rule.action == action);
+        relevant.find(|rule| rule.filter.matches(topic)).map_or(self.otherwise, |rule| rule.allow)
+    }
+
+    /// Whether a subscription to `filter` is allowed. The first subscribe rule whose filter covers
+    /// all topics of `filter` decides, or else `otherwise`. Each message of an accepted
+    /// subscription is still checked on delivery.
+    pub fn allows_filter(&self, filter: &TopicFilter) -> bool {
+        let mut relevant = self.rules.iter().filter(|rule| rule.action == Action::Subscribe);
+        relevant.find(|rule| covers(&rule.filter, filter)).map_or(self.otherwise, |rule| rule.allow)
+    }
+}
+
+/// Whether every topic that matches `narrow` also matches `wide`.
+fn covers(wide: &TopicFilter, narrow: &TopicFilter) -> bool {
+    let mut narrow_levels = narrow.levels();
+    if wide.as_str().starts_with(['+', '#']) && narrow.as_str().starts_with('$') {
+        return false;
+    }
+    for level in wide.levels() {
+        match (level, narrow_levels.next()) {
+            ("#", _) => return true,
+            ("+", Some(other)) if other != "#" => {}
+            (level, Some(other)) if level == other => {}
+            _ => return false,
+        }
+    }
+    narrow_levels.next().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ByteString, Credentials, Password};
+
+    #[test]
+    fn credentials_debug_output_redacts_password() {
+        let credentials = Credentials {
+            client_id: ByteString::from_static("c1"),
+            user_name: Some(ByteString::from_static("alice")),
+            password: Some(Password::new("hunter2")),
+            peer: "127.0.0.1:1".to_owned(),
+        };
+        let printed = format!("{credentials:?}");
+        assert!(printed.contains("alice") && printed.contains("password: Some(<hidden>)"), "{printed}");
+        // The password appears neither as text nor as a list of bytes.
+        assert!(!printed.contains("hunter2") && !printed.contains("104, 117"), "{printed}");
+    }
+}

@@ -1,0 +1,49 @@
+//! Feature levels: which formats and behavior a build supports, and which a cluster has enabled.
+//!
+//! During a rolling upgrade, the members of a cluster run different versions. Each new format or
+//! new behavior of the replicated state machine belongs to a feature level. It is used only after
+//! the cluster has reached that level, which requires every member to support it.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// A feature level. Each level includes all lower levels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct FeatureLevel(u16);
+
+impl FeatureLevel {
+    /// The baseline formats and behavior. Builds at this level predate feature levels and do not
+    /// advertise one.
+    pub const FIRST: FeatureLevel = FeatureLevel(1);
+    /// Sessions are owned by the user who created them, and every stored or transmitted type has
+    /// its own format version.
+    pub const OWNED_SESSIONS: FeatureLevel = FeatureLevel(2);
+    /// The replica count can change, shards know the read rules of shared subscribers, and members
+    /// exchange their cluster identity, disk space and status.
+    pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
+    /// The highest feature level that this build supports.
+    pub const NEWEST: FeatureLevel = FeatureLevel::THIRD;
+
+    /// The feature level with the given number.
+    pub const fn new(number: u16) -> Self {
+        FeatureLevel(number)
+    }
+
+    /// The level's number, starting at 1.
+    pub const fn number(self) -> u16 {
+        self.0
+    }
+}
+
+impl Default for FeatureLevel {
+    /// The level assumed for a peer or stored value that specifies none.
+    fn default() -> Self {
+        FeatureLevel::FIRST
+    }
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0)
+    }
+}

@@ -1,0 +1,126 @@
+//! Indexes for connections that wait for an earlier connection of the same client. The rules are in
+//! [`hang_up`](super::hang_up). No operation scans the connections of other clients.
+
+use crate::auth::Decision;
+use crate::base::ids::ConnId;
+use bytestring::ByteString;
+use std::collections::{BTreeMap, VecDeque};
+
+/// Connections that hung up before CONNACK, and connections that wait for an earlier one.
+#[derive(Debug, Default)]
+pub(crate) struct Successors {
+    /// The client identifier of each connection that hung up before CONNACK.
+    hung_up: BTreeMap<ConnId, ByteString>,
+    /// The same connections by client identifier, in the order in which they hung up.
+    hung_up_by_client: BTreeMap<ByteString, Vec<ConnId>>,
+    /// The authentication result of each waiting connection.
+    decisions: BTreeMap<ConnId, Decision>,
+    /// The waiting connections, by the connection that they wait for.
+    by_earlier: BTreeMap<ConnId, VecDeque<ConnId>>,
+    /// Keys of `by_earlier` whose state has changed.
+    changed: VecDeque<ConnId>,
+}
+
+impl Successors {
+    /// Records that connection `id` hung up before CONNACK.
+    pub(crate) fn note_hung_up(&mut self, id: ConnId, client_id: &ByteString) {
+        if self.has_hung_up(id) {
+            return;
+        }
+        self.hung_up.insert(id, client_id.clone());
+        // A client without an identifier has no successor.
+        if !client_id.is_empty() {
+            self.hung_up_by_client.entry(client_id.clone()).or_default().push(id);
+        }
+    }
+
+    /// Whether connection `id` hung up and is still waiting for CONNACK.
+    pub(crate) fn has_hung_up(&self, id: ConnId) -> bool {
+        self.hung_up.contains_key(&id)
+    }
+
+    /// The connections of a client that have hung up, earliest first.
+    pub(crate) fn hung_up_of(&self, client_id: &ByteString) -> impl Iterator<Item = ConnId> + '_ {
+        self.hung_up_by_client.get(client_id).into_iter().flatten().copied()
+    }
+
+    /// Makes `id` wait for `earlier`.
+    pub(crate) fn wait(&mut self, id: ConnId, earlier: ConnId, decision: Decision) {
+        self.decisions.insert(id, decision);
+        self.by_earlier.entry(earlier).or_default().push_back(id);
+    }
+
+    /// Whether `id` waits for an earlier connection.
+    pub(crate) fn is_waiting(&self, id: ConnId) -> bool {
+        self.decisions.contains_key(&id)
+    }
+
+    /// Returns the authentication result of connection `id`, if it is waiting.
+    pub(crate) fn decision_mut(&mut self, id: ConnId) -> Option<&mut Decision> {
+        self.decisions.get_mut(&id)
+    }
+
+    /// Records that connection `id` was accepted, frozen or closed, which may unblock its
+    /// successors.
+    pub(crate) fn note_changed(&mut self, id: ConnId) {
+        self.decisions.remove(&id);
+        if let Some(client_id) = self.hung_up.remove(&id)
+            && let Some(conns) = self.hung_up_by_client.get_mut(&client_id)
+        {
+            conns.retain(|other| *other != id);
+            if conns.is_empty() {
+                self.hung_up_by_client.remove(&client_id);
+            }
+        }
+        if self.by_earlier.contains_key(&id) {
+            self.changed.push_back(id);
+        }
+    }
+
+    /// Whether [`Successors::take_ready`] has a connection to examine.
+    pub(crate) fn has_changed(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Takes the next waiting connection whose predecessor satisfies `is_done`.
+    pub(crate) fn take_ready(&mut self, is_done: impl Fn(ConnId) -> bool) -> Option<(ConnId, Decision)> {
+        while let Some(&earlier) = self.changed.front() {
+            if is_done(earlier) {
+                while let Some(id) = self.by_earlier.get_mut(&earlier).and_then(VecDeque::pop_front) {
+                    if let Some(decision) = self.decisions.remove(&id) {
+                        return Some((id, decision));
+                    }
+                }
+                self.by_earlier.remove(&earlier);
+            }
+            self.changed.pop_front();
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ConnId, Decision, Successors};
+    use std::cell::Cell;
+
+    #[test]
+    fn only_the_connection_that_changed_is_examined() {
+        let (mut successors, examined) = (Successors::default(), Cell::new(0));
+        let is_done = |_| {
+            examined.set(examined.get() + 1);
+            true
+        };
+        for number in 0..100 {
+            successors.note_hung_up(ConnId(number), &format!("client {number}").into());
+            successors.wait(ConnId(1_000 + number), ConnId(number), Decision::NotAuthorized);
+        }
+        assert!(successors.take_ready(is_done).is_none());
+        successors.note_changed(ConnId(70));
+        assert_eq!(successors.take_ready(is_done).map(|(id, _)| id), Some(ConnId(1_070)));
+        assert!(successors.take_ready(is_done).is_none());
+        assert_eq!((examined.get(), successors.has_changed()), (2, false));
+        assert_eq!(successors.hung_up_of(&"client 70".into()).count(), 0);
+        assert!(successors.hung_up_of(&"client 71".into()).eq([ConnId(71)]));
+    }
+}

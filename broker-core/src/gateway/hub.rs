@@ -1,0 +1,164 @@
+//! The hub: the gateway's subscription index, which matches messages to connected clean sessions.
+
+use crate::base::ids::{ConnId, ShardId};
+use crate::codec::packet::QoS;
+use crate::message::Message;
+use crate::shard::ShardSet;
+use crate::shard::session::Subscription;
+use crate::topic::TopicFilter;
+use crate::topic::trie::SubscriptionTrie;
+
+/// How to deliver a message on one connection. Overlapping subscriptions give the highest QoS and
+/// all identifiers. \[MQTT-3.3.4-2, -3\]
+#[derive(Debug)]
+pub struct Route {
+    /// The connection.
+    pub conn: ConnId,
+    /// The QoS to deliver with.
+    pub qos: QoS,
+    /// The RETAIN flag to send.
+    pub retain: bool,
+    /// Subscription identifiers to send.
+    pub subscription_ids: Vec<u32>,
+}
+
+/// The subscriptions of the connected clean sessions.
+#[derive(Debug)]
+pub struct Hub {
+    routes: SubscriptionTrie<ConnId, HubSubscription>,
+}
+
+/// The path by which a message reaches the gateway from its shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeliveryPath {
+    /// Through the shard's queue for this gateway.
+    Queued,
+    /// Directly, bypassing the queue, as QoS 0 messages do.
+    Passing,
+}
+
+/// A clean session's subscription, and the shards for which it is active.
+#[derive(Clone, Copy, Debug)]
+pub struct HubSubscription {
+    /// The subscription's options and identifier.
+    pub subscription: Subscription,
+    /// Shards that have recorded the subscription. It matches their messages that arrive by
+    /// [`DeliveryPath::Passing`].
+    pub passing: ShardSet,
+    /// Shards whose queue has been delivered up to the subscription's start position. It matches
+    /// their messages that arrive by [`DeliveryPath::Queued`].
+    pub queued: ShardSet,
+}
+
+impl HubSubscription {
+    /// Creates a subscription that is not active for any shard yet.
+    pub fn new(subscription: Subscription) -> Self {
+        HubSubscription { subscription, passing: ShardSet::default(), queued: ShardSet::default() }
+    }
+
+    /// Activates the subscription for messages from `shard` that arrive by `way`. Returns false if
+    /// it was already active.
+    pub fn begin(&mut self, shard: ShardId, way: DeliveryPath) -> bool {
+        self.shards(way).insert(shard)
+    }
+
+    fn counts(&self, shard: ShardId, way: DeliveryPath) -> bool {
+        match way {
+            DeliveryPath::Queued => self.queued.contains(shard),
+            DeliveryPath::Passing => self.passing.contains(shard),
+        }
+    }
+
+    fn shards(&mut self, way: DeliveryPath) -> &mut ShardSet {
+        match way {
+            DeliveryPath::Queued => &mut self.queued,
+            DeliveryPath::Passing => &mut self.passing,
+        }
+    }
+}
+
+impl Hub {
+    /// Creates an empty index.
+    pub fn new() -> Self {
+        Hub { routes: SubscriptionTrie::new() }
+    }
+
+    /// Adds or replaces a subscription.
+    pub fn subscribe(&mut self, conn: ConnId, filter: &TopicFilter, heard: HubSubscription) {
+        self.routes.insert(filter, conn, heard);
+    }
+
+    /// Removes a subscription.
+    pub fn unsubscribe(&mut self, conn: ConnId, filter: &TopicFilter) {
+        self.routes.remove(filter, &conn);
+    }
+
+    /// Fills `found` with one route for each connection that receives `message`, ordered by
+    /// connection. A No Local subscription does not match its own client's publishes.
+    /// \[MQTT-3.8.3-3\]
+    pub fn routes(
+        &self,
+        message: &Message,
+        (shard, way): (ShardId, DeliveryPath),
+        is_publisher: impl Fn(ConnId) -> bool,
+        found: &mut Vec<Route>,
+    ) {
+        let leaves_out =
+            |conn, subscription: &Subscription| subscription.options.no_local && is_publisher(conn);
+        self.routes_without(message, (shard, way), leaves_out, found);
+    }
+
+    /// Like `routes`, but skips the subscriptions for which `leaves_out` returns true.
+    pub fn routes_without(
+        &self,
+        message: &Message,
+        (shard, way): (ShardId, DeliveryPath),
+        leaves_out: impl Fn(ConnId, &Subscription) -> bool,
+        found: &mut Vec<Route>,
+    ) {
+        found.clear();
+        if self.routes.is_empty() {
+            return;
+        }
+        self.routes.for_each_match(&message.topic, |conn, heard| {
+            if !heard.counts(shard, way) {
+                return;
+            }
+            let subscription = &heard.subscription;
+            if leaves_out(*conn, subscription) {
+                return;
+            }
+            found.push(Route {
+                conn: *conn,
+                qos: message.qos.min(subscription.options.qos),
+                retain: message.retain && subscription.options.retain_as_published,
+                subscription_ids: subscription.id.into_iter().collect(),
+            });
+        });
+        if found.is_sorted_by(|a, b| a.conn < b.conn) {
+            return;
+        }
+        found.sort_by_key(|route| route.conn);
+        found.dedup_by(|later, kept| {
+            let same = later.conn == kept.conn;
+            if same {
+                kept.merge(later);
+            }
+            same
+        });
+    }
+}
+
+impl Default for Hub {
+    fn default() -> Self {
+        Hub::new()
+    }
+}
+
+impl Route {
+    fn merge(&mut self, other: &mut Route) {
+        self.qos = self.qos.max(other.qos);
+        self.retain |= other.retain;
+        self.subscription_ids.append(&mut other.subscription_ids);
+    }
+}

@@ -1,0 +1,114 @@
+//! The refusals on one connection that its client may not have received. The rules that use them are
+//! in [`refusal_order`](super::refusal_order).
+
+use crate::base::ids::PacketId;
+use crate::base::lazy_box::Empty;
+use crate::topic::TopicName;
+use std::collections::VecDeque;
+
+/// The publishes of one connection, from its oldest unconfirmed refusal on.
+#[derive(Debug, Default)]
+pub(crate) struct UnconfirmedRefusals {
+    pub(crate) publishes: VecDeque<(PacketId, Blocks)>,
+    /// Whether a publish was left unacknowledged, so that all later publishes are ignored too.
+    pub(crate) is_closing: bool,
+}
+
+/// The topics on which a publish blocks later messages.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Blocks {
+    /// The publish was accepted, or refused for a reason that also applies to a resend.
+    NoTopic,
+    Topic(TopicName),
+    /// The publish was refused for lack of memory, which affects every topic.
+    AllTopics,
+}
+
+impl Empty for UnconfirmedRefusals {
+    const NOTHING: &'static Self = &UnconfirmedRefusals { publishes: VecDeque::new(), is_closing: false };
+}
+
+impl UnconfirmedRefusals {
+    /// Records that the client has received the acknowledgements up to and including that of
+    /// publish `id`.
+    pub(crate) fn confirm(&mut self, id: PacketId) {
+        if let Some(place) = self.publishes.iter().position(|(held, _)| *held == id) {
+            self.forget(place + 1);
+        }
+    }
+
+    pub(crate) fn on_publish(&mut self, id: PacketId, receive_max: u16) {
+        self.confirm(id);
+        self.forget((self.publishes.len() + 1).saturating_sub(receive_max.max(1).into()));
+        if !self.publishes.is_empty() {
+            self.publishes.push_back((id, Blocks::NoTopic));
+        }
+    }
+
+    /// Records the refusal of the latest publish, which has the packet identifier `id`.
+    pub(crate) fn on_refusal(&mut self, id: PacketId, blocks: Blocks) {
+        self.publishes.pop_back_if(|(latest, _)| *latest == id);
+        self.publishes.push_back((id, blocks));
+    }
+
+    pub(crate) fn blocks(&self, topic: &TopicName) -> bool {
+        self.publishes.iter().any(|(_, blocks)| match blocks {
+            Blocks::NoTopic => false,
+            Blocks::Topic(refused) => refused == topic,
+            Blocks::AllTopics => true,
+        })
+    }
+
+    fn forget(&mut self, count: usize) {
+        self.publishes.drain(..count);
+        while self.publishes.pop_front_if(|(_, blocks)| *blocks == Blocks::NoTopic).is_some() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Blocks, PacketId, TopicName, UnconfirmedRefusals};
+
+    fn id(number: u16) -> PacketId {
+        PacketId::new(number).expect("not 0")
+    }
+
+    fn topic(name: &str) -> TopicName {
+        TopicName::parse(name.into()).expect("valid")
+    }
+
+    /// Publish 1 on topic `a` was refused, and publish 2 on another topic was accepted.
+    fn after_refusal(receive_max: u16) -> UnconfirmedRefusals {
+        let mut refusals = UnconfirmedRefusals::default();
+        refusals.on_refusal(id(1), Blocks::Topic(topic("a")));
+        refusals.on_publish(id(2), receive_max);
+        assert!(refusals.blocks(&topic("a")) && !refusals.blocks(&topic("b")));
+        refusals
+    }
+
+    #[test]
+    fn a_reused_identifier_confirms_the_refusal() {
+        for reused in [1, 2] {
+            let mut refusals = after_refusal(10);
+            refusals.on_publish(id(reused), 10);
+            assert!(refusals.publishes.is_empty());
+        }
+    }
+
+    #[test]
+    fn flow_control_confirms_the_refusal_and_bounds_the_state() {
+        let mut refusals = after_refusal(3);
+        refusals.on_publish(id(3), 3);
+        assert!(refusals.blocks(&topic("a")), "all three may be in flight");
+        refusals.on_publish(id(4), 3);
+        assert!(refusals.publishes.is_empty());
+    }
+
+    #[test]
+    fn a_confirmation_does_not_cover_later_refusals() {
+        let mut refusals = after_refusal(10);
+        refusals.on_refusal(id(2), Blocks::Topic(topic("b")));
+        refusals.confirm(id(1));
+        assert!(!refusals.blocks(&topic("a")) && refusals.blocks(&topic("b")));
+    }
+}

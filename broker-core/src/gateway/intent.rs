@@ -1,0 +1,119 @@
+//! Intents: validated client requests that the gateway passes to the routing layer.
+
+use crate::auth::Permissions;
+use crate::base::ids::{ConnId, Incarnation, PacketId, Position, ShardId};
+use crate::codec::ReasonCode;
+use crate::codec::packet::SubscriptionOptions;
+use crate::message::Message;
+use crate::replication::Receipt;
+use crate::shard::{Attach, Attachment, Claim, DeliveryStep, Detach};
+use crate::topic::TopicFilter;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// A client request for the routing layer. A connection's intents are in the order of its packets.
+#[derive(Debug)]
+pub enum Intent {
+    /// A valid CONNECT: attach the connection to its session.
+    Attach {
+        /// The pending CONNACK.
+        receipt: Receipt,
+        /// The user who claims the session.
+        claim: Claim,
+        /// The parameters of the attach.
+        attach: Box<Attach>,
+    },
+    /// PUBLISH.
+    Publish {
+        /// The connection.
+        conn: ConnId,
+        /// The publisher's session.
+        session: Attachment,
+        /// Whether that session outlives its connection.
+        durable: bool,
+        /// The pending PUBACK or PUBREC; `None` for QoS 0.
+        receipt: Option<Receipt>,
+        /// The packet identifier of a QoS 2 publish.
+        inbound: Option<PacketId>,
+        /// The message.
+        message: Rc<Message>,
+    },
+    /// A response that changes no state but must stay in order with the connection's other
+    /// responses: a refusal, or the acknowledgement of a duplicate.
+    Answer {
+        /// The pending response.
+        receipt: Receipt,
+        /// The reason code to send.
+        reason: ReasonCode,
+        /// A refused QoS 2 publish may be a retransmission of one that was accepted before the
+        /// client lost a permission. If the session still holds this packet identifier, the publish
+        /// is acknowledged as a duplicate. Otherwise the client would reuse the identifier while it
+        /// is still held.
+        unless_taken: Option<(Incarnation, PacketId)>,
+    },
+    /// PUBREL of a durable session.
+    Release {
+        /// The session.
+        session: Attachment,
+        /// The pending PUBCOMP.
+        receipt: Receipt,
+        /// The packet identifier.
+        id: PacketId,
+    },
+    /// SUBSCRIBE.
+    Subscribe {
+        /// The session.
+        session: Attachment,
+        /// Whether the session outlives its connection.
+        durable: bool,
+        /// The pending SUBACK.
+        receipt: Receipt,
+        /// The subscription identifier.
+        subscription_id: Option<u32>,
+        /// For each filter, the subscription or the reason for refusing it.
+        filters: Vec<Result<(TopicFilter, SubscriptionOptions), ReasonCode>>,
+    },
+    /// UNSUBSCRIBE.
+    Unsubscribe {
+        /// The session.
+        session: Attachment,
+        /// Whether the session outlives its connection.
+        durable: bool,
+        /// The pending UNSUBACK.
+        receipt: Receipt,
+        /// Each filter, or the reason for refusing it.
+        filters: Vec<Result<TopicFilter, ReasonCode>>,
+    },
+    /// Progress of delivery from a shard's queue.
+    Progress {
+        /// The session.
+        session: Attachment,
+        /// The shard.
+        shard: ShardId,
+        /// The action that waits for this entry to commit, if any: sending PUBREL, or resuming
+        /// delivery.
+        receipt: Option<Receipt>,
+        /// The delivery step that each queue position has reached.
+        steps: Vec<(Position, DeliveryStep)>,
+    },
+    /// The end of a connection.
+    Detach {
+        /// The receipt for closing the socket once the detach commits. `Some` only if the client
+        /// sent DISCONNECT.
+        receipt: Option<Receipt>,
+        /// The parameters of the detach.
+        detach: Detach,
+    },
+    /// Reports the read permissions of a session that may belong to shared subscriptions.
+    #[non_exhaustive]
+    ReadRules {
+        /// The connection.
+        conn: ConnId,
+        /// The session.
+        session: Attachment,
+        /// The client's permissions.
+        permissions: Arc<Permissions>,
+        /// Whether this connection has asked for a shared subscription.
+        is_joining: bool,
+    },
+}

@@ -1,0 +1,349 @@
+//! The in-flight window of one queue towards one client: the positions sent on this connection, and
+//! the acknowledgement that each awaits.
+//!
+//! ```text
+//!   QoS 1:  send ──► AwaitingPubAck ──PUBACK──────────────────────────────────────► Done
+//!   QoS 2:  send ──► AwaitingPubRec ──PUBREC──► CommittingPubRec ──on disk, PUBREL──► AwaitingPubComp ──PUBCOMP──► Done
+//!                          └──────── PUBREC with an error ────────────────────────────────────────────────────► Done
+//! ```
+//!
+//! Packet identifiers are derived from queue positions: `first + position mod len`, where `first`
+//! and `len` describe the queue's range of the identifier space.
+
+use crate::base::ids::{PacketId, Position};
+use crate::codec::packet::QoS;
+use std::collections::VecDeque;
+
+/// A range of the packet identifier space: `len` identifiers starting at `first`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PacketIdRange {
+    first: u16,
+    len: u16,
+}
+
+impl PacketIdRange {
+    /// Returns range number `index` out of `count` ranges of equal size.
+    ///
+    /// # Panics
+    /// If `index` is not below `count`.
+    pub const fn of(index: u16, count: u16) -> Self {
+        assert!(index < count, "there is no such part");
+        let len = u16::MAX / count;
+        PacketIdRange { first: 1 + index * len, len }
+    }
+
+    /// Returns the maximum distance between the oldest incomplete position and the next one to
+    /// send: half of the range.
+    pub const fn span_max(self) -> u16 {
+        self.len / 2
+    }
+
+    /// Whether `id` is in this range.
+    pub fn has(self, id: PacketId) -> bool {
+        id.get().checked_sub(self.first).is_some_and(|step| step < self.len)
+    }
+
+    /// Returns the packet identifier of a queue position.
+    pub fn id(self, position: Position) -> PacketId {
+        let step = u16::try_from(position.0 % u64::from(self.len)).expect("below a u16");
+        PacketId::new(self.first + step).expect("the first identifier of a part is at least 1")
+    }
+
+    /// Returns the first position at or above `base` that maps to `id`, or `None` if `id` is
+    /// outside this range.
+    pub fn position(self, id: PacketId, base: Position) -> Option<Position> {
+        let step = id.get().checked_sub(self.first).filter(|step| *step < self.len)?;
+        let len = u64::from(self.len);
+        let ahead = (u64::from(step) + len - base.0 % len) % len;
+        Some(Position(base.0 + ahead))
+    }
+}
+
+/// The acknowledgement state of a sent position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum InFlight {
+    AwaitingPubAck,
+    AwaitingPubRec,
+    CommittingPubRec,
+    AwaitingPubComp,
+    Done,
+}
+
+/// The meaning of a PUBREC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PubRec {
+    /// The message at this position was received.
+    Received(Position),
+    /// A duplicate: PUBREL was already sent or will follow, or the message is about to be resent.
+    Repeated,
+    /// No message with this identifier awaits PUBREC.
+    Unknown,
+}
+
+/// The in-flight window of one queue.
+#[derive(Debug)]
+pub struct Window {
+    part: PacketIdRange,
+    base: Position,
+    slots: VecDeque<InFlight>,
+    open: u16,
+    /// The number of in-flight QoS 2 messages.
+    open_exactly: u16,
+    /// Messages below this position may have been sent on an earlier connection.
+    sent_before: Position,
+}
+
+impl Window {
+    /// A window that begins at `base`, with nothing sent on this connection. Messages below
+    /// `sent_before` may have been sent on an earlier one.
+    pub fn new(part: PacketIdRange, base: Position, sent_before: Position) -> Self {
+        Window { part, base, slots: VecDeque::new(), open: 0, open_exactly: 0, sent_before }
+    }
+
+    /// Returns the lowest position whose delivery is not complete.
+    pub fn base(&self) -> Position {
+        self.base
+    }
+
+    /// The next position to send.
+    pub fn next(&self) -> Position {
+        Position(self.base.0 + self.slots.len() as u64)
+    }
+
+    /// Whether another message can be sent without risking reuse of a packet identifier. This is
+    /// separate from Receive Maximum: the oldest message may stay unacknowledged while later ones
+    /// complete.
+    pub fn has_room(&self) -> bool {
+        self.slots.len() < usize::from(self.part.span_max())
+    }
+
+    /// Returns the number of in-flight messages, which count against Receive Maximum.
+    /// \[MQTT-4.9.0-2\]
+    pub fn open(&self) -> u16 {
+        self.open
+    }
+
+    /// Returns the number of in-flight QoS 2 messages.
+    pub fn open_exactly(&self) -> u16 {
+        self.open_exactly
+    }
+
+    /// Whether `id` is in this window's packet identifier range.
+    pub fn owns(&self, id: PacketId) -> bool {
+        self.part.has(id)
+    }
+
+    /// The identifier of the next position.
+    pub fn next_id(&self) -> PacketId {
+        self.part.id(self.next())
+    }
+
+    /// Takes the next position for a PUBLISH.
+    pub fn send_publish(&mut self, qos: QoS) -> PacketId {
+        self.open += 1;
+        if qos == QoS::ExactlyOnce {
+            self.open_exactly += 1;
+            return self.take_next(InFlight::AwaitingPubRec);
+        }
+        self.take_next(InFlight::AwaitingPubAck)
+    }
+
+    /// Takes the next position for a PUBREL that is outstanding from an earlier connection.
+    pub fn send_release(&mut self) -> PacketId {
+        self.open += 1;
+        self.open_exactly += 1;
+        self.take_next(InFlight::AwaitingPubComp)
+    }
+
+    /// Skips the next position: there is nothing to send.
+    pub fn skip(&mut self) {
+        self.take_next(InFlight::Done);
+        self.trim();
+    }
+
+    /// Handles PUBACK. Returns the position that it completes, if any.
+    pub fn on_puback(&mut self, id: PacketId) -> Option<Position> {
+        self.complete(id, |slot| slot == InFlight::AwaitingPubAck)
+    }
+
+    /// Handles a PUBREC with a success reason code.
+    pub fn on_pubrec(&mut self, id: PacketId) -> PubRec {
+        let Some(position) = self.part.position(id, self.base) else { return PubRec::Unknown };
+        let Some((position, slot)) = self.slot(id) else {
+            // The PUBREC may acknowledge a message from an earlier connection, which will be
+            // resent. Replying that the identifier is unknown would make the client treat the
+            // resend as a new message. [MQTT-4.3.3-10]
+            return if position < self.sent_before { PubRec::Repeated } else { PubRec::Unknown };
+        };
+        match slot {
+            InFlight::AwaitingPubRec => {
+                *slot = InFlight::CommittingPubRec;
+                PubRec::Received(position)
+            }
+            InFlight::CommittingPubRec | InFlight::AwaitingPubComp => PubRec::Repeated,
+            InFlight::AwaitingPubAck | InFlight::Done => PubRec::Unknown,
+        }
+    }
+
+    /// Handles a PUBREC with an error reason code. Returns the position that it completes, if any.
+    /// \[MQTT-4.4.0-2\]
+    pub fn on_pubrec_error(&mut self, id: PacketId) -> Option<Position> {
+        self.complete(id, |slot| slot == InFlight::AwaitingPubRec)
+    }
+
+    /// Records that the PUBREC for `position` is durable. Returns the packet identifier of the
+    /// PUBREL to send.
+    pub fn on_received_committed(&mut self, position: Position) -> Option<PacketId> {
+        let id = self.part.id(position);
+        let (found, slot) = self.slot(id)?;
+        if found != position || *slot != InFlight::CommittingPubRec {
+            return None;
+        }
+        *slot = InFlight::AwaitingPubComp;
+        Some(id)
+    }
+
+    /// Handles PUBCOMP. Returns the position that it completes, if any.
+    pub fn on_pubcomp(&mut self, id: PacketId) -> Option<Position> {
+        self.complete(id, |slot| slot == InFlight::AwaitingPubComp)
+    }
+
+    /// Whether an acknowledgement for QoS `answered` mismatches the QoS of the in-flight message
+    /// `id`.
+    pub fn contradicts(&mut self, id: PacketId, answered: QoS) -> bool {
+        match self.slot(id) {
+            Some((_, InFlight::AwaitingPubAck)) => answered == QoS::ExactlyOnce,
+            Some((_, InFlight::AwaitingPubRec | InFlight::CommittingPubRec | InFlight::AwaitingPubComp)) => {
+                answered == QoS::AtLeastOnce
+            }
+            Some((_, InFlight::Done)) | None => false,
+        }
+    }
+
+    fn take_next(&mut self, state: InFlight) -> PacketId {
+        let id = self.part.id(self.next());
+        assert!(self.slots.len() < usize::from(self.part.len), "an identifier would be used twice");
+        self.slots.push_back(state);
+        id
+    }
+
+    fn slot(&mut self, id: PacketId) -> Option<(Position, &mut InFlight)> {
+        let position = self.part.position(id, self.base)?;
+        let index = usize::try_from(position.0 - self.base.0).ok()?;
+        Some((position, self.slots.get_mut(index)?))
+    }
+
+    fn complete(&mut self, id: PacketId, expected: impl Fn(InFlight) -> bool) -> Option<Position> {
+        let (position, slot) = self.slot(id)?;
+        if !expected(*slot) {
+            return None;
+        }
+        let exactly = *slot != InFlight::AwaitingPubAck;
+        *slot = InFlight::Done;
+        self.open -= 1;
+        self.open_exactly -= u16::from(exactly);
+        self.trim();
+        Some(position)
+    }
+
+    fn trim(&mut self) {
+        while self.slots.pop_front_if(|slot| *slot == InFlight::Done).is_some() {
+            self.base = self.base.next();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PacketIdRange, Position, PubRec, QoS, Window};
+
+    #[test]
+    fn parts_do_not_overlap_and_wrap_within_themselves() {
+        let (low, high) = (PacketIdRange::of(0, 2), PacketIdRange::of(1, 2));
+        assert_eq!(low.id(Position(0)).get(), 1);
+        assert_eq!(low.id(Position(32_766)).get(), 32_767);
+        assert_eq!(low.id(Position(32_767)).get(), 1);
+        assert_eq!(high.id(Position(0)).get(), 32_768);
+        assert_eq!(high.id(Position(32_766)).get(), 65_534);
+        let base = Position(100_000);
+        assert_eq!(low.position(low.id(Position(100_009)), base), Some(Position(100_009)));
+        assert_eq!(low.position(high.id(Position(100_009)), base), None);
+        assert_eq!(low.position(high.id(Position(0)), base), None, "the next one is of the next part");
+        // Three ranges cover the identifier space exactly.
+        let last = PacketIdRange::of(2, 3);
+        assert_eq!(last.id(Position(21_844)).get(), u16::MAX);
+        assert!(last.has(last.id(Position(21_844))) && !high.has(last.id(Position(21_844))));
+    }
+
+    #[test]
+    fn pubrel_is_sent_only_after_pubrec_is_durable() {
+        let mut window = Window::new(PacketIdRange::of(1, 2), Position(5), Position(5));
+        let id = window.send_publish(QoS::ExactlyOnce);
+        assert_eq!(window.on_puback(id), None, "PUBACK does not answer QoS 2");
+        assert_eq!(window.on_pubcomp(id), None, "nothing was released");
+        assert_eq!(window.on_pubrec(id), PubRec::Received(Position(5)));
+        assert_eq!(window.on_pubcomp(id), None, "PUBREL was not sent");
+        assert_eq!(window.on_pubrec(id), PubRec::Repeated);
+        assert_eq!(window.on_received_committed(Position(5)), Some(id));
+        assert_eq!(window.on_received_committed(Position(5)), None);
+        assert_eq!(window.on_pubcomp(id), Some(Position(5)));
+        assert_eq!((window.open(), window.next()), (0, Position(6)));
+        assert_eq!(window.on_pubrec(id), PubRec::Unknown);
+    }
+
+    #[test]
+    fn acknowledgements_out_of_order_hold_the_base_back() {
+        let mut window = Window::new(PacketIdRange::of(0, 2), Position(0), Position(0));
+        let first = window.send_publish(QoS::AtLeastOnce);
+        let second = window.send_publish(QoS::AtLeastOnce);
+        assert_eq!(window.on_puback(second), Some(Position(1)));
+        assert_eq!(window.open(), 1);
+        assert_eq!(window.on_puback(second), None);
+        assert_eq!(window.on_puback(first), Some(Position(0)));
+        window.skip();
+        assert_eq!(window.next(), Position(3));
+    }
+
+    #[test]
+    fn pubrec_for_an_earlier_connection_waits_for_the_resend() {
+        let mut window = Window::new(PacketIdRange::of(1, 2), Position(3), Position(5));
+        let id = |position| PacketIdRange::of(1, 2).id(Position(position));
+        assert_eq!(window.on_pubrec(id(4)), PubRec::Repeated);
+        assert_eq!(window.on_pubrec(id(5)), PubRec::Unknown, "it was never sent");
+        window.send_publish(QoS::ExactlyOnce);
+        assert_eq!(window.on_pubrec(id(3)), PubRec::Received(Position(3)));
+    }
+
+    #[test]
+    fn one_message_that_is_never_acknowledged_stops_the_window_before_identifiers_run_out() {
+        let mut window = Window::new(PacketIdRange::of(0, 2), Position(0), Position(0));
+        window.send_publish(QoS::AtLeastOnce);
+        let mut sent = 1;
+        while window.has_room() {
+            let id = window.send_publish(QoS::AtLeastOnce);
+            assert!(window.on_puback(id).is_some());
+            sent += 1;
+        }
+        assert_eq!((sent, window.open()), (16_383, 1));
+        assert!(window.on_puback(PacketIdRange::of(0, 2).id(Position(0))).is_some());
+        assert!(window.has_room());
+    }
+
+    #[test]
+    fn resumed_pubrel_stays_in_flight_until_pubcomp() {
+        let mut window = Window::new(PacketIdRange::of(0, 2), Position(7), Position(8));
+        let id = window.send_release();
+        assert_eq!((window.open(), window.on_pubrec(id)), (1, PubRec::Repeated));
+        assert_eq!((window.on_pubcomp(id), window.open()), (Some(Position(7)), 0));
+    }
+
+    #[test]
+    fn a_refused_message_is_complete() {
+        let mut window = Window::new(PacketIdRange::of(0, 2), Position(7), Position(7));
+        let once = window.send_publish(QoS::AtLeastOnce);
+        let exactly = window.send_publish(QoS::ExactlyOnce);
+        assert!(window.owns(exactly) && !window.owns(PacketIdRange::of(1, 2).id(Position(8))));
+        assert_eq!(window.on_pubrec_error(once), None, "PUBREC does not answer QoS 1");
+        assert_eq!((window.on_pubrec_error(exactly), window.open()), (Some(Position(8)), 1));
+    }
+}

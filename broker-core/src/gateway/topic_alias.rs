@@ -1,0 +1,124 @@
+//! Inbound and outbound topic aliases. They are valid for one connection only. \[MQTT-3.3.2-7\]
+
+use crate::base::lazy_box::Empty;
+use crate::topic::TopicName;
+use std::collections::BTreeMap;
+use std::num::NonZeroU16;
+
+/// Aliases that the client has set.
+#[derive(Debug, Default)]
+pub struct Incoming {
+    topics: Vec<Option<TopicName>>,
+}
+
+impl Incoming {
+    /// Sets an alias, or removes it if there is no topic. `Err` if it is above `max`.
+    /// \[MQTT-3.3.2-9\]
+    pub fn set(&mut self, alias: NonZeroU16, topic: Option<TopicName>, max: u16) -> Result<(), OutOfRange> {
+        let index = slot(alias, max)?;
+        if self.topics.len() <= index {
+            self.topics.resize(index + 1, None);
+        }
+        self.topics[index] = topic;
+        Ok(())
+    }
+
+    /// The topic of an alias, if it was set. `Err` if it is above `max`.
+    pub fn get(&self, alias: NonZeroU16, max: u16) -> Result<Option<&TopicName>, OutOfRange> {
+        let index = slot(alias, max)?;
+        Ok(self.topics.get(index).and_then(Option::as_ref))
+    }
+}
+
+fn slot(alias: NonZeroU16, max: u16) -> Result<usize, OutOfRange> {
+    if alias.get() > max { Err(OutOfRange) } else { Ok(usize::from(alias.get() - 1)) }
+}
+
+/// The alias exceeds the Topic Alias Maximum announced in CONNACK.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutOfRange;
+
+impl Empty for Incoming {
+    const NOTHING: &'static Self = &Incoming { topics: Vec::new() };
+}
+
+/// Aliases that the broker has assigned. They go to the first topics sent and are never reassigned.
+#[derive(Debug, Default)]
+pub struct Outgoing {
+    max: u16,
+    topics: BTreeMap<TopicName, NonZeroU16>,
+}
+
+impl Empty for Outgoing {
+    const NOTHING: &'static Self = &Outgoing { max: 0, topics: BTreeMap::new() };
+}
+
+/// How to encode the topic of an outgoing PUBLISH.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TopicEncoding {
+    /// Send the topic name only.
+    Plain,
+    /// Send the topic name and establish this alias.
+    Introduce(NonZeroU16),
+    /// Send this alias only.
+    Alias(NonZeroU16),
+}
+
+impl Outgoing {
+    /// Creates an empty table for at most `max` aliases.
+    pub fn new(max: u16) -> Self {
+        Outgoing { max, topics: BTreeMap::new() }
+    }
+
+    /// Chooses how to encode `topic`. A new alias is recorded only by [`Outgoing::introduce`].
+    pub fn name(&self, topic: &TopicName) -> TopicEncoding {
+        if self.max == 0 {
+            return TopicEncoding::Plain;
+        }
+        if let Some(alias) = self.topics.get(topic) {
+            return TopicEncoding::Alias(*alias);
+        }
+        let next = u16::try_from(self.topics.len() + 1).ok().filter(|next| *next <= self.max);
+        next.and_then(NonZeroU16::new).map_or(TopicEncoding::Plain, TopicEncoding::Introduce)
+    }
+
+    /// Records the alias that [`Outgoing::name`] proposed, once the PUBLISH that establishes it is
+    /// being sent.
+    pub fn introduce(&mut self, topic: &TopicName, alias: NonZeroU16) {
+        self.topics.insert(topic.owned(), alias);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Incoming, NonZeroU16, OutOfRange, Outgoing, TopicEncoding, TopicName};
+
+    fn topic(text: &'static str) -> TopicName {
+        TopicName::parse(text.into()).expect("valid")
+    }
+
+    fn alias(number: u16) -> NonZeroU16 {
+        NonZeroU16::new(number).expect("not 0")
+    }
+
+    #[test]
+    fn an_alias_is_introduced_once_and_topics_beyond_the_maximum_go_by_name() {
+        let mut aliases = Outgoing::new(1);
+        assert_eq!(aliases.name(&topic("a")), TopicEncoding::Introduce(alias(1)));
+        assert_eq!(aliases.name(&topic("b")), TopicEncoding::Introduce(alias(1)), "the first was not sent");
+        aliases.introduce(&topic("a"), alias(1));
+        assert_eq!(aliases.name(&topic("a")), TopicEncoding::Alias(alias(1)));
+        assert_eq!(aliases.name(&topic("b")), TopicEncoding::Plain);
+    }
+
+    #[test]
+    fn unset_alias_has_no_topic_and_alias_above_the_maximum_is_refused() {
+        let mut aliases = Incoming::default();
+        assert_eq!(aliases.set(alias(3), Some(topic("a")), 2), Err(OutOfRange));
+        assert_eq!(aliases.set(alias(2), Some(topic("a")), 2), Ok(()));
+        assert_eq!(aliases.get(alias(1), 2), Ok(None));
+        assert_eq!(aliases.get(alias(2), 2), Ok(Some(&topic("a"))));
+        assert_eq!(aliases.set(alias(2), None, 2), Ok(()));
+        assert_eq!(aliases.get(alias(2), 2), Ok(None));
+    }
+}

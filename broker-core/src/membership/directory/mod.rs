@@ -1,0 +1,498 @@
+//! The cluster directory: the members, and the assignment of each Raft group's replicas to them.
+//!
+//! It is the state machine of the meta group, a deterministic function of that group's entries.
+//! Every member has a copy, which may be stale.
+
+mod replica_count;
+
+pub use replica_count::ReplicaCountError;
+
+use super::layout;
+use super::ring::{Ring, RingParams, Weight};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format;
+use crate::base::format::{FormatError, UNMARKED, Versions};
+use crate::base::ids::{NodeId, ShardId};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// The ID of the meta group, the Raft group that replicates the directory. It is placed like a
+/// shard, but holds no topics or sessions.
+pub const META: ShardId = ShardId(u16::MAX);
+
+/// A member of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// The address at which peers reach the member. Only the driver interprets it.
+    pub address: String,
+    /// The member's relative share of the replicas.
+    pub weight: Weight,
+    /// The member's failure domain, or empty if it shares none. The replicas of a group are spread
+    /// over different domains where possible.
+    pub domain: String,
+    /// The node ID that determines the member's ring positions: its own, or that of the member it
+    /// replaced.
+    pub seat: NodeId,
+    /// Whether the member is serving, draining or leaving.
+    pub standing: MemberState,
+}
+
+impl Member {
+    /// Creates a serving member with the default weight and no failure domain.
+    pub fn plain(node: NodeId, address: impl Into<String>) -> Self {
+        Member {
+            address: address.into(),
+            weight: Weight::default(),
+            domain: String::new(),
+            seat: node,
+            standing: MemberState::Serving,
+        }
+    }
+
+    fn stand(&self) -> RingParams {
+        RingParams { seat: self.seat, weight: self.weight, domain: self.domain.clone() }
+    }
+}
+
+/// A member's lifecycle state, which determines whether it holds replicas and serves clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberState {
+    /// The member holds replicas and serves clients.
+    Serving,
+    /// The member's replicas and clients are moved to other members until it is set to serve again.
+    Draining,
+    /// The member is being drained permanently, and is removed once it holds no replicas.
+    Leaving,
+}
+
+/// The assignment of a group's replicas to nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assignment {
+    /// The assigned nodes, without duplicates, in ascending order.
+    pub replicas: Vec<NodeId>,
+    /// The number of times that the assignment has changed.
+    pub epoch: u64,
+    /// Whether the group's committed Raft configuration matches the assignment.
+    pub settled: bool,
+}
+
+/// A membership change requested by an operator. All changes are idempotent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// Adds a member.
+    Join {
+        /// The new member's ID, which must never have been used in this cluster.
+        node: NodeId,
+        /// The new member's address and placement settings.
+        member: Member,
+    },
+    /// Moves a member's replicas and clients to other members, until it is set to serve again.
+    Drain(NodeId),
+    /// Returns a drained member to service.
+    Serve(NodeId),
+    /// Drains a member and then removes it. Its ID is never reused.
+    Leave(NodeId),
+    /// Replaces a member with a new node, for example after the loss of its disk.
+    Replace {
+        /// The member that leaves.
+        old: NodeId,
+        /// The new member's ID, which must never have been used in this cluster.
+        new: NodeId,
+        /// The address at which peers reach the new member.
+        address: String,
+    },
+    /// Sets the replica count of every group, including the meta group.
+    Replicas(u8),
+}
+
+/// An operation in the meta group's log. The order of variants is part of the format: append new
+/// variants, and assign each a feature level.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MetaOp {
+    /// Applies an operator's membership change.
+    Change(Change),
+    /// Adds a replica on `to` and removes the one on `from`, if the group's assignment still has
+    /// `epoch`.
+    Move { group: ShardId, epoch: u64, to: Option<NodeId>, from: Option<NodeId> },
+    /// Records that the group's committed configuration matches the assignment of `epoch`.
+    Settled { group: ShardId, epoch: u64 },
+    /// Removes a leaving member that no longer holds any replicas.
+    Gone(NodeId),
+    /// The no-op entry that a new leader of the meta group appends.
+    Lead,
+    /// Raises the feature level to `level`, which all members in directory `version` support.
+    /// Ignored if the directory has changed since.
+    Raise { version: u64, level: FeatureLevel },
+}
+
+impl MetaOp {
+    /// The lowest feature level that can apply this operation.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        match self {
+            MetaOp::Raise { level, .. } => *level,
+            MetaOp::Change(change) => change.level(),
+            MetaOp::Move { .. } | MetaOp::Settled { .. } | MetaOp::Gone(_) | MetaOp::Lead => {
+                FeatureLevel::FIRST
+            }
+        }
+    }
+}
+
+/// Why a membership change was refused. The directory is unchanged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// There is no such member.
+    Unknown(NodeId),
+    /// The node ID belongs to another member.
+    Taken(NodeId),
+    /// The node ID belonged to a member that has left. A new node would lack that member's votes
+    /// and acknowledged entries.
+    Former(NodeId),
+    /// Too few members would be left to hold all replicas of a group.
+    TooFew {
+        /// The number of serving members that would remain.
+        left: usize,
+        /// The replica count of each group.
+        replicas: usize,
+    },
+    /// The replica count cannot change as requested.
+    ReplicaCount(ReplicaCountError),
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refusal::Unknown(node) => write!(f, "node {node} is no member of the cluster"),
+            Refusal::Taken(node) => {
+                write!(
+                    f,
+                    "the cluster has another member with the number {node}; give the node a number of its own"
+                )
+            }
+            Refusal::Former(node) => write!(
+                f,
+                "the number {node} was that of a member that has left; give the node a number that was never used"
+            ),
+            Refusal::TooFew { left, replicas } => write!(
+                f,
+                "{left} members would be left to hold {replicas} replicas of each shard; add a member first, or replace this one"
+            ),
+            Refusal::ReplicaCount(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for Refusal {}
+
+/// The members of a cluster, and the assignment of replicas to them.
+///
+/// Use [`Directory::encode`] to store or send it. The serde representation is the format of feature
+/// level 1, and omits the feature level.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Directory {
+    version: u64,
+    shards: u16,
+    replicas: u8,
+    members: BTreeMap<NodeId, Member>,
+    former: BTreeSet<NodeId>,
+    assignments: BTreeMap<ShardId, Assignment>,
+    #[serde(skip)]
+    level: FeatureLevel,
+    /// The replica count at founding. `None` until the count changes for the first time.
+    #[serde(skip)]
+    founding_replicas: Option<u8>,
+}
+
+/// The format versions of a [`Directory`], each with the feature level that introduced it.
+const VERSIONS: Versions =
+    Versions(&[(UNMARKED, FeatureLevel::FIRST), (1, FeatureLevel::OWNED_SESSIONS), (2, FeatureLevel::THIRD)]);
+
+impl Directory {
+    /// Creates the directory of a new cluster with these members.
+    pub fn found(shards: u16, replicas: u8, members: BTreeMap<NodeId, Member>) -> Self {
+        let mut directory = Directory { version: 1, members, ..Directory::unknown(shards, replicas) };
+        let ring = directory.ring();
+        let assignments = (0..shards).map(ShardId).chain([META]).map(|group| {
+            let mut nodes = layout::preference(&ring, group);
+            nodes.truncate(usize::from(replicas));
+            nodes.sort_unstable();
+            (group, Assignment { replicas: nodes, epoch: 0, settled: true })
+        });
+        directory.assignments = assignments.collect();
+        // With this few groups the ring alone spreads replicas unevenly, so run the planner.
+        while let Some(op) = directory.next_op() {
+            directory.apply(&op).expect("what is planned is not refused");
+            directory.assignments.values_mut().for_each(|held| (held.epoch, held.settled) = (0, true));
+        }
+        directory.version = 1;
+        directory
+    }
+
+    /// Creates the empty directory of a node that knows only its cluster's shard and replica
+    /// counts.
+    pub fn unknown(shards: u16, replicas: u8) -> Self {
+        Directory {
+            version: 0,
+            shards,
+            replicas,
+            members: BTreeMap::new(),
+            former: BTreeSet::new(),
+            assignments: BTreeMap::new(),
+            level: FeatureLevel::FIRST,
+            founding_replicas: None,
+        }
+    }
+
+    /// Encodes the directory for storage or transmission.
+    pub fn encode(&self) -> Bytes {
+        if let Some(founding) = self.founding_replicas {
+            return format::encode_marked(VERSIONS.of(FeatureLevel::THIRD), &(self, self.level, founding));
+        }
+        match VERSIONS.of(self.level.min(FeatureLevel::OWNED_SESSIONS)) {
+            UNMARKED => format::encode_marked(UNMARKED, self),
+            version => format::encode_marked(version, &(self, self.level)),
+        }
+    }
+
+    /// Decodes the output of `encode`.
+    ///
+    /// # Errors
+    /// If the bytes are malformed, or their format version is not supported.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let (version, value) = format::split_marked(bytes)?;
+        if !VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) {
+            return Err(FormatError::Version(version));
+        }
+        let directory = match version {
+            UNMARKED => format::exactly(value),
+            1 => format::exactly(value).map(|(directory, level)| Directory { level, ..directory }),
+            _ => format::exactly(value).map(|(directory, level, founding)| Directory {
+                level,
+                founding_replicas: Some(founding),
+                ..directory
+            }),
+        };
+        directory.ok_or(FormatError::Malformed)
+    }
+
+    /// The feature level that the cluster uses.
+    pub fn level(&self) -> FeatureLevel {
+        self.level
+    }
+
+    /// The version, which increases with every change. 0 for the empty directory of a joining node.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// The number of shards, and the number of replicas per shard.
+    pub fn shape(&self) -> (u16, u8) {
+        (self.shards, self.replicas)
+    }
+
+    /// The members, by node ID.
+    pub fn members(&self) -> &BTreeMap<NodeId, Member> {
+        &self.members
+    }
+
+    /// Whether `node` is the ID of a member that has left.
+    pub fn is_former(&self, node: NodeId) -> bool {
+        self.former.contains(&node)
+    }
+
+    /// The assignments of all groups, the meta group included.
+    pub fn assignments(&self) -> &BTreeMap<ShardId, Assignment> {
+        &self.assignments
+    }
+
+    /// The number of replicas assigned to `node`.
+    pub fn held(&self, node: NodeId) -> usize {
+        self.assignments.values().filter(|held| held.replicas.contains(&node)).count()
+    }
+
+    /// The total number of assigned replicas over all groups.
+    pub fn replicas(&self) -> usize {
+        self.assignments.values().map(|held| held.replicas.len()).sum()
+    }
+
+    /// The number of replicas assigned to new nodes since `earlier`, an older directory of the same
+    /// cluster.
+    pub fn moved_since(&self, earlier: &Directory) -> usize {
+        let came = |(group, held): (&ShardId, &Assignment)| {
+            let before = earlier.assignments.get(group).map_or(&[][..], |held| &held.replicas);
+            held.replicas.iter().filter(|node| !before.contains(node)).count()
+        };
+        self.assignments.iter().map(came).sum()
+    }
+
+    /// Whether rebalancing is complete: all groups have settled, and the planner has no further
+    /// step.
+    pub fn is_at_rest(&self) -> bool {
+        self.assignments.values().all(|held| held.settled) && self.next_op().is_none()
+    }
+
+    /// The number of replica moves that remain, including the one in progress.
+    pub fn to_move(&self) -> usize {
+        let mut ahead = self.clone();
+        let mut moves = ahead.settle();
+        while let Some(op) = ahead.next_op() {
+            ahead.apply(&op).expect("what is planned is not refused");
+            moves += ahead.settle();
+        }
+        moves
+    }
+
+    /// Marks all groups as settled. Returns how many were not.
+    fn settle(&mut self) -> usize {
+        let open = self.assignments.values_mut().filter(|held| !held.settled);
+        open.map(|held| held.settled = true).count()
+    }
+
+    /// The preferred leader of each group.
+    pub fn leaders(&self) -> BTreeMap<ShardId, NodeId> {
+        let ring = self.ring();
+        let in_order: Vec<(ShardId, Vec<NodeId>)> = self
+            .assignments
+            .iter()
+            .map(|(group, assignment)| {
+                let mut nodes = layout::preference(&ring, *group);
+                nodes.retain(|node| assignment.replicas.contains(node));
+                (*group, nodes)
+            })
+            .collect();
+        layout::leaders(in_order.iter().map(|(group, nodes)| (*group, &nodes[..])), &ring)
+    }
+
+    /// Applies an operation from the meta group's log.
+    ///
+    /// # Errors
+    /// If a membership change is refused. The directory is then unchanged.
+    pub(crate) fn apply(&mut self, op: &MetaOp) -> Result<(), Refusal> {
+        let changed = match op {
+            MetaOp::Change(change) => self.change(change)?,
+            MetaOp::Move { group, epoch, to, from } => self.move_replica(*group, *epoch, *to, *from),
+            MetaOp::Settled { group, epoch } => {
+                let assignment = self.assignments.get_mut(group);
+                assignment.filter(|held| held.epoch == *epoch && !held.settled).is_some_and(|held| {
+                    held.settled = true;
+                    true
+                })
+            }
+            MetaOp::Gone(node) => self.forget(*node),
+            MetaOp::Lead => false,
+            // Require the same version: a member that has joined since may not support the level.
+            MetaOp::Raise { version, level } => {
+                let rises = self.version == *version && self.level < *level;
+                if rises {
+                    self.level = *level;
+                }
+                rises
+            }
+        };
+        self.version += u64::from(changed);
+        Ok(())
+    }
+
+    /// The hash ring of all serving members.
+    pub(super) fn ring(&self) -> Ring {
+        Ring::new(self.serving().map(|(node, member)| (node, member.stand())))
+    }
+
+    pub(super) fn serving(&self) -> impl Iterator<Item = (NodeId, &Member)> {
+        self.members
+            .iter()
+            .filter(|(_, member)| member.standing == MemberState::Serving)
+            .map(|(node, member)| (*node, member))
+    }
+
+    fn change(&mut self, change: &Change) -> Result<bool, Refusal> {
+        self.check_level(change)?;
+        match change {
+            Change::Join { node, member } => {
+                if self.members.get(node).is_some_and(|held| held.address == member.address) {
+                    return Ok(false);
+                }
+                self.admit(*node, member.clone())?;
+                Ok(true)
+            }
+            Change::Drain(node) => self.stand(*node, MemberState::Draining),
+            Change::Serve(node) => self.stand(*node, MemberState::Serving),
+            Change::Leave(node) if self.former.contains(node) => Ok(false),
+            Change::Leave(node) => self.stand(*node, MemberState::Leaving),
+            Change::Replace { old, new, address } => self.replace(*old, *new, address),
+            Change::Replicas(replicas) => self.set_replicas(*replicas),
+        }
+    }
+
+    fn admit(&mut self, node: NodeId, member: Member) -> Result<(), Refusal> {
+        if self.members.contains_key(&node) {
+            return Err(Refusal::Taken(node));
+        }
+        if self.former.contains(&node) {
+            return Err(Refusal::Former(node));
+        }
+        self.members.insert(node, member);
+        Ok(())
+    }
+
+    fn stand(&mut self, node: NodeId, standing: MemberState) -> Result<bool, Refusal> {
+        let held = self.members.get(&node).ok_or(Refusal::Unknown(node))?.standing;
+        if held == standing || held == MemberState::Leaving {
+            return Ok(false);
+        }
+        if standing != MemberState::Serving && held == MemberState::Serving {
+            let left = self.serving().count() - 1;
+            let replicas = usize::from(self.replicas);
+            if left < replicas {
+                return Err(Refusal::TooFew { left, replicas });
+            }
+        }
+        self.members.get_mut(&node).expect("just seen").standing = standing;
+        Ok(true)
+    }
+
+    fn replace(&mut self, old: NodeId, new: NodeId, address: &str) -> Result<bool, Refusal> {
+        let done = self.members.get(&new).is_some_and(|member| member.address == address);
+        if done && (self.former.contains(&old) || self.is_leaving(old)) {
+            return Ok(false);
+        }
+        let held = self.members.get(&old).ok_or(Refusal::Unknown(old))?;
+        let member = Member { address: address.to_owned(), standing: MemberState::Serving, ..held.clone() };
+        self.admit(new, member)?;
+        self.members.get_mut(&old).expect("just seen").standing = MemberState::Leaving;
+        Ok(true)
+    }
+
+    fn is_leaving(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|member| member.standing == MemberState::Leaving)
+    }
+
+    fn move_replica(&mut self, group: ShardId, epoch: u64, to: Option<NodeId>, from: Option<NodeId>) -> bool {
+        let able = to.is_none_or(|to| self.serving().any(|(node, _)| node == to));
+        let Some(held) = self.assignments.get_mut(&group).filter(|held| able && held.epoch == epoch) else {
+            return false;
+        };
+        held.replicas.retain(|node| Some(*node) != from);
+        held.replicas.extend(to);
+        held.replicas.sort_unstable();
+        held.replicas.dedup();
+        held.epoch += 1;
+        held.settled = false;
+        true
+    }
+
+    fn forget(&mut self, node: NodeId) -> bool {
+        let holds = self.assignments.values().any(|held| held.replicas.contains(&node) || !held.settled);
+        let gone = self.is_leaving(node) && !holds;
+        if gone {
+            self.members.remove(&node);
+            self.former.insert(node);
+        }
+        gone
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,158 @@
+use super::{Change, Directory, FeatureLevel, Refusal, ReplicaCountError};
+use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
+use crate::base::ids::NodeId;
+use crate::membership::Member;
+use crate::membership::directory::MetaOp;
+use std::collections::{BTreeMap, BTreeSet};
+
+fn members(count: u32) -> BTreeMap<NodeId, Member> {
+    (1..=count).map(|node| (NodeId(node), Member::plain(NodeId(node), ""))).collect()
+}
+
+fn upgraded(mut directory: Directory) -> Directory {
+    directory.apply(&MetaOp::Raise { version: 1, level: FeatureLevel::THIRD }).expect("it is not refused");
+    directory
+}
+
+fn cluster(nodes: u32, replicas: u8) -> Directory {
+    upgraded(Directory::found(16, replicas, members(nodes)))
+}
+
+fn set(directory: &mut Directory, replicas: u8) -> Result<(), Refusal> {
+    directory.apply(&MetaOp::Change(Change::Replicas(replicas)))
+}
+
+/// Runs the plan until it ends, or until it adds a replica to a node in `down`, which never catches
+/// up. Returns the number of moves.
+fn run_plan(directory: &mut Directory, down: &[u32]) -> usize {
+    let is_up = |node: NodeId| !down.contains(&node.0);
+    let mut moves = 0;
+    while let Some(op) = directory.next_op_with(&is_up) {
+        directory.apply(&op).expect("a plan is not refused");
+        if let MetaOp::Move { group, epoch, to, .. } = op {
+            moves += 1;
+            if to.is_some_and(|to| !is_up(to)) {
+                break;
+            }
+            directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("it is not refused");
+        }
+        assert!(moves < 1_000, "the plan does not end");
+    }
+    moves
+}
+
+fn group_sizes(directory: &Directory) -> BTreeSet<usize> {
+    directory.assignments().values().map(|held| held.replicas.len()).collect()
+}
+
+#[test]
+fn every_group_reaches_the_new_count_and_the_load_stays_even() {
+    for (nodes, from, to) in [(5, 3, 5), (5, 5, 3), (7, 3, 5), (7, 7, 1), (3, 1, 3), (4, 3, 2)] {
+        let mut directory = cluster(nodes, from);
+        set(&mut directory, to).expect("there are enough members");
+        assert!(!directory.is_at_rest());
+        let predicted = directory.to_move();
+        assert_eq!(run_plan(&mut directory, &[]), predicted);
+        assert_eq!(group_sizes(&directory), BTreeSet::from([usize::from(to)]), "{from} to {to}");
+        let share = 17 * usize::from(to) / nodes as usize;
+        let loads: Vec<usize> = (1..=nodes).map(|node| directory.held(NodeId(node))).collect();
+        assert!(loads.iter().all(|load| *load >= share), "{from} to {to}: {loads:?}");
+        assert_eq!((directory.shape().1, directory.founding_replicas()), (to, from));
+    }
+}
+
+#[test]
+fn repeating_a_change_leaves_the_directory_as_it_is() {
+    let mut directory = cluster(5, 3);
+    set(&mut directory, 5).expect("there are enough members");
+    let before = directory.clone();
+    assert_eq!((set(&mut directory, 5), &directory), (Ok(()), &before));
+}
+
+#[test]
+fn impossible_counts_are_refused_and_change_nothing() {
+    let mut directory = cluster(5, 3);
+    directory.apply(&MetaOp::Change(Change::Drain(NodeId(5)))).expect("four are left");
+    let before = directory.clone();
+    assert_eq!(set(&mut directory, 0), Err(Refusal::ReplicaCount(ReplicaCountError::Zero)));
+    let too_few = ReplicaCountError::TooFewMembers { replicas: 5, serving: 4 };
+    assert_eq!(set(&mut directory, 5), Err(Refusal::ReplicaCount(too_few)));
+    assert_eq!(directory, before);
+}
+
+#[test]
+fn the_count_is_fixed_below_the_third_level() {
+    let mut directory = Directory::found(16, 3, members(5));
+    directory
+        .apply(&MetaOp::Raise { version: 1, level: FeatureLevel::OWNED_SESSIONS })
+        .expect("it is not refused");
+    assert_eq!(set(&mut directory, 5), Err(Refusal::ReplicaCount(ReplicaCountError::NotUpgraded)));
+}
+
+#[test]
+fn lowering_removes_the_replicas_of_unreachable_members_first() {
+    let mut directory = cluster(5, 5);
+    set(&mut directory, 3).expect("it is lower");
+    run_plan(&mut directory, &[2, 4]);
+    for node in [2, 4] {
+        directory.apply(&MetaOp::Change(Change::Leave(NodeId(node)))).expect("three are left");
+    }
+    // At most one replica is left on a dead member, from a move that cannot settle.
+    assert!(directory.held(NodeId(2)) + directory.held(NodeId(4)) <= 1);
+    run_plan(&mut directory, &[2, 4]);
+    assert!(directory.is_at_rest());
+    assert_eq!(directory.members().keys().map(|node| node.0).collect::<Vec<_>>(), [1, 3, 5]);
+}
+
+#[test]
+fn raising_uses_reachable_members_first_and_can_be_undone_while_one_is_down() {
+    let mut directory = cluster(5, 3);
+    set(&mut directory, 5).expect("there are enough members");
+    run_plan(&mut directory, &[5]);
+    assert!((1..=4).all(|node| directory.held(NodeId(node)) == 17), "node 5 holds up no other member");
+    let (&blocked, _) = directory.assignments().iter().find(|(_, held)| !held.settled).expect("it waits");
+    set(&mut directory, 3).expect("it is lower");
+    let op = directory.next_op_with(&|node| node != NodeId(5));
+    assert!(
+        matches!(op, Some(MetaOp::Move { group, to: None, from: Some(NodeId(5)), .. }) if group == blocked),
+        "{op:?}"
+    );
+}
+
+#[test]
+fn lowering_keeps_replicas_in_different_failure_domains() {
+    let mut members = members(6);
+    for (node, member) in &mut members {
+        member.domain = (node.0 % 3).to_string();
+    }
+    let mut directory = upgraded(Directory::found(16, 5, members));
+    set(&mut directory, 3).expect("it is lower");
+    run_plan(&mut directory, &[]);
+    for (group, held) in directory.assignments() {
+        let domains: BTreeSet<u32> = held.replicas.iter().map(|node| node.0 % 3).collect();
+        assert_eq!(domains.len(), 3, "group {group}");
+    }
+}
+
+#[test]
+fn only_a_founder_with_another_founding_count_rejects_the_directory() {
+    let mut changed = cluster(5, 3);
+    set(&mut changed, 5).expect("there are enough members");
+    assert!(Directory::found(16, 3, members(5)).is_compatible_with(&changed));
+    assert!(!Directory::found(16, 5, members(5)).is_compatible_with(&changed));
+    assert!([1, 3, 5].iter().all(|count| Directory::unknown(16, *count).is_compatible_with(&changed)));
+    assert!(!Directory::unknown(8, 5).is_compatible_with(&changed));
+}
+
+#[test]
+fn the_encodings_are_stable() {
+    let mut changed = upgraded(Directory::found(1, 1, members(2)));
+    set(&mut changed, 2).expect("there are enough members");
+    assert_eq!(Directory::decode(&changed.encode()).as_ref(), Ok(&changed));
+    let decode = |bytes: &bytes::Bytes| Directory::decode(bytes).ok();
+    check_golden_bytes("Directory", decode, Directory::encode, &[("replica count changed", changed)]);
+    check_golden_nested("Change", &[("Replicas", Change::Replicas(5))]);
+    let too_few = ReplicaCountError::TooFewMembers { replicas: 5, serving: 4 };
+    let errors = [ReplicaCountError::NotUpgraded, ReplicaCountError::Zero, too_few];
+    check_golden_nested("Refusal", &errors.map(|error| ("ReplicaCount", Refusal::ReplicaCount(error))));
+}

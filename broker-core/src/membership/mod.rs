@@ -1,0 +1,19 @@
+//! Cluster membership and data placement: a consistent-hash ring of nodes, the Raft groups placed
+//! on it, and the directory that records both.
+//!
+//! The mapping of topics and sessions to shards depends only on the number of shards. It must be
+//! the same on every platform and in every version, because stored data was placed by it.
+
+pub mod directory;
+mod hash;
+pub(crate) mod identity;
+mod introduction;
+mod layout;
+mod plan;
+pub mod ring;
+pub mod topic_sharding;
+
+pub use directory::{Assignment, Change, Directory, META, Member, MemberState, Refusal, ReplicaCountError};
+pub use introduction::{FeatureLevels, IdentityMismatch, Introduction};
+pub use ring::{Ring, RingParams, Weight};
+pub use topic_sharding::{FilterShards, Placement};

@@ -1,0 +1,203 @@
+//! The rebalancing planner, which chooses the next replica move.
+//!
+//! One replica moves at a time. No other move starts until its group has settled, unless the target
+//! node must now be drained, or the group has too many replicas and one of them is unreachable.
+
+use super::directory::{Directory, MemberState, MetaOp};
+use super::layout;
+use crate::base::ids::{NodeId, ShardId};
+use std::collections::BTreeMap;
+
+impl Directory {
+    /// The next operation towards the target placement, assuming that every member is reachable.
+    pub(crate) fn next_op(&self) -> Option<MetaOp> {
+        self.next_op_with(&|_| true)
+    }
+
+    /// Like [`Directory::next_op`], but adds replicas to reachable members first, and removes those
+    /// of unreachable members first.
+    pub(crate) fn next_op_with(&self, is_reachable: &dyn Fn(NodeId) -> bool) -> Option<MetaOp> {
+        next_op(self, is_reachable)
+    }
+}
+
+/// The planner's next operation, or `None` if it has to wait or is done.
+fn next_op(directory: &Directory, is_reachable: &dyn Fn(NodeId) -> bool) -> Option<MetaOp> {
+    let plan = Plan::new(directory);
+    let unsettled = directory.assignments().iter().find(|(_, held)| !held.settled).map(|(group, _)| *group);
+    if let Some(group) = unsettled {
+        return plan.evacuate(group).or_else(|| plan.trim(group, |node| !is_reachable(node)));
+    }
+    let groups = || directory.assignments().keys().copied();
+    groups()
+        .find_map(|group| plan.evacuate(group))
+        .or_else(|| groups().find_map(|group| plan.trim(group, |node| !is_reachable(node))))
+        .or_else(|| groups().find_map(|group| plan.trim(group, |_| true)))
+        .or_else(|| groups().find_map(|group| plan.fill(group, is_reachable)))
+        .or_else(|| groups().find_map(|group| plan.fill(group, |_| true)))
+        .or_else(|| plan.forget())
+        .or_else(|| plan.balance())
+}
+
+/// The current distribution of replicas.
+struct Plan<'a> {
+    directory: &'a Directory,
+    /// The preferred nodes of each group, best first.
+    preference: BTreeMap<ShardId, Vec<NodeId>>,
+    /// The number of replicas assigned to each node.
+    load: BTreeMap<NodeId, usize>,
+    /// The total number of replicas, and the total weight. A node's fair share of replicas is
+    /// proportional to its weight.
+    replicas: usize,
+    weight: usize,
+}
+
+impl<'a> Plan<'a> {
+    fn new(directory: &'a Directory) -> Self {
+        let ring = directory.ring();
+        let groups = directory.assignments();
+        let mut load: BTreeMap<NodeId, usize> = directory.serving().map(|(node, _)| (node, 0)).collect();
+        for node in groups.values().flat_map(|held| &held.replicas) {
+            *load.entry(*node).or_default() += 1;
+        }
+        Plan {
+            directory,
+            preference: groups.keys().map(|group| (*group, layout::preference(&ring, *group))).collect(),
+            replicas: load.values().sum(),
+            weight: directory.serving().map(|(_, member)| usize::from(member.weight.0)).sum(),
+            load,
+        }
+    }
+
+    /// Moves a replica off a draining or leaving node.
+    fn evacuate(&self, group: ShardId) -> Option<MetaOp> {
+        let held = &self.directory.assignments()[&group];
+        let from = held.replicas.iter().copied().find(|node| !self.is_serving(*node))?;
+        let has_surplus = held.replicas.len() > self.wanted();
+        let to = if has_surplus { None } else { Some(self.best(group, Some(from), |_| true)?) };
+        Some(MetaOp::Move { group, epoch: held.epoch, to, from: Some(from) })
+    }
+
+    /// Gives a group one more replica, on an eligible node, if it has too few.
+    fn fill(&self, group: ShardId, is_eligible: impl Fn(NodeId) -> bool) -> Option<MetaOp> {
+        let held = &self.directory.assignments()[&group];
+        if held.replicas.len() >= self.wanted() {
+            return None;
+        }
+        let to = self.best(group, None, is_eligible)?;
+        Some(MetaOp::Move { group, epoch: held.epoch, to: Some(to), from: None })
+    }
+
+    /// Removes one replica from an eligible node, if the group has too many. Prefers a node that
+    /// shares its failure domain with another replica, then the most loaded node.
+    fn trim(&self, group: ShardId, is_eligible: impl Fn(NodeId) -> bool) -> Option<MetaOp> {
+        let held = &self.directory.assignments()[&group];
+        if held.replicas.len() <= self.wanted() {
+            return None;
+        }
+        let holders = self.preference[&group].iter().copied().filter(|node| held.replicas.contains(node));
+        // Among equals `max_by_key` takes the last, which the group prefers least.
+        let from = holders.filter(|node| is_eligible(*node)).max_by_key(|node| {
+            (self.shares_domain(*node, &held.replicas, Some(*node)), self.relative_load(*node))
+        })?;
+        Some(MetaOp::Move { group, epoch: held.epoch, to: None, from: Some(from) })
+    }
+
+    /// Removes a leaving member that holds no replicas.
+    fn forget(&self) -> Option<MetaOp> {
+        let leaving = |node: &NodeId| self.directory.members()[node].standing == MemberState::Leaving;
+        let empty = |node: &NodeId| self.load.get(node).is_none_or(|load| *load == 0);
+        let mut nodes = self.directory.members().keys().copied();
+        nodes.find(|node| leaving(node) && empty(node)).map(MetaOp::Gone)
+    }
+
+    /// Moves a replica from a node above its fair share to a node below it.
+    ///
+    /// Groups that prefer the target node on the ring are tried first. Each move makes the
+    /// distribution more even, so balancing terminates, and no node is filled beyond its share.
+    fn balance(&self) -> Option<MetaOp> {
+        let mut poorest: Vec<NodeId> = self.directory.serving().map(|(node, _)| node).collect();
+        poorest.sort_by_key(|node| self.relative_load(*node));
+        let poor = || poorest.iter().copied().filter(|node| self.load[node] < self.share(*node));
+        let preferred = poor().find_map(|to| self.moves_to(to, true).next());
+        preferred.or_else(|| poor().find_map(|to| self.moves_to(to, false).next()))
+    }
+
+    /// The possible moves to `to` from nodes above their fair share. If `preferred` is set, only of
+    /// groups that prefer `to` on the ring.
+    fn moves_to(&self, to: NodeId, preferred: bool) -> impl Iterator<Item = MetaOp> {
+        let wanted = self.wanted();
+        self.preference.iter().filter_map(move |(group, preference)| {
+            let held = &self.directory.assignments()[group];
+            let top = &preference[..preference.len().min(wanted)];
+            if held.replicas.contains(&to) || (preferred && !top.contains(&to)) {
+                return None;
+            }
+            let able = held.replicas.iter().copied().filter(|from| {
+                let displaced = !preferred || !top.contains(from);
+                displaced
+                    && self.is_above_share(*from)
+                    && !self.shares_domain(to, &held.replicas, Some(*from))
+            });
+            let from = able.max_by_key(|node| self.load[node])?;
+            Some(MetaOp::Move { group: *group, epoch: held.epoch, to: Some(to), from: Some(from) })
+        })
+    }
+
+    /// The best node for a new replica of `group`, optionally in place of `from`. Prefers a failure
+    /// domain that the remaining replicas do not use, then a node below its fair share. `None` if
+    /// no node with the best failure domain is eligible.
+    fn best(
+        &self,
+        group: ShardId,
+        from: Option<NodeId>,
+        is_eligible: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
+        let held = &self.directory.assignments()[&group].replicas;
+        let free = self.preference[&group].iter().copied().filter(|node| !held.contains(node));
+        free.min_by_key(|node| {
+            (self.shares_domain(*node, held, from), !is_eligible(*node), !self.has_room(*node))
+        })
+        .filter(|node| is_eligible(*node))
+    }
+
+    /// Whether `to` shares its failure domain with a node in `held` other than `from`.
+    fn shares_domain(&self, to: NodeId, held: &[NodeId], from: Option<NodeId>) -> bool {
+        let domain = |node: &NodeId| self.directory.members().get(node).map_or("", |member| &member.domain);
+        let mut stay = held.iter().filter(|node| Some(**node) != from);
+        !domain(&to).is_empty() && stay.any(|other| domain(other) == domain(&to))
+    }
+
+    /// The target number of replicas per group.
+    fn wanted(&self) -> usize {
+        usize::from(self.directory.shape().1)
+    }
+
+    /// A node's replica count divided by its weight, scaled to keep integer precision.
+    fn relative_load(&self, node: NodeId) -> usize {
+        self.load[&node] * 255 / self.weight_of(node).max(1)
+    }
+
+    fn is_serving(&self, node: NodeId) -> bool {
+        self.directory.members().get(&node).is_some_and(|member| member.standing == MemberState::Serving)
+    }
+
+    fn weight_of(&self, node: NodeId) -> usize {
+        self.directory.members().get(&node).map_or(0, |member| usize::from(member.weight.0))
+    }
+
+    /// Whether `node` holds fewer replicas than its fair share, rounded up.
+    fn has_room(&self, node: NodeId) -> bool {
+        self.load[&node] < (self.replicas * self.weight_of(node)).div_ceil(self.weight.max(1))
+    }
+
+    /// Whether `node` holds more replicas than its fair share, rounded down.
+    fn is_above_share(&self, node: NodeId) -> bool {
+        self.load[&node] > self.share(node)
+    }
+
+    /// The fair share of replicas for `node`, rounded down.
+    fn share(&self, node: NodeId) -> usize {
+        self.replicas * self.weight_of(node) / self.weight.max(1)
+    }
+}

@@ -1,0 +1,143 @@
+//! The consistent-hash ring.
+//!
+//! Each node has many positions, its virtual nodes, on a circle of 2^64 points. A key belongs to
+//! the first nodes clockwise from its hash. A joining node takes a share from every other node, and
+//! no keys move between the others.
+
+use super::hash::{HashDomain, hash};
+use crate::base::ids::NodeId;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Virtual nodes per unit of weight. This must never change, because it determines the ring layout.
+const POINTS_PER_WEIGHT: u32 = 128;
+
+/// A node's relative share of the replicas. A member of weight 0 holds none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Weight(pub u8);
+
+impl Default for Weight {
+    fn default() -> Self {
+        Weight(1)
+    }
+}
+
+/// The parameters that place a node on the ring.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RingParams {
+    /// The node ID from which the virtual nodes are hashed: the node's own, or that of the node it
+    /// replaced.
+    pub seat: NodeId,
+    /// The node's weight, which determines its number of virtual nodes.
+    pub weight: Weight,
+    /// The node's failure domain, such as a rack or a power supply. Empty if it shares none.
+    pub domain: String,
+}
+
+impl RingParams {
+    /// The defaults for `node`: its own ring positions, the default weight, and no failure domain.
+    pub fn plain(node: NodeId) -> Self {
+        RingParams { seat: node, weight: Weight::default(), domain: String::new() }
+    }
+}
+
+/// A consistent-hash ring with the virtual nodes of a cluster's members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ring {
+    points: Vec<(u64, NodeId)>,
+    stands: BTreeMap<NodeId, RingParams>,
+}
+
+impl Ring {
+    /// Builds the ring of these members. Their order does not matter, except that the last entry
+    /// wins if a node is listed twice.
+    pub fn new(members: impl IntoIterator<Item = (NodeId, RingParams)>) -> Self {
+        let stands: BTreeMap<NodeId, RingParams> = members.into_iter().collect();
+        let mut points: Vec<(u64, NodeId)> =
+            stands.iter().flat_map(|(node, stand)| points_of(*node, stand)).collect();
+        // Ties between virtual nodes are broken by node ID, so every host builds the same ring.
+        points.sort_unstable();
+        Ring { points, stands }
+    }
+
+    /// The nodes with a nonzero weight, each once, in clockwise order from `place`. Nodes whose
+    /// failure domain is already listed are moved to the end.
+    pub(super) fn walk(&self, place: u64) -> Vec<NodeId> {
+        let start = self.points.partition_point(|(point, _)| *point < place);
+        let (before, after) = self.points.split_at(start);
+        let mut met = BTreeSet::new();
+        let mut domains = BTreeSet::new();
+        let (mut first, mut behind) = (Vec::new(), Vec::new());
+        for (_, node) in after.iter().chain(before) {
+            if !met.insert(*node) {
+                continue;
+            }
+            let domain = self.stands[node].domain.as_str();
+            let apart = domain.is_empty() || domains.insert(domain);
+            if apart {
+                first.push(*node);
+            } else {
+                behind.push(*node);
+            }
+            if met.len() == self.stands.len() {
+                break;
+            }
+        }
+        first.append(&mut behind);
+        first
+    }
+
+    /// The weight of `node`, or 0 if it is not on the ring.
+    pub(super) fn weight(&self, node: NodeId) -> Weight {
+        self.stands.get(&node).map_or(Weight(0), |stand| stand.weight)
+    }
+}
+
+fn points_of(node: NodeId, stand: &RingParams) -> impl Iterator<Item = (u64, NodeId)> + use<> {
+    let seat = stand.seat;
+    (0..u32::from(stand.weight.0) * POINTS_PER_WEIGHT).map(move |number| {
+        let mut name = [0; 8];
+        name[..4].copy_from_slice(&seat.0.to_le_bytes());
+        name[4..].copy_from_slice(&number.to_le_bytes());
+        (hash(HashDomain::Node, &name), node)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{NodeId, Ring, RingParams, Weight};
+
+    fn stand(node: u32, weight: u8, domain: &str) -> (NodeId, RingParams) {
+        let node = NodeId(node);
+        (node, RingParams { seat: node, weight: Weight(weight), domain: domain.to_owned() })
+    }
+
+    #[test]
+    fn walk_visits_every_node_once() {
+        let ring = Ring::new([3, 1, 2].map(|node| (NodeId(node), RingParams::plain(NodeId(node)))));
+        for place in [0, 1, u64::MAX / 2, u64::MAX] {
+            let mut met: Vec<NodeId> = ring.walk(place);
+            met.sort_unstable();
+            assert_eq!(met, [NodeId(1), NodeId(2), NodeId(3)]);
+        }
+    }
+
+    #[test]
+    fn key_share_is_proportional_to_weight() {
+        let ring = Ring::new([stand(1, 1, ""), stand(2, 3, ""), stand(3, 0, "")]);
+        let places = (0..10_000_u64).map(|n| n * (u64::MAX / 10_000));
+        let heavy = places.filter(|place| ring.walk(*place).first() == Some(&NodeId(2))).count();
+        assert!((7_000..8_000).contains(&heavy), "{heavy} of 10000 for three quarters of the weight");
+        assert!(!ring.walk(0).contains(&NodeId(3)), "a member of weight 0 holds nothing");
+    }
+
+    #[test]
+    fn walk_prefers_distinct_failure_domains() {
+        let ring = Ring::new([stand(1, 1, "a"), stand(2, 1, "a"), stand(3, 1, "b"), stand(4, 1, "b")]);
+        for place in (0..100).map(|n| n * (u64::MAX / 100)) {
+            let met = ring.walk(place);
+            let in_a = met[..2].iter().filter(|node| node.0 <= 2).count();
+            assert_eq!((met.len(), in_a), (4, 1), "the first two are of two domains: {met:?}");
+        }
+    }
+}

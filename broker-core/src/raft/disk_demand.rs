@@ -1,0 +1,100 @@
+//! Support for followers whose disks are full: the space that a Raft message needs, and a way for
+//! the leader to send a snapshot in place of entries.
+
+use super::convert::raft_id;
+use super::group::RaftGroup;
+use super::wire::Wire;
+use crate::base::ids::{Index, NodeId};
+use crate::replication::replica::LogEntry;
+use raft::ProgressState;
+
+/// The variant indices of [`Wire::Append`] and [`Wire::Piece`] in the encoded message.
+const APPEND: u8 = 0;
+const PIECE: u8 = 7;
+
+/// The data that a follower must write to disk if it accepts a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskDemand {
+    /// No significant space: at most a hard state update.
+    Nothing,
+    /// The entries in the message. An empty append counts too: answering it would make the leader
+    /// send all missing entries again.
+    Entries,
+    /// A snapshot of about this size, which is written when its last piece has arrived.
+    Snapshot { bytes: u64, is_last_piece: bool },
+}
+
+impl DiskDemand {
+    /// Estimates the disk space that an encoded message needs, assuming snapshot pieces of
+    /// `piece_bytes`.
+    pub(crate) fn of(message: &[u8], piece_bytes: usize) -> Self {
+        // Decoding an append would copy all its entries.
+        match message {
+            [_version, APPEND, ..] => DiskDemand::Entries,
+            [_version, PIECE, ..] => match Wire::decode(message) {
+                Ok(Wire::Piece { number, count, piece, .. }) => {
+                    let others = count.saturating_sub(1);
+                    let is_last_piece = number == others;
+                    let last = if is_last_piece { piece.len() as u64 } else { 0 };
+                    let bytes = u64::from(others).saturating_mul(piece_bytes.max(piece.len()) as u64);
+                    DiskDemand::Snapshot { bytes: bytes.saturating_add(last), is_last_piece }
+                }
+                _ => DiskDemand::Nothing,
+            },
+            _ => DiskDemand::Nothing,
+        }
+    }
+
+    /// The entries of an encoded append; none for any other message.
+    pub(crate) fn entries(message: &[u8]) -> Vec<LogEntry> {
+        match Wire::decode(message) {
+            Ok(Wire::Append { entries, .. }) => entries,
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl RaftGroup {
+    /// Compacts the in-memory log past the match index of `followers`, so that they are sent a
+    /// snapshot. Keeps entries that other responsive followers lack, or that follow a snapshot in
+    /// transit.
+    pub(crate) fn compact_past(&mut self, followers: &[NodeId]) {
+        if !self.is_leader() {
+            return;
+        }
+        let ids: Vec<u64> = followers.iter().map(|follower| raft_id(*follower)).collect();
+        // These followers have discarded the appends in flight, so switch them back to probing.
+        for id in &ids {
+            self.raw.report_unreachable(*id);
+        }
+        let needed = self.raw.raft.prs().iter().filter(|(id, progress)| {
+            progress.state != ProgressState::Probe || (progress.recent_active && !ids.contains(id))
+        });
+        let positions = needed.map(|(_, progress)| Index(progress.matched.max(progress.pending_snapshot)));
+        let upto = positions.fold(self.applied(), Index::min);
+        self.raw.mut_store().compact(upto);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DiskDemand, Index, Wire};
+    use crate::base::ids::{NodeId, Term};
+    use crate::raft::wire::LogPlace;
+    use crate::replication::replica::SnapshotMeta;
+
+    #[test]
+    fn the_demand_is_read_from_the_encoded_message() {
+        let (term, commit) = (Term(1), Index(1));
+        let demand = |wire: Wire| DiskDemand::of(&wire.encode(), 100);
+        let piece = |number, len| {
+            let base = SnapshotMeta::of_new_group(&[NodeId(1)]);
+            Wire::Piece { term, base, number, count: 3, piece: vec![0; len].into() }
+        };
+        let append = Wire::Append { term, previous: LogPlace::default(), commit, entries: Vec::new() };
+        assert_eq!(demand(append), DiskDemand::Entries);
+        assert_eq!(demand(Wire::Heartbeat { term, commit }), DiskDemand::Nothing);
+        assert_eq!(demand(piece(0, 100)), DiskDemand::Snapshot { bytes: 200, is_last_piece: false });
+        assert_eq!(demand(piece(2, 7)), DiskDemand::Snapshot { bytes: 207, is_last_piece: true });
+    }
+}

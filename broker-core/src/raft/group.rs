@@ -1,0 +1,495 @@
+//! One replica of a shard's Raft group. Drives raft-rs: persists its state, sends its messages and
+//! returns committed entries.
+//!
+//! Safety depends on this order for each `Ready` that raft-rs produces:
+//!
+//! ```text
+//!   new entries, vote ──► node's WAL ──► fsync ─► a follower's responses
+//!        │                                 │
+//!        └─► a leader's appends, at once   └────► apply entries that are committed and synced here
+//! ```
+
+use super::convert::{hard_state_of, node_of, raft_id};
+use super::log_storage::{GroupLog, PreparedSnapshot};
+use super::proposal_batch::ProposalBatch;
+use super::setup::{Commit, GroupSetup, Reader, Role, SnapshotValidator, config};
+use super::snapshot_transfer::{Arrived, Sending, SnapshotReceiver};
+use super::validate::{self, StepError};
+use super::wire::{Wire, commits_configuration, entry_of_raft};
+use crate::base::ids::{Index, Lsn, NodeId, Term};
+use crate::replication::node_log::NodeLog;
+use crate::replication::replica::{EntryKind, HardState, LogEntry, Replica, SnapshotMeta};
+use bytes::Bytes;
+use raft::eraftpb::{Entry, Message};
+use raft::{RawNode, Ready, SnapshotStatus, StateRole};
+use std::collections::VecDeque;
+use std::fmt;
+
+/// A raft-rs `Ready` whose WAL records may not be synced yet.
+#[derive(Debug)]
+pub(super) struct Unsynced {
+    /// The sequence number of the `Ready`.
+    ready: u64,
+    /// The WAL record that must be synced: its own last record, or the group's previous one if it
+    /// wrote none.
+    needs: Lsn,
+    /// Messages to send after the fsync.
+    messages: Vec<Message>,
+    /// A received snapshot to apply after the fsync.
+    pub(super) machine: Option<(Index, Vec<Bytes>)>,
+    /// Whether the `Ready` commits a configuration change.
+    pub(super) reconfigures: bool,
+}
+
+/// A committed entry or a snapshot that is waiting to be applied.
+#[derive(Debug)]
+pub(super) enum Handed {
+    Entry(Entry),
+    Machine { index: Index, chunks: Vec<Bytes> },
+}
+
+/// One replica of a shard's Raft group.
+pub struct RaftGroup {
+    pub(super) setup: GroupSetup,
+    pub(super) raw: RawNode<GroupLog>,
+    /// The hard state last appended to the WAL.
+    pub(super) hard: HardState,
+    pub(super) recorded: Lsn,
+    pub(super) unsynced: VecDeque<Unsynced>,
+    pub(super) commits: VecDeque<Handed>,
+    /// Index ranges appended since the last `take_appended`. Each range replaces the log from its
+    /// first index on.
+    appended: Vec<(Index, Index)>,
+    applied: Index,
+    pub(super) sending: Sending,
+    pub(super) receiving: Option<SnapshotReceiver>,
+    /// A fully received snapshot, to be installed with the next `Ready`.
+    pub(super) received: Option<(SnapshotMeta, Vec<Bytes>)>,
+    /// The node that sent the most recent snapshot.
+    pub(super) sender: Option<NodeId>,
+    /// Messages produced while handling an incoming message, sent by the next `advance`.
+    pub(super) outbox: Vec<(NodeId, Bytes)>,
+    /// Whether the membership has changed since the last [`RaftGroup::advance`], which may have
+    /// produced new messages.
+    unsaid: bool,
+    /// Whether this replica avoids leadership unless no other replica is elected. `held_back_ticks`
+    /// counts how long it has delayed campaigning.
+    pub(super) reluctant: bool,
+    pub(super) held_back_ticks: usize,
+    /// The proposals of the current event-loop turn.
+    pub(super) gathered: ProposalBatch,
+    /// Whether this node has too little disk space to accept new requests.
+    is_full: bool,
+    /// The term and last index at this leader's last full heartbeat, if all followers were
+    /// connected and up to date then.
+    pub(super) told: Option<(Term, Index)>,
+    /// Whether the link to the leader is down, so that this replica campaigns after a fixed,
+    /// staggered delay instead of a random timeout.
+    pub(super) is_orphaned: bool,
+    /// Whether this replica declines leadership transfers.
+    pub(super) declines: bool,
+    /// Checks that received entries and snapshots can be applied. If `None`, all are accepted.
+    pub(super) reader: Option<Reader>,
+    /// Checks that a received snapshot can be restored, in addition to the check by `reader`.
+    pub(super) validate_snapshot: Option<SnapshotValidator>,
+    /// Whether this replica has diverged and was stopped by [`RaftGroup::quarantine`].
+    pub(super) is_quarantined: bool,
+}
+
+impl RaftGroup {
+    /// Opens a replica recovered from the WAL. [`RaftGroup::next_committed`] returns its snapshot
+    /// first, if it has one.
+    pub fn open(setup: GroupSetup, replica: Replica, log: &NodeLog) -> Self {
+        let recorded = log.durable();
+        RaftGroup::new(setup, replica, recorded)
+    }
+
+    /// Bootstraps a group, as one of its initial `voters`, and records that in the WAL. `machine`
+    /// is the initial snapshot. Unless it is empty, [`RaftGroup::next_committed`] returns it first.
+    pub fn found(setup: GroupSetup, voters: &[NodeId], machine: Vec<Bytes>, log: &mut NodeLog) -> Self {
+        RaftGroup::begin(setup, SnapshotMeta::of_new_group(voters), machine, log)
+    }
+
+    /// Creates a replica that joins an existing group, and records that in the WAL. It is empty
+    /// until the leader sends a snapshot, but keeps the term and vote of any earlier replica of the
+    /// group on this node.
+    pub fn join(setup: GroupSetup, log: &mut NodeLog) -> Self {
+        RaftGroup::begin(setup, SnapshotMeta::of_joining(), Vec::new(), log)
+    }
+
+    fn begin(setup: GroupSetup, base: SnapshotMeta, machine: Vec<Bytes>, log: &mut NodeLog) -> Self {
+        let voted = log.voted(setup.group);
+        let recorded = log.base(setup.group, &base, &machine);
+        let mut replica = Replica::at(base, machine);
+        if voted.term >= replica.hard.term {
+            (replica.hard.term, replica.hard.vote) = (voted.term, voted.vote);
+        }
+        RaftGroup::new(setup, replica, recorded)
+    }
+
+    fn new(setup: GroupSetup, replica: Replica, recorded: Lsn) -> Self {
+        let (hard, applied) = (replica.hard, replica.base.index);
+        let mut commits = VecDeque::new();
+        if !replica.machine.is_empty() {
+            commits.push_back(Handed::Machine { index: applied, chunks: replica.machine.clone() });
+        }
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let config = config(&setup, applied);
+        let raw = RawNode::new(&config, GroupLog::new(replica, setup.limits), &logger);
+        RaftGroup {
+            setup,
+            raw: raw.expect("the settings are sound, and the tail always answers"),
+            hard,
+            recorded,
+            unsynced: VecDeque::new(),
+            commits,
+            appended: Vec::new(),
+            applied,
+            sending: Sending::default(),
+            receiving: None,
+            received: None,
+            sender: None,
+            outbox: Vec::new(),
+            unsaid: false,
+            declines: false,
+            reader: None,
+            validate_snapshot: None,
+            is_quarantined: false,
+            reluctant: false,
+            held_back_ticks: 0,
+            gathered: ProposalBatch::default(),
+            is_full: false,
+            told: None,
+            is_orphaned: false,
+        }
+    }
+
+    /// From now on, accepts only entries and snapshots that `reader` can apply. The replica's
+    /// existing state must already pass that check.
+    pub fn take_only(&mut self, reader: Reader) {
+        self.reader = Some(reader);
+    }
+
+    /// Removes this replica from the node, and records that in the WAL. The group continues without
+    /// it.
+    pub fn give_up(self, log: &mut NodeLog) {
+        log.give_up(self.setup.group, hard_state_of(&self.raw.raft.hard_state()));
+    }
+
+    /// The node that hosts this replica.
+    pub fn node(&self) -> NodeId {
+        self.setup.node
+    }
+
+    /// The current term of this replica.
+    pub fn term(&self) -> Term {
+        Term(self.raw.raft.term)
+    }
+
+    /// The current Raft role of this replica.
+    pub fn role(&self) -> Role {
+        let term = self.term();
+        match self.raw.raft.state {
+            StateRole::Leader => Role::Leader { term },
+            StateRole::Follower => Role::Follower { leader: node_of(self.raw.raft.leader_id), term },
+            StateRole::Candidate | StateRole::PreCandidate => Role::Candidate { term },
+        }
+    }
+
+    /// The applied index: the last entry or snapshot consumed through `next_committed`, or
+    /// initially the snapshot index.
+    pub fn applied(&self) -> Index {
+        self.applied
+    }
+
+    /// The last index in this replica's log.
+    pub fn last(&self) -> Index {
+        Index(self.raw.raft.raft_log.last_index())
+    }
+
+    /// Sets whether this node has too little disk space to accept new requests.
+    pub fn set_full(&mut self, is_full: bool) {
+        self.is_full = is_full;
+    }
+
+    /// Whether this node has too little disk space to accept new requests.
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// Handles a Raft message from another replica.
+    ///
+    /// # Errors
+    /// If the message is rejected. The replica's term, vote and log are unchanged in that case.
+    pub fn step(&mut self, from: NodeId, message: &[u8]) -> Result<(), StepError> {
+        // Non-members are not rejected: the leader may have joined through entries that this
+        // replica has not received yet.
+        if from == self.setup.node {
+            return Err(StepError::Own);
+        }
+        if self.is_quarantined {
+            return Ok(());
+        }
+        let wire = Wire::decode(message)
+            .map_err(|version| version.map_or(StepError::Malformed, StepError::Version))?;
+        validate::check(&wire, &self.raw)?;
+        if let Some(conflict) = self.find_conflict(&wire) {
+            return if conflict.is_committed {
+                Err(StepError::Diverged { index: conflict.index })
+            } else {
+                Ok(())
+            };
+        }
+        if let Wire::Vote { granted: false, committed, .. } = &wire {
+            self.abandon_campaign_if_behind(committed.index);
+        }
+        // Never store an entry that this binary cannot apply: the node would then be unable to
+        // start.
+        if let (Some(reader), Wire::Append { entries, .. }) = (self.reader, &wire) {
+            entries.iter().try_for_each(|entry| reader.check_entry(entry)).map_err(StepError::from)?;
+        }
+        match wire {
+            Wire::Piece { term, base, number, count, piece } => {
+                return self.on_piece(from, term, base, (number, count), piece);
+            }
+            Wire::Taken { term, index, taken } => {
+                if self.sending.on_taken(from, term, index, taken, &mut self.outbox) == Some(Arrived::Whole) {
+                    self.raw.report_snapshot(raft_id(from), SnapshotStatus::Finish);
+                }
+            }
+            // Our vote request is still waiting for fsync, so no genuine response can exist yet.
+            Wire::Vote { pre: false, term, .. } if self.cannot_have_campaigned(term) => {
+                return Err(StepError::Impossible("a vote that was not asked for"));
+            }
+            // A joining replica does not vote. It may have acknowledged entries before it was
+            // removed and recreated, and its vote could elect a candidate that lacks them.
+            Wire::Campaign { .. } if self.is_joining() => {}
+            Wire::TakeOver { term } => self.take_over(from, term),
+            Wire::Declined { term } => self.on_declined(from, term),
+            wire => {
+                let message =
+                    wire.into_raft(from, self.setup.node).expect("all that is not ours is the crate's");
+                match self.raw.step(message) {
+                    // `StepPeerNotFound` is a response from a node that is no longer a member.
+                    Ok(()) | Err(raft::Error::StepPeerNotFound) => {}
+                    Err(error) => unreachable!("messages that are possible are taken: {error}"),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles the loss of the link to `peer`, including all messages in flight.
+    pub fn unreachable(&mut self, peer: NodeId) {
+        if self.sending.cancel(peer) {
+            self.raw.report_snapshot(raft_id(peer), SnapshotStatus::Failure);
+        }
+        self.raw.report_unreachable(raft_id(peer));
+        self.told = None;
+        if self.handing_over_to() == Some(peer) {
+            self.raw.raft.abort_leader_transfer();
+        }
+        self.note_lost_leader(peer);
+    }
+
+    /// Finishes an event-loop turn: appends new state to the WAL and adds the messages that may be
+    /// sent to `out`. Call it again when [`NodeLog::persisted`] returns this group.
+    pub fn advance(&mut self, log: &mut NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
+        self.unsaid = false;
+        out.append(&mut self.outbox);
+        self.submit();
+        loop {
+            self.release(log, out);
+            if !self.raw.has_ready() {
+                break;
+            }
+            self.take_ready(log, out);
+        }
+        if !self.is_leader() {
+            self.sending.clear();
+            self.raw.mut_store().set_prepared_snapshot(None);
+        }
+        // Discard a partially received snapshot if the log has caught up through entries instead.
+        let committed = Index(self.raw.raft.raft_log.committed);
+        self.receiving.take_if(|receiving| receiving.index() <= committed);
+    }
+
+    /// Whether there is nothing to advance or apply until the next input or fsync.
+    pub fn is_settled(&self, log: &NodeLog) -> bool {
+        let durable = log.durable();
+        !self.is_unsaid()
+            && self.outbox.is_empty()
+            && self.commits.is_empty()
+            && self.appended.is_empty()
+            && self.unsynced.front().is_none_or(|step| step.needs > durable)
+            && !self.raw.has_ready()
+    }
+
+    /// Whether [`RaftGroup::advance`] must be called again in this event-loop turn, because the
+    /// membership has changed or there are new proposals.
+    pub fn is_unsaid(&self) -> bool {
+        self.unsaid || self.has_buffered_proposals()
+    }
+
+    pub(super) fn mark_needs_advance(&mut self) {
+        self.unsaid = true;
+    }
+
+    /// Takes the index ranges appended since the last call. Each range replaces the log from its
+    /// first index on.
+    pub fn take_appended(&mut self) -> Vec<(Index, Index)> {
+        std::mem::take(&mut self.appended)
+    }
+
+    /// Takes the next committed entry or snapshot. The caller must apply it before using the group
+    /// again.
+    pub fn next_committed(&mut self) -> Option<Commit> {
+        loop {
+            match self.commits.pop_front()? {
+                Handed::Machine { index, chunks } => {
+                    self.applied = index;
+                    return Some(Commit::Machine { index, chunks });
+                }
+                Handed::Entry(entry) => {
+                    let index = Index(entry.index);
+                    let entry = entry_of_raft(entry);
+                    if entry.kind == EntryKind::Members {
+                        self.apply_members(&entry.data);
+                    }
+                    self.applied = index;
+                    self.raw.advance_apply_to(index.0);
+                    self.raw.mut_store().trim(index);
+                    if entry.kind == EntryKind::Machine && !entry.data.is_empty() {
+                        return Some(Commit::Entry { index, term: entry.term, data: entry.data });
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether a follower needs a snapshot, which the caller supplies through
+    /// [`RaftGroup::offer_machine`].
+    pub fn wants_machine(&self) -> bool {
+        self.is_leader() && self.raw.store().needs_snapshot()
+    }
+
+    /// Supplies a snapshot for lagging followers, taken at the current applied index.
+    pub fn offer_machine(&mut self, chunks: &[Bytes]) {
+        let base = self.begin_offer();
+        self.offer_machine_at(base, chunks);
+    }
+
+    /// Begins a snapshot at the current applied index and returns its base, to be passed to
+    /// [`RaftGroup::offer_machine_at`]. Until then, later entries are not compacted.
+    pub fn begin_offer(&mut self) -> SnapshotMeta {
+        self.raw.mut_store().retain_entries_after(self.applied);
+        self.raw.store().base_at(self.applied)
+    }
+
+    /// Supplies the snapshot taken at `base` for lagging followers. Ignored if this replica is no
+    /// longer the leader.
+    pub fn offer_machine_at(&mut self, base: SnapshotMeta, chunks: &[Bytes]) {
+        if !self.is_leader() {
+            return;
+        }
+        self.raw.mut_store().set_prepared_snapshot(Some(PreparedSnapshot::cut(
+            base,
+            chunks,
+            self.setup.limits.piece_bytes_max,
+        )));
+    }
+
+    /// The persistent state of this replica, for the node's snapshot. `machine` must encode the
+    /// state at the applied index. Call this at the end of an event-loop turn, after advancing the
+    /// group and taking the WAL write.
+    pub fn replica(&self, machine: impl FnOnce() -> Vec<Bytes>) -> Replica {
+        let hard = hard_state_of(&self.raw.raft.hard_state());
+        let installing = self.unsynced.iter().rev().find_map(|step| step.machine.as_ref());
+        let handed_out = self.commits.iter().rev().find_map(|commit| match commit {
+            Handed::Machine { index, chunks } => Some((*index, chunks)),
+            Handed::Entry(_) => None,
+        });
+        // A snapshot that is waiting to be applied supersedes the current state.
+        let (index, machine) = match installing.map(|(index, chunks)| (*index, chunks)).or(handed_out) {
+            Some((index, chunks)) => (index, chunks.clone()),
+            None => (self.applied, machine()),
+        };
+        let tail = self.raw.store();
+        Replica { hard, base: tail.base_at(index), machine, entries: tail.after(index) }
+    }
+
+    pub(super) fn is_leader(&self) -> bool {
+        self.raw.raft.state == StateRole::Leader
+    }
+
+    /// Whether this replica has joined the group but not yet received its first snapshot.
+    pub(super) fn is_joining(&self) -> bool {
+        self.raw.raft.raft_log.committed == 0
+    }
+
+    /// Processes one `Ready`: appends its state to the WAL and sends the messages that need not
+    /// wait for fsync.
+    fn take_ready(&mut self, log: &mut NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
+        let mut ready = self.raw.ready();
+        let machine = if ready.snapshot().is_empty() { None } else { self.install(log) };
+        let reconfigures = commits_configuration(&ready);
+        self.record(&mut ready, machine.is_some() || reconfigures, log);
+        self.send_before_fsync(ready.take_messages(), out);
+        self.commits.extend(ready.take_committed_entries().into_iter().map(Handed::Entry));
+        self.unsynced.push_back(Unsynced {
+            ready: ready.number(),
+            needs: self.recorded,
+            messages: ready.take_persisted_messages(),
+            machine,
+            reconfigures,
+        });
+        self.raw.advance_append_async(ready);
+    }
+
+    fn record(&mut self, ready: &mut Ready, must_record: bool, log: &mut NodeLog) {
+        let hard = hard_state_of(&self.raw.raft.hard_state());
+        let entries = ready.take_entries();
+        let voted = (hard.term, hard.vote) != (self.hard.term, self.hard.vote);
+        // A new commit index alone is not worth a write, because the leader sends it again.
+        if entries.is_empty() && !voted && !must_record {
+            return;
+        }
+        let hard = (hard != self.hard).then(|| {
+            self.hard = hard;
+            hard
+        });
+        let first = Index(entries.first().map_or(0, |entry| entry.index));
+        if let Some(last) = entries.last() {
+            self.appended.push((first, Index(last.index)));
+        }
+        let recorded: Vec<LogEntry> = entries.iter().cloned().map(entry_of_raft).collect();
+        self.recorded = log.turn(self.setup.group, hard, first, &recorded);
+        self.raw.mut_store().append(entries);
+    }
+
+    /// Completes each `Ready` whose records are now synced: notifies raft-rs and sends the deferred
+    /// messages.
+    fn release(&mut self, log: &NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
+        let durable = log.durable();
+        while let Some(step) = self.unsynced.pop_front_if(|step| step.needs <= durable) {
+            self.raw.on_persist_ready(step.ready);
+            if let Some((index, chunks)) = step.machine {
+                self.raw.advance_apply_to(index.0);
+                self.commits.push_back(Handed::Machine { index, chunks });
+            }
+            for message in step.messages {
+                self.send(message, out);
+            }
+        }
+    }
+}
+
+impl fmt::Debug for RaftGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RaftGroup")
+            .field("group", &self.setup.group)
+            .field("role", &self.role())
+            .field("applied", &self.applied)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,416 @@
+//! The in-memory Raft log of a group: all unapplied entries, plus recently applied entries for
+//! followers that lag slightly.
+
+use super::convert::{base_to_raft, hard_state_to_raft, members_to_raft, node_of};
+use super::wire::{entry_of_raft, entry_to_raft};
+use crate::base::ids::{Index, Term};
+use crate::base::limits::GroupLimits;
+use crate::replication::configuration::Configuration;
+use crate::replication::replica::{HardState, LogEntry, Replica, SnapshotMeta};
+use bytes::Bytes;
+use raft::eraftpb::{Entry, Snapshot};
+use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+/// Ticks for which an unused snapshot stays cached, because a failed transfer is usually retried
+/// soon.
+const SNAPSHOT_CACHE_TICKS: u32 = 30;
+
+/// Lower bound on the memory budget for applied entries, including their overhead. Large enough
+/// that a briefly disconnected follower does not need a snapshot.
+const KEPT_BYTES_MIN: usize = 512 << 10;
+
+/// The memory overhead of one entry, excluding its payload.
+const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
+
+/// The entry buffer is not shrunk while its capacity is at most this.
+const CAPACITY_MIN: usize = 64;
+
+/// A snapshot prepared for lagging followers, with its log position.
+#[derive(Clone, Debug)]
+pub(super) struct PreparedSnapshot {
+    pub(super) base: SnapshotMeta,
+    pub(super) pieces: Rc<[Bytes]>,
+}
+
+impl PreparedSnapshot {
+    /// Splits the snapshot at `base` into pieces of at most `piece_bytes_max`. Restoring does not
+    /// depend on the piece boundaries.
+    pub(super) fn cut(base: SnapshotMeta, chunks: &[Bytes], piece_bytes_max: usize) -> Self {
+        let pieces = chunks.iter().flat_map(|chunk| {
+            let begins = (0..chunk.len()).step_by(piece_bytes_max);
+            begins.map(move |from| chunk.slice(from..chunk.len().min(from + piece_bytes_max)))
+        });
+        PreparedSnapshot { base, pieces: pieces.collect() }
+    }
+}
+
+/// The in-memory log, which implements `Storage` for raft-rs.
+#[derive(Debug)]
+pub(super) struct GroupLog {
+    limits: GroupLimits,
+    /// The hard state when the log was opened. raft-rs reads it only once.
+    hard: HardState,
+    /// The log position just before `entries`. Its `members` are those as of the applied index.
+    base: SnapshotMeta,
+    entries: VecDeque<Entry>,
+    bytes: usize,
+    /// The memory budget for entries. Applied entries beyond it are compacted, unless a responsive
+    /// follower needs them.
+    worth_bytes: usize,
+    /// On the leader, the lowest index that a responsive follower still needs.
+    lacked: Option<Index>,
+    offer: Option<PreparedSnapshot>,
+    /// The index of the snapshot being prepared. Later entries are kept, because its receiver will
+    /// need them.
+    held_from: Option<Index>,
+    /// Ticks since `offer` was last being sent.
+    idle_ticks: u32,
+    /// Whether a follower needs a snapshot and no suitable one is cached.
+    wanted: Cell<bool>,
+}
+
+impl GroupLog {
+    /// Creates the log from a replica's persistent state.
+    pub(super) fn new(replica: Replica, limits: GroupLimits) -> Self {
+        let Replica { hard, base, entries, .. } = replica;
+        let mut tail = GroupLog {
+            limits,
+            hard,
+            base,
+            entries: VecDeque::new(),
+            bytes: 0,
+            worth_bytes: usize::MAX,
+            lacked: None,
+            offer: None,
+            held_from: None,
+            idle_ticks: 0,
+            wanted: Cell::new(false),
+        };
+        let first = tail.base.index.0 + 1;
+        tail.append((first..).zip(entries).map(|(index, entry)| entry_to_raft(Index(index), entry)));
+        tail
+    }
+
+    /// Appends entries, replacing the log from the index of the first one on.
+    ///
+    /// # Panics
+    /// If they would leave a gap, or overlap the compacted prefix.
+    pub(super) fn append(&mut self, entries: impl IntoIterator<Item = Entry>) {
+        let mut entries = entries.into_iter().peekable();
+        let Some(first) = entries.peek() else { return };
+        assert!(
+            self.base.index.0 < first.index && first.index <= self.last() + 1,
+            "entry {} does not follow {}..={}",
+            first.index,
+            self.base.index,
+            self.last()
+        );
+        let kept = self.position(first.index);
+        for dropped in self.entries.drain(kept..) {
+            self.bytes -= dropped.data.len();
+        }
+        for entry in entries {
+            self.bytes += entry.data.len();
+            self.entries.push_back(entry);
+        }
+    }
+
+    /// Discards all entries and restarts the log at `base`.
+    pub(super) fn restart(&mut self, base: SnapshotMeta) {
+        self.base = base;
+        self.entries.clear();
+        self.bytes = 0;
+    }
+
+    /// Compacts applied entries that exceed the retention limits.
+    pub(super) fn trim(&mut self, applied: Index) {
+        let limits = self.limits;
+        while let Some(first) = self.entries.front() {
+            let applied_entries = (applied.0 + 1).saturating_sub(first.index);
+            let too_many =
+                applied_entries > limits.kept_entries_max as u64 || self.bytes > limits.kept_bytes_max;
+            let is_lacked = self.lacked.is_some_and(|lacked| lacked.0 <= first.index);
+            let is_spare = !is_lacked && self.bytes + self.entries.len() * ENTRY_BYTES > self.worth_bytes;
+            let is_held = self.held_from.is_some_and(|base| base.0 < first.index);
+            if applied_entries == 0 || is_held || !(too_many || is_spare) {
+                return;
+            }
+            self.bytes -= first.data.len();
+            (self.base.index, self.base.term) = (Index(first.index), Term(first.term));
+            self.entries.pop_front();
+        }
+    }
+
+    /// Compacts applied entries once they take more memory than a snapshot of `machine_bytes`,
+    /// which is then cheaper to send. Entries from `lacked` on are exempt from this rule, because
+    /// the follower that is receiving them would otherwise never catch up.
+    pub(super) fn give_back(&mut self, applied: Index, machine_bytes: u64, lacked: Option<Index>) {
+        self.worth_bytes = usize::try_from(machine_bytes).unwrap_or(usize::MAX).max(KEPT_BYTES_MIN);
+        self.lacked = lacked;
+        self.trim(applied);
+        if self.entries.capacity() > CAPACITY_MIN.max(4 * self.entries.len()) {
+            self.entries.shrink_to(2 * self.entries.len());
+        }
+    }
+
+    /// Compacts the entries up to `upto`, which must be applied. Keeps those that follow a snapshot
+    /// being prepared.
+    pub(super) fn compact(&mut self, upto: Index) {
+        let upto = self.held_from.map_or(upto, |base| base.min(upto));
+        while let Some(first) = self.entries.pop_front_if(|first| first.index <= upto.0) {
+            self.bytes -= first.data.len();
+            (self.base.index, self.base.term) = (Index(first.index), Term(first.term));
+        }
+    }
+
+    /// The snapshot metadata for `index`, which must be the applied index.
+    ///
+    /// # Panics
+    /// If the term of `index` is no longer available.
+    pub(super) fn base_at(&self, index: Index) -> SnapshotMeta {
+        let term = self.term(index.0).expect("what was applied last is not trimmed");
+        SnapshotMeta { index, term: Term(term), members: self.base.members.clone() }
+    }
+
+    /// The membership as of the applied index.
+    pub(super) fn members(&self) -> &Configuration {
+        &self.base.members
+    }
+
+    pub(super) fn set_members(&mut self, members: Configuration) {
+        self.base.members = members;
+    }
+
+    /// The entries after `index`.
+    pub(super) fn after(&self, index: Index) -> Vec<LogEntry> {
+        self.entries.range(self.position(index.0 + 1)..).cloned().map(entry_of_raft).collect()
+    }
+
+    /// Whether a snapshot must be prepared for a follower.
+    pub(super) fn needs_snapshot(&self) -> bool {
+        self.wanted.get()
+    }
+
+    /// Prevents compaction of the entries after `base` until the snapshot at `base` is ready.
+    pub(super) fn retain_entries_after(&mut self, base: Index) {
+        self.held_from = Some(base);
+    }
+
+    /// Sets or clears the snapshot for lagging followers.
+    pub(super) fn set_prepared_snapshot(&mut self, offer: Option<PreparedSnapshot>) {
+        self.offer = offer;
+        self.held_from = None;
+        self.idle_ticks = 0;
+        self.wanted.set(false);
+    }
+
+    /// Ages the cached snapshot by one tick, unless a transfer needs it. An unused snapshot is
+    /// eventually dropped, because it is as large as the shard state.
+    pub(super) fn age_prepared_snapshot(&mut self, needed: bool) {
+        self.idle_ticks = if needed { 0 } else { self.idle_ticks.saturating_add(1) };
+        if self.idle_ticks > SNAPSHOT_CACHE_TICKS {
+            self.offer = None;
+        }
+    }
+
+    /// The snapshot prepared for lagging followers.
+    pub(super) fn offer(&self) -> Option<&PreparedSnapshot> {
+        self.offer.as_ref()
+    }
+
+    fn last(&self) -> u64 {
+        self.base.index.0 + self.entries.len() as u64
+    }
+
+    /// The offset of log index `index` in `entries`. It may be past the end.
+    fn position(&self, index: u64) -> usize {
+        usize::try_from(index - self.base.index.0 - 1).expect("as many fit into memory")
+    }
+}
+
+impl Storage for GroupLog {
+    fn initial_state(&self) -> raft::Result<RaftState> {
+        Ok(RaftState::new(hard_state_to_raft(&self.hard), members_to_raft(&self.base.members)))
+    }
+
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        max_size: impl Into<Option<u64>>,
+        _context: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        if low <= self.base.index.0 {
+            return Err(Error::Store(StorageError::Compacted));
+        }
+        let mut room = max_size.into().unwrap_or(u64::MAX);
+        let mut entries: Vec<Entry> = Vec::new();
+        for entry in self.entries.range(self.position(low)..self.position(high)) {
+            let size = entry.data.len() as u64;
+            if size > room && !entries.is_empty() {
+                break;
+            }
+            room = room.saturating_sub(size);
+            entries.push(entry.clone());
+        }
+        Ok(entries)
+    }
+
+    fn term(&self, index: u64) -> raft::Result<u64> {
+        if index == self.base.index.0 {
+            return Ok(self.base.term.0);
+        }
+        if index < self.base.index.0 {
+            return Err(Error::Store(StorageError::Compacted));
+        }
+        let entry = self.entries.get(self.position(index));
+        entry.map(|entry| entry.term).ok_or(Error::Store(StorageError::Unavailable))
+    }
+
+    fn first_index(&self) -> raft::Result<u64> {
+        Ok(self.base.index.0 + 1)
+    }
+
+    fn last_index(&self) -> raft::Result<u64> {
+        Ok(self.last())
+    }
+
+    fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
+        // The snapshot must reach the start of the log, or the follower would need another one. Its
+        // configuration must also include the follower.
+        let least = request_index.max(self.base.index.0);
+        let fits = |offer: &&PreparedSnapshot| {
+            offer.base.index.0 >= least && node_of(to).is_some_and(|to| offer.base.members.contains(to))
+        };
+        match self.offer.as_ref().filter(fits) {
+            Some(offer) => Ok(base_to_raft(&offer.base)),
+            _ => {
+                self.wanted.set(true);
+                Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        Bytes, ENTRY_BYTES, Entry, GetEntriesContext, GroupLimits, GroupLog, Index, KEPT_BYTES_MIN, LogEntry,
+        PreparedSnapshot, Replica, SNAPSHOT_CACHE_TICKS, SnapshotMeta, Storage, Term,
+    };
+    use crate::base::ids::NodeId;
+    use crate::replication::replica::EntryKind;
+
+    fn entry(index: u64, term: u64) -> Entry {
+        Entry { index, term, data: Bytes::from_static(b"0123456789"), ..Default::default() }
+    }
+
+    fn tail(kept_entries_max: usize, kept_bytes_max: usize) -> GroupLog {
+        let replica = Replica::at(SnapshotMeta::of_new_group(&[NodeId(1)]), vec![]);
+        GroupLog::new(replica, GroupLimits { kept_entries_max, kept_bytes_max, ..GroupLimits::default() })
+    }
+
+    fn indices(tail: &GroupLog, low: u64, high: u64, max: u64) -> Vec<u64> {
+        let entries = tail.entries(low, high, max, GetEntriesContext::empty(false)).expect("they are there");
+        entries.iter().map(|entry| entry.index).collect()
+    }
+
+    #[test]
+    fn entries_are_kept_up_to_snapshot_size_or_for_lagging_followers() {
+        let mut tail = tail(100_000, 1 << 30);
+        let (few, many) = (KEPT_BYTES_MIN / (10 + ENTRY_BYTES), 50_000);
+        tail.append((2..many + 2).map(|index| entry(index, 2)));
+        let applied = Index(many + 1);
+        let kept = |tail: &GroupLog| tail.entries.len();
+        tail.trim(applied);
+        assert_eq!(kept(&tail), 50_000, "nobody has said what the machine has");
+        tail.give_back(applied, 1 << 30, None);
+        assert_eq!(kept(&tail), 50_000, "the machine is larger");
+        tail.give_back(applied, 0, Some(Index(10_002)));
+        assert_eq!(kept(&tail), 40_000, "somebody lacks the others");
+        tail.give_back(Index(20_001), 0, None);
+        assert_eq!(kept(&tail), 30_000, "the others are not applied");
+        tail.give_back(applied, 0, None);
+        assert_eq!(kept(&tail), few);
+        assert!(tail.entries.capacity() < 3 * few, "room for {}", tail.entries.capacity());
+    }
+
+    #[test]
+    fn append_overwrites_conflicting_suffix() {
+        let mut tail = tail(100, 1000);
+        tail.append((2..=5).map(|index| entry(index, 2)));
+        tail.append([entry(4, 3)]);
+        assert_eq!((tail.first_index(), tail.last_index()), (Ok(2), Ok(4)));
+        assert_eq!((tail.term(1), tail.term(3), tail.term(4)), (Ok(1), Ok(2), Ok(3)));
+        assert!(tail.term(5).is_err() && tail.term(0).is_err());
+        assert_eq!(
+            tail.after(Index(3)),
+            [LogEntry { term: Term(3), kind: EntryKind::Machine, data: entry(4, 3).data }]
+        );
+    }
+
+    #[test]
+    fn first_entry_is_returned_even_if_it_exceeds_max_size() {
+        let mut tail = tail(100, 1000);
+        tail.append((2..=5).map(|index| entry(index, 2)));
+        assert_eq!(indices(&tail, 2, 6, 1), [2]);
+        assert_eq!(indices(&tail, 2, 6, 20), [2, 3]);
+        assert_eq!(indices(&tail, 3, 5, u64::MAX), [3, 4]);
+        assert!(tail.entries(1, 3, None, GetEntriesContext::empty(false)).is_err());
+    }
+
+    #[test]
+    fn only_applied_entries_beyond_limits_are_compacted() {
+        let mut few = tail(2, 1000);
+        few.append((2..=9).map(|index| entry(index, 2)));
+        few.trim(Index(6));
+        assert_eq!((few.first_index(), few.term(4)), (Ok(5), Ok(2)), "2 applied entries are kept");
+        let mut small = tail(100, 20);
+        small.append((2..=9).map(|index| entry(index, 2)));
+        small.trim(Index(4));
+        assert_eq!(small.first_index(), Ok(5), "what is not applied is kept");
+        small.trim(Index(9));
+        assert_eq!(small.first_index(), Ok(8));
+        assert_eq!(small.base_at(Index(9)).term, Term(2));
+    }
+
+    #[test]
+    fn snapshot_is_sent_only_if_following_entries_are_retained() {
+        let mut tail = tail(2, 1000);
+        tail.append((2..=9).map(|index| entry(index, 2)));
+        assert!(tail.snapshot(0, 2).is_err() && tail.needs_snapshot());
+        let offer = |tail: &GroupLog| PreparedSnapshot { base: tail.base_at(Index(5)), pieces: [].into() };
+        tail.set_prepared_snapshot(Some(offer(&tail)));
+        assert!(tail.snapshot(0, 2).is_ok_and(|snapshot| snapshot.get_metadata().index == 5));
+        assert!(tail.snapshot(6, 2).is_err(), "a later one is asked for");
+        assert!(tail.snapshot(0, 3).is_err(), "who asks is no member there");
+        tail.set_prepared_snapshot(Some(offer(&tail)));
+        tail.trim(Index(9));
+        assert!(tail.snapshot(0, 2).is_err() && tail.needs_snapshot(), "entries from 8 on are left");
+        (0..SNAPSHOT_CACHE_TICKS).for_each(|_| tail.age_prepared_snapshot(false));
+        tail.age_prepared_snapshot(true);
+        (0..SNAPSHOT_CACHE_TICKS).for_each(|_| tail.age_prepared_snapshot(false));
+        assert!(tail.offer().is_some(), "it was being sent");
+        tail.age_prepared_snapshot(false);
+        assert!(tail.offer().is_none(), "nobody is sent it");
+    }
+
+    #[test]
+    fn overwritten_entries_do_not_count_towards_limit() {
+        let mut tail = tail(100, 25);
+        tail.append((2..=5).map(|index| entry(index, 2)));
+        tail.append([entry(3, 3)]);
+        tail.trim(Index(3));
+        assert_eq!(tail.first_index(), Ok(2));
+    }
+
+    #[test]
+    fn snapshot_is_split_into_bounded_pieces() {
+        let chunks = [Bytes::from_static(b"12345"), Bytes::from_static(b"67")];
+        let offer = PreparedSnapshot::cut(SnapshotMeta::of_new_group(&[NodeId(1)]), &chunks, 2);
+        assert_eq!(offer.pieces[..], [&b"12"[..], b"34", b"5", b"67"]);
+    }
+}

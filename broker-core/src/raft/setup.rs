@@ -1,0 +1,162 @@
+//! The settings of a replica, the raft-rs configuration derived from them, and the group's output
+//! types.
+
+use super::convert::raft_id;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format::FormatError;
+use crate::base::ids::{Index, NodeId, ShardId, Term};
+use crate::base::limits::GroupLimits;
+use crate::base::time::Duration;
+use crate::replication::configuration::Reconfigure;
+use crate::replication::replica::{EntryKind, LogEntry, Replica};
+use bytes::Bytes;
+use raft::{Config, ReadOnlyOption};
+
+/// The interval at which [`RaftGroup::tick`](super::RaftGroup::tick) must be called.
+pub const TICK: Duration = Duration::from_millis(100);
+
+/// Ticks between two heartbeats of a leader.
+pub(super) const HEARTBEAT_TICKS: usize = 2;
+/// The minimum election timeout, in ticks. Also the interval after which a leader without a quorum
+/// steps down.
+pub(super) const ELECTION_TICKS: usize = 10;
+/// Exclusive upper bound of the randomized election timeout, in ticks.
+pub(super) const ELECTION_TICKS_END: usize = 20;
+/// Maximum number of appends in flight to one follower.
+const APPENDS_IN_FLIGHT: usize = 64;
+
+/// The settings with which a replica is opened.
+#[derive(Clone, Debug)]
+pub struct GroupSetup {
+    /// The shard that the group replicates.
+    pub group: ShardId,
+    /// The node that hosts this replica.
+    pub node: NodeId,
+    /// The seed for election timeouts. It may be per node or shared by a whole run.
+    pub seed: u64,
+    /// Limits on the in-memory log, message sizes and uncommitted data.
+    pub limits: GroupLimits,
+}
+
+/// Compatibility checks, supplied by the state machine, for the entries and snapshots that this
+/// binary can apply. A replica with a `Reader` rejects all others.
+#[derive(Clone, Copy, Debug)]
+pub struct Reader {
+    /// The highest feature level that this binary supports.
+    pub program: FeatureLevel,
+    /// Checks that a binary of the given feature level can apply an entry's payload.
+    pub entry: fn(FeatureLevel, &[u8]) -> Result<(), FormatError>,
+    /// Checks that a binary of the given feature level can restore a snapshot.
+    pub machine: fn(FeatureLevel, &[Bytes]) -> Result<(), FormatError>,
+}
+
+impl Reader {
+    /// Checks that an entry can be applied.
+    ///
+    /// # Errors
+    /// If the entry is malformed, or its version or feature level is unsupported.
+    pub fn check_entry(&self, entry: &LogEntry) -> Result<(), FormatError> {
+        match entry.kind {
+            EntryKind::Members => Reconfigure::decode(&entry.data).map(drop),
+            // The no-op entry of a new leader.
+            EntryKind::Machine if entry.data.is_empty() => Ok(()),
+            EntryKind::Machine => (self.entry)(self.program, &entry.data),
+        }
+    }
+
+    /// Checks that a replica's snapshot and all its entries can be applied.
+    ///
+    /// # Errors
+    /// If any of them is malformed, or has an unsupported version or feature level.
+    pub fn check(&self, replica: &Replica) -> Result<(), FormatError> {
+        if !replica.machine.is_empty() {
+            (self.machine)(self.program, &replica.machine)?;
+        }
+        replica.entries.iter().try_for_each(|entry| self.check_entry(entry))
+    }
+}
+
+/// Decides whether the chunks of a snapshot can be restored.
+pub(super) type SnapshotValidator = Box<dyn Fn(&[Bytes]) -> bool>;
+
+/// The reason why a proposal was rejected. The proposal had no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProposeError {
+    /// This replica is not the leader.
+    NotLeader {
+        /// The current leader, if known.
+        leader: Option<NodeId>,
+    },
+    /// A leadership transfer is in progress, or too much data is uncommitted. Retry later.
+    Busy,
+}
+
+/// The Raft role of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The leader. It may serve requests only after applying an entry of its own term, because
+    /// until then its commit index may be stale.
+    Leader {
+        /// The term in which it was elected.
+        term: Term,
+    },
+    /// A follower or learner.
+    Follower {
+        /// The current leader, if known.
+        leader: Option<NodeId>,
+        /// The current term.
+        term: Term,
+    },
+    /// A candidate or pre-candidate.
+    Candidate {
+        /// The current term. A pre-candidate is campaigning for the following term.
+        term: Term,
+    },
+}
+
+/// A committed entry or a snapshot. The caller must apply these to the state machine immediately
+/// and in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Commit {
+    /// An entry that is committed and synced to the local disk.
+    Entry {
+        /// The entry's log index.
+        index: Index,
+        /// The term of the leader that appended it.
+        term: Term,
+        /// The proposed payload.
+        data: Bytes,
+    },
+    /// A snapshot that replaces the state, either loaded from disk or sent by the leader. No chunks
+    /// means the initial state.
+    Machine {
+        /// The index of the last entry included in the snapshot.
+        index: Index,
+        /// The encoded snapshot.
+        chunks: Vec<Bytes>,
+    },
+}
+
+/// The raft-rs configuration for a replica whose applied index is `applied`.
+pub(super) fn config(setup: &GroupSetup, applied: Index) -> Config {
+    Config {
+        id: raft_id(setup.node),
+        election_tick: ELECTION_TICKS,
+        heartbeat_tick: HEARTBEAT_TICKS,
+        min_election_tick: ELECTION_TICKS,
+        max_election_tick: ELECTION_TICKS_END,
+        applied: applied.0,
+        max_size_per_msg: setup.limits.append_bytes_max,
+        max_inflight_msgs: APPENDS_IN_FLIGHT,
+        check_quorum: true,
+        pre_vote: true,
+        read_only_option: ReadOnlyOption::Safe,
+        // Piggyback the commit index on the next append or heartbeat, which saves one message in
+        // each direction per entry.
+        skip_bcast_commit: true,
+        batch_append: false,
+        priority: 0,
+        max_uncommitted_size: setup.limits.uncommitted_bytes_max,
+        max_committed_size_per_ready: u64::MAX,
+    }
+}

@@ -1,0 +1,277 @@
+//! Chunked snapshot transfer between replicas.
+//!
+//! The leader keeps a small window of pieces in flight, and each acknowledgement advances the
+//! window. Loss is detected by a timeout: the failure is then reported to raft-rs, which requests a
+//! new transfer. A receiver that already has a prefix of the same snapshot acknowledges it at once,
+//! so the transfer resumes from there.
+
+use super::log_storage::PreparedSnapshot;
+use super::wire::Wire;
+use crate::base::ids::{Index, NodeId, Term};
+use crate::replication::replica::SnapshotMeta;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// Maximum number of pieces in flight to one replica.
+const WINDOW: usize = 4;
+
+/// Ticks without an acknowledgement after which a transfer is aborted.
+const TRANSFER_TIMEOUT_TICKS: u32 = 20;
+
+/// A leader's snapshot transfers in progress.
+#[derive(Debug, Default)]
+pub(super) struct Sending {
+    to: BTreeMap<NodeId, Transfer>,
+}
+
+#[derive(Debug)]
+struct Transfer {
+    term: Term,
+    offer: PreparedSnapshot,
+    /// The number of pieces acknowledged; `sent` is the number sent.
+    taken: usize,
+    sent: usize,
+    silent_ticks: u32,
+}
+
+/// The progress of a snapshot transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Arrived {
+    /// Some pieces are not acknowledged yet.
+    Partly,
+    /// All pieces are acknowledged.
+    Whole,
+}
+
+impl Sending {
+    /// Starts sending `offer` to `to`, replacing any transfer in progress to that node.
+    pub(super) fn begin(
+        &mut self,
+        to: NodeId,
+        term: Term,
+        offer: PreparedSnapshot,
+        out: &mut Vec<(NodeId, Bytes)>,
+    ) {
+        let mut transfer = Transfer { term, offer, taken: 0, sent: 0, silent_ticks: 0 };
+        transfer.send(to, out);
+        self.to.insert(to, transfer);
+    }
+
+    /// Handles the acknowledgement from `from` of the first `taken` pieces of the snapshot at
+    /// `index`. `None` if it matches no transfer in progress.
+    pub(super) fn on_taken(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        index: Index,
+        taken: u32,
+        out: &mut Vec<(NodeId, Bytes)>,
+    ) -> Option<Arrived> {
+        let transfer = self.to.get_mut(&from)?;
+        let taken = usize::try_from(taken).ok()?;
+        let pieces = transfer.offer.count();
+        if transfer.term != term || transfer.offer.base.index != index || taken > pieces {
+            return None;
+        }
+        transfer.silent_ticks = 0;
+        // A lower count is a reordered, stale acknowledgement.
+        transfer.taken = transfer.taken.max(taken);
+        transfer.sent = transfer.sent.max(transfer.taken);
+        if transfer.taken == pieces {
+            self.to.remove(&from);
+            return Some(Arrived::Whole);
+        }
+        transfer.send(from, out);
+        Some(Arrived::Partly)
+    }
+
+    /// Advances the timeouts by one tick, and returns the receivers whose transfers timed out.
+    pub(super) fn tick(&mut self) -> Vec<NodeId> {
+        let silent = self.to.iter_mut().filter_map(|(to, transfer)| {
+            transfer.silent_ticks += 1;
+            (transfer.silent_ticks >= TRANSFER_TIMEOUT_TICKS).then_some(*to)
+        });
+        let silent: Vec<NodeId> = silent.collect();
+        for to in &silent {
+            self.to.remove(to);
+        }
+        silent
+    }
+
+    /// Aborts the transfer to `to`. True if there was one.
+    pub(super) fn cancel(&mut self, to: NodeId) -> bool {
+        self.to.remove(&to).is_some()
+    }
+
+    /// Whether no transfer is in progress.
+    pub(super) fn is_empty(&self) -> bool {
+        self.to.is_empty()
+    }
+
+    /// Aborts all transfers, because this replica is no longer the leader.
+    pub(super) fn clear(&mut self) {
+        self.to.clear();
+    }
+}
+
+impl Transfer {
+    fn send(&mut self, to: NodeId, out: &mut Vec<(NodeId, Bytes)>) {
+        let end = self.offer.count().min(self.taken + WINDOW);
+        for number in self.sent..end {
+            let wire = Wire::Piece {
+                term: self.term,
+                base: self.offer.base.clone(),
+                number: u32_of(number),
+                count: u32_of(self.offer.count()),
+                // An empty snapshot is sent as a single empty piece.
+                piece: self.offer.pieces.get(number).cloned().unwrap_or_default(),
+            };
+            out.push((to, wire.encode()));
+        }
+        self.sent = self.sent.max(end);
+    }
+}
+
+impl PreparedSnapshot {
+    fn count(&self) -> usize {
+        self.pieces.len().max(1)
+    }
+}
+
+/// A snapshot being received.
+#[derive(Debug)]
+pub(super) struct SnapshotReceiver {
+    base: SnapshotMeta,
+    count: u32,
+    pieces: BTreeMap<u32, Bytes>,
+    /// The number of contiguous pieces received, counted from the first.
+    taken: u32,
+}
+
+impl SnapshotReceiver {
+    /// Starts receiving the snapshot at `base`, which has `count` pieces.
+    pub(super) fn new(base: SnapshotMeta, count: u32) -> Self {
+        SnapshotReceiver { base, count, pieces: BTreeMap::new(), taken: 0 }
+    }
+
+    /// The log index of the snapshot.
+    pub(super) fn index(&self) -> Index {
+        self.base.index
+    }
+
+    /// Whether this is the snapshot at `base`, split into `count` pieces.
+    pub(super) fn is_of(&self, base: &SnapshotMeta, count: u32) -> bool {
+        self.base == *base && self.count == count
+    }
+
+    /// Stores a piece, and returns the number of contiguous pieces received.
+    pub(super) fn take(&mut self, number: u32, piece: Bytes) -> u32 {
+        // Ignore pieces beyond the window, which cannot belong to this transfer.
+        let expected = self.taken..self.count.min(self.taken.saturating_add(u32_of(WINDOW)));
+        if expected.contains(&number) {
+            self.pieces.insert(number, piece);
+        }
+        while self.pieces.contains_key(&self.taken) {
+            self.taken += 1;
+        }
+        self.taken
+    }
+
+    /// Returns the complete snapshot, or `self` if pieces are still missing.
+    pub(super) fn into_complete(self) -> Result<(SnapshotMeta, Vec<Bytes>), Box<SnapshotReceiver>> {
+        if self.taken == self.count {
+            let pieces = self.pieces.into_values().filter(|piece| !piece.is_empty()).collect();
+            Ok((self.base, pieces))
+        } else {
+            Err(Box::new(self))
+        }
+    }
+}
+
+fn u32_of(number: usize) -> u32 {
+    u32::try_from(number).expect("fewer than 2^32 pieces of a megabyte")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        Arrived, Bytes, Index, NodeId, PreparedSnapshot, Sending, SnapshotMeta, SnapshotReceiver,
+        TRANSFER_TIMEOUT_TICKS, Term, WINDOW, Wire,
+    };
+    use crate::replication::configuration::Configuration;
+
+    const TO: NodeId = NodeId(2);
+
+    fn base() -> SnapshotMeta {
+        SnapshotMeta { index: Index(9), term: Term(2), members: Configuration::of(&[NodeId(1), TO]) }
+    }
+
+    fn offer(pieces: u8) -> PreparedSnapshot {
+        PreparedSnapshot { base: base(), pieces: (0..pieces).map(|byte| Bytes::from(vec![byte])).collect() }
+    }
+
+    fn numbers(out: &mut Vec<(NodeId, Bytes)>) -> Vec<u32> {
+        let number = |(to, bytes): (NodeId, Bytes)| match Wire::decode(&bytes) {
+            Ok(Wire::Piece { number, .. }) if to == TO => number,
+            other => panic!("{other:?} to {to} is no piece for node 2"),
+        };
+        out.drain(..).map(number).collect()
+    }
+
+    #[test]
+    fn acknowledgements_advance_send_window() {
+        let (mut sending, mut out) = (Sending::default(), Vec::new());
+        sending.begin(TO, Term(3), offer(6), &mut out);
+        assert_eq!(numbers(&mut out), [0, 1, 2, 3], "a window of {WINDOW}");
+        assert_eq!(sending.on_taken(TO, Term(3), Index(9), 2, &mut out), Some(Arrived::Partly));
+        assert_eq!(numbers(&mut out), [4, 5]);
+        assert_eq!(sending.on_taken(TO, Term(3), Index(9), 1, &mut out), Some(Arrived::Partly));
+        assert!(out.is_empty(), "an old word sends nothing again");
+        assert_eq!(sending.on_taken(TO, Term(3), Index(8), 6, &mut out), None, "that was another machine");
+        assert_eq!(sending.on_taken(TO, Term(3), Index(9), 6, &mut out), Some(Arrived::Whole));
+        assert!(sending.is_empty());
+    }
+
+    #[test]
+    fn timed_out_transfer_is_aborted_and_resumes() {
+        let (mut sending, mut out) = (Sending::default(), Vec::new());
+        sending.begin(TO, Term(3), offer(9), &mut out);
+        for _ in 1..TRANSFER_TIMEOUT_TICKS {
+            assert!(sending.tick().is_empty());
+        }
+        assert_eq!(sending.tick(), [TO]);
+        assert!(sending.is_empty());
+        sending.begin(TO, Term(3), offer(9), &mut out);
+        numbers(&mut out);
+        assert_eq!(sending.on_taken(TO, Term(3), Index(9), 7, &mut out), Some(Arrived::Partly));
+        assert_eq!(numbers(&mut out), [7, 8], "what arrived before is not sent again");
+    }
+
+    #[test]
+    fn receiver_acknowledges_contiguous_prefix() {
+        let mut receiving = SnapshotReceiver::new(base(), 6);
+        let piece = |byte: u8| Bytes::from(vec![byte]);
+        assert_eq!(receiving.take(1, piece(1)), 0);
+        assert_eq!(receiving.take(5, piece(9)), 0, "beyond the window");
+        assert_eq!(receiving.take(0, piece(0)), 2);
+        assert_eq!(receiving.take(0, piece(9)), 2, "one that comes twice counts once");
+        for number in 2..5 {
+            receiving.take(number, piece(u8::try_from(number).expect("a small number")));
+        }
+        let mut receiving = receiving.into_complete().expect_err("one is missing");
+        assert_eq!(receiving.take(5, piece(5)), 6);
+        assert_eq!(receiving.take(6, piece(6)), 6);
+        let (at, pieces) = receiving.into_complete().expect("all are there");
+        assert_eq!((at, pieces), (base(), (0..6).map(piece).collect()));
+    }
+
+    #[test]
+    fn empty_snapshot_is_transferred() {
+        let (mut sending, mut out) = (Sending::default(), Vec::new());
+        sending.begin(TO, Term(3), offer(0), &mut out);
+        assert_eq!(numbers(&mut out), [0]);
+        let mut receiving = SnapshotReceiver::new(base(), 1);
+        assert_eq!(receiving.take(0, Bytes::new()), 1);
+        assert_eq!(receiving.into_complete().map(|(_, pieces)| pieces).ok(), Some(vec![]));
+    }
+}

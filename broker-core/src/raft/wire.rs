@@ -1,0 +1,319 @@
+//! The format of Raft messages between replicas: a version byte, then a postcard-encoded [`Wire`].
+//!
+//! raft-rs uses protobuf for its own messages, but bytes from the network never reach a protobuf
+//! decoder.
+
+use super::convert::{base_to_raft, raft_id};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format::{self, Versions};
+use crate::base::ids::{Index, NodeId, Term};
+use crate::replication::replica::{EntryKind, LogEntry, SnapshotMeta};
+use bytes::Bytes;
+use raft::eraftpb::{Entry, EntryType, Message, MessageType};
+use raft::{CAMPAIGN_TRANSFER, Ready};
+use serde::{Deserialize, Serialize};
+
+/// The format versions of [`Wire`].
+const VERSIONS: Versions = Versions(&[(2, FeatureLevel::FIRST)]);
+
+/// The variant index of [`Wire::Heard`], which postcard writes first.
+const HEARD: u8 = 3;
+
+/// A Raft message. The variant order is part of the format: add new variants at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Wire {
+    /// `AppendEntries`: entries that follow `previous`, with the leader's commit index.
+    Append { term: Term, previous: LogPlace, commit: Index, entries: Vec<LogEntry> },
+    /// The response to an append: the sender's log matches the leader's up to `index`. If `refused`
+    /// is set, it does not match at `index`, and `refused` is a hint for where to retry.
+    Appended { term: Term, index: Index, commit: Index, refused: Option<LogPlace> },
+    /// A leader's heartbeat.
+    Heartbeat { term: Term, commit: Index },
+    /// The response to a heartbeat.
+    Heard { term: Term, commit: Index },
+    /// `RequestVote` for `term`, or a pre-vote if `pre` is set. The sender's log ends at `last`.
+    Campaign { pre: bool, term: Term, last: LogPlace, committed: LogPlace, transfer: bool },
+    /// The response to a vote or pre-vote request.
+    Vote { pre: bool, term: Term, granted: bool, committed: LogPlace },
+    /// `TimeoutNow`: the leader is transferring leadership to the receiver.
+    TakeOver { term: Term },
+    /// A piece of the snapshot at `base`, for a follower too far behind to catch up from the log.
+    Piece { term: Term, base: SnapshotMeta, number: u32, count: u32, piece: Bytes },
+    /// Acknowledges the first `taken` pieces of the snapshot at `index`.
+    Taken { term: Term, index: Index, taken: u32 },
+    /// Declines a leadership transfer requested by [`Wire::TakeOver`].
+    Declined { term: Term },
+}
+
+/// A short description of an encoded message. `None` for routine messages such as heartbeats, and
+/// for undecodable bytes.
+pub(crate) fn told(bytes: &[u8]) -> Option<String> {
+    Wire::decode(bytes).ok()?.told()
+}
+
+/// Whether an encoded message may be delayed briefly, which holds only for heartbeat responses.
+/// This runs for every outgoing message, so it reads only the variant index. Decoding would copy
+/// all entries of an append.
+pub(crate) fn may_wait(bytes: &[u8]) -> bool {
+    matches!(bytes, [_version, HEARD, ..])
+}
+
+/// A log position: an index and the term of its entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LogPlace {
+    pub(super) index: Index,
+    pub(super) term: Term,
+}
+
+impl Wire {
+    pub(super) fn encode(&self) -> Bytes {
+        format::encode(VERSIONS.of(FeatureLevel::FIRST), self)
+    }
+
+    /// A short description of the message. `None` for routine messages such as heartbeats.
+    fn told(&self) -> Option<String> {
+        Some(match self {
+            Wire::Append { entries, .. } if !entries.is_empty() => match entries.len() {
+                1 => "Append 1 entry".to_owned(),
+                count => format!("Append {count} entries"),
+            },
+            Wire::Appended { index, refused: None, .. } => format!("Appended up to {index}"),
+            Wire::Campaign { term, .. } => format!("Campaign in term {term}"),
+            Wire::Vote { term, granted, .. } => format!("Vote in term {term}: {granted}"),
+            _ => return None,
+        })
+    }
+
+    /// Decodes a message. Fails with `Some(version)` if the format version is unsupported, or with
+    /// `None` if the bytes are malformed or have trailing data.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Wire, Option<u8>> {
+        match bytes.split_first() {
+            Some((&version, body)) if VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) => {
+                format::exactly(body).ok_or(None)
+            }
+            Some((&version, _)) => Err(Some(version)),
+            None => Err(None),
+        }
+    }
+
+    /// Converts an outgoing raft-rs message. Snapshots are not handled here, because they are sent
+    /// in pieces.
+    ///
+    /// # Panics
+    /// If the message is a snapshot, or of a type that replicas do not exchange.
+    pub(super) fn of_raft(mut message: Message) -> Wire {
+        let (term, index, commit) = (Term(message.term), Index(message.index), Index(message.commit));
+        let place = LogPlace { index, term: Term(message.log_term) };
+        let committed = LogPlace { index: commit, term: Term(message.commit_term) };
+        let kind = message.get_msg_type();
+        match kind {
+            MessageType::MsgAppend => {
+                let entries = message.take_entries().into_iter().map(entry_of_raft).collect();
+                Wire::Append { term, previous: place, commit, entries }
+            }
+            MessageType::MsgAppendResponse => {
+                let hint = LogPlace { index: Index(message.reject_hint), term: Term(message.log_term) };
+                Wire::Appended { term, index, commit, refused: message.reject.then_some(hint) }
+            }
+            MessageType::MsgHeartbeat => Wire::Heartbeat { term, commit },
+            MessageType::MsgHeartbeatResponse => Wire::Heard { term, commit },
+            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
+                let transfer = message.context == CAMPAIGN_TRANSFER;
+                let pre = kind == MessageType::MsgRequestPreVote;
+                Wire::Campaign { pre, term, last: place, committed, transfer }
+            }
+            MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => {
+                let pre = kind == MessageType::MsgRequestPreVoteResponse;
+                Wire::Vote { pre, term, granted: !message.reject, committed }
+            }
+            MessageType::MsgTimeoutNow => Wire::TakeOver { term },
+            other => unreachable!("a replica does not send {other:?} to another one"),
+        }
+    }
+
+    /// Converts to a raft-rs message from `from` to `to`. `None` for the messages that are handled
+    /// outside raft-rs.
+    pub(super) fn into_raft(self, from: NodeId, to: NodeId) -> Option<Message> {
+        let mut message = Message { from: raft_id(from), to: raft_id(to), ..Default::default() };
+        match self {
+            Wire::Append { term, previous, commit, entries } => {
+                message.set_msg_type(MessageType::MsgAppend);
+                (message.term, message.commit) = (term.0, commit.0);
+                (message.index, message.log_term) = (previous.index.0, previous.term.0);
+                let entries: Vec<Entry> = (previous.index.0 + 1..)
+                    .zip(entries)
+                    .map(|(index, entry)| entry_to_raft(Index(index), entry))
+                    .collect();
+                message.set_entries(entries.into());
+            }
+            Wire::Appended { term, index, commit, refused } => {
+                message.set_msg_type(MessageType::MsgAppendResponse);
+                (message.term, message.index, message.commit) = (term.0, index.0, commit.0);
+                if let Some(hint) = refused {
+                    message.reject = true;
+                    (message.reject_hint, message.log_term) = (hint.index.0, hint.term.0);
+                }
+            }
+            Wire::Heartbeat { term, commit } => {
+                message.set_msg_type(MessageType::MsgHeartbeat);
+                (message.term, message.commit) = (term.0, commit.0);
+            }
+            Wire::Heard { term, commit } => {
+                message.set_msg_type(MessageType::MsgHeartbeatResponse);
+                (message.term, message.commit) = (term.0, commit.0);
+            }
+            Wire::Campaign { pre, term, last, committed, transfer } => {
+                let kinds = [MessageType::MsgRequestVote, MessageType::MsgRequestPreVote];
+                message.set_msg_type(kinds[usize::from(pre)]);
+                (message.term, message.index, message.log_term) = (term.0, last.index.0, last.term.0);
+                (message.commit, message.commit_term) = (committed.index.0, committed.term.0);
+                if transfer {
+                    message.context = Bytes::from_static(CAMPAIGN_TRANSFER);
+                }
+            }
+            Wire::Vote { pre, term, granted, committed } => {
+                let kinds = [MessageType::MsgRequestVoteResponse, MessageType::MsgRequestPreVoteResponse];
+                message.set_msg_type(kinds[usize::from(pre)]);
+                (message.term, message.reject) = (term.0, !granted);
+                (message.commit, message.commit_term) = (committed.index.0, committed.term.0);
+            }
+            Wire::TakeOver { term } => {
+                message.set_msg_type(MessageType::MsgTimeoutNow);
+                message.term = term.0;
+            }
+            Wire::Piece { .. } | Wire::Taken { .. } | Wire::Declined { .. } => return None,
+        }
+        Some(message)
+    }
+}
+
+/// Builds the `MsgSnapshot` that announces a fully received snapshot to raft-rs.
+pub(super) fn snapshot_to_raft(base: &SnapshotMeta, term: Term, from: NodeId, to: NodeId) -> Message {
+    let mut message = Message { from: raft_id(from), to: raft_id(to), term: term.0, ..Default::default() };
+    message.set_msg_type(MessageType::MsgSnapshot);
+    message.set_snapshot(base_to_raft(base));
+    message
+}
+
+/// Whether `ready` commits a configuration change. The commit index must then be recorded: a replica
+/// that restarts without it returns to the old configuration, whose majority may no longer exist.
+pub(super) fn commits_configuration(ready: &Ready) -> bool {
+    ready.committed_entries().iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
+}
+
+pub(super) fn entry_of_raft(entry: Entry) -> LogEntry {
+    let term = Term(entry.term);
+    match entry.get_entry_type() {
+        EntryType::EntryNormal => LogEntry { term, kind: EntryKind::Machine, data: entry.data },
+        // A configuration change proposed on this node has the raft-rs encoding in `data` and ours
+        // in `context`. Any other has ours in `data`.
+        _ if entry.context.is_empty() => LogEntry { term, kind: EntryKind::Members, data: entry.data },
+        _ => LogEntry { term, kind: EntryKind::Members, data: entry.context },
+    }
+}
+
+pub(super) fn entry_to_raft(index: Index, entry: LogEntry) -> Entry {
+    let mut raft = Entry { index: index.0, term: entry.term.0, data: entry.data, ..Default::default() };
+    if entry.kind == EntryKind::Members {
+        raft.set_entry_type(EntryType::EntryConfChangeV2);
+    }
+    raft
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Bytes, EntryKind, Index, LogEntry, LogPlace, NodeId, SnapshotMeta, Term, Wire};
+    use crate::base::format::tests::check_golden_bytes;
+    use crate::base::rng::Rng;
+    use crate::replication::configuration::Configuration;
+
+    const FROM: NodeId = NodeId(0);
+    const TO: NodeId = NodeId(2);
+
+    fn place(index: u64, term: u64) -> LogPlace {
+        LogPlace { index: Index(index), term: Term(term) }
+    }
+
+    fn one_of_each() -> Vec<Wire> {
+        let (term, index, commit) = (Term(4), Index(7), Index(6));
+        let entries = vec![
+            LogEntry { term: Term(3), kind: EntryKind::Machine, data: Bytes::new() },
+            LogEntry { term, kind: EntryKind::Machine, data: Bytes::from_static(b"entry") },
+            LogEntry { term, kind: EntryKind::Members, data: Bytes::from_static(b"change") },
+        ];
+        let base = SnapshotMeta { index, term: Term(2), members: Configuration::of(&[FROM, TO]) };
+        let mut all = vec![
+            Wire::Append { term, previous: place(7, 3), commit, entries },
+            Wire::Appended { term, index, commit, refused: None },
+            Wire::Appended { term, index, commit, refused: Some(place(5, 2)) },
+            Wire::Heartbeat { term, commit },
+            Wire::Heard { term, commit },
+            Wire::TakeOver { term },
+            Wire::Piece { term, base, number: 1, count: 3, piece: Bytes::from_static(b"piece") },
+            Wire::Taken { term, index, taken: 2 },
+            Wire::Declined { term },
+        ];
+        for (pre, flag) in [(false, false), (false, true), (true, false), (true, true)] {
+            all.push(Wire::Campaign { pre, term, last: place(7, 3), committed: place(6, 3), transfer: flag });
+            all.push(Wire::Vote { pre, term, granted: flag, committed: place(6, 3) });
+        }
+        all
+    }
+
+    #[test]
+    fn message_encoding_is_stable() {
+        check_golden_bytes("Wire", |bytes| Wire::decode(bytes).ok(), Wire::encode, &[]);
+    }
+
+    #[test]
+    fn every_message_round_trips() {
+        for wire in one_of_each() {
+            assert_eq!(Wire::decode(&wire.encode()), Ok(wire.clone()));
+            let ours = matches!(wire, Wire::Piece { .. } | Wire::Taken { .. } | Wire::Declined { .. });
+            match wire.clone().into_raft(FROM, TO) {
+                Some(message) => assert_eq!(Wire::of_raft(message), wire),
+                None => assert!(ours, "{wire:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn only_heartbeat_responses_may_be_delayed() {
+        for wire in one_of_each() {
+            assert_eq!(super::may_wait(&wire.encode()), matches!(wire, Wire::Heard { .. }), "{wire:?}");
+        }
+    }
+
+    #[test]
+    fn malformed_messages_are_rejected() {
+        assert_eq!(Wire::decode(&[]), Err(None));
+        assert_eq!(Wire::decode(&[9, 0, 0]), Err(Some(9)));
+        let mut rng = Rng::from_seed(1);
+        for wire in one_of_each() {
+            let mut bytes = wire.encode().to_vec();
+            assert_eq!(Wire::decode(&bytes[..bytes.len() - 1]), Err(None), "{wire:?} without its end");
+            bytes.push(0);
+            assert_eq!(Wire::decode(&bytes), Err(None), "{wire:?} with more behind it");
+            // Decoding must not panic on a corrupted byte.
+            for _ in 0..200 {
+                let mut damaged = bytes.clone();
+                let at = usize::try_from(rng.below(damaged.len() as u64)).expect("a short message");
+                damaged[at] ^= u8::try_from(rng.between(1, 255)).expect("a byte");
+                if let Ok(other) = Wire::decode(&damaged) {
+                    assert_eq!(Wire::decode(&other.encode()), Ok(other));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn only_notable_messages_are_described() {
+        let told: Vec<String> = one_of_each().iter().filter_map(|wire| super::told(&wire.encode())).collect();
+        assert_eq!(told[..3], ["Append 3 entries", "Appended up to 7", "Campaign in term 4"]);
+        assert_eq!(told[3..5], ["Vote in term 4: false", "Campaign in term 4"]);
+        assert_eq!(told.len(), 10);
+        let nothing =
+            Wire::Append { term: Term(4), previous: place(7, 3), commit: Index(6), entries: vec![] };
+        assert_eq!((super::told(&nothing.encode()), super::told(b"?")), (None, None));
+    }
+}

@@ -1,0 +1,50 @@
+//! The state transferred when a session migrates between nodes.
+
+use super::subscription::Subscription;
+use crate::base::ids::{PacketId, Position};
+use crate::base::time::WallTime;
+use crate::message::{Message, is_node};
+use crate::shard::queue::Slot;
+use crate::topic::TopicFilter;
+use bytestring::ByteString;
+use serde::{Deserialize, Serialize};
+use std::rc::Rc;
+
+/// One part of a migrating session: a slice of its queue, along with its other state.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct MigrationChunk {
+    /// The position of the first slot. Migration preserves positions, and therefore packet
+    /// identifiers.
+    pub base: Position,
+    /// Messages below this position may have been sent.
+    pub sent: Position,
+    /// The queue slots. The offset of a waiting message is its index in `messages`.
+    pub slots: Vec<Slot>,
+    /// The messages that the slots refer to.
+    pub messages: Vec<Rc<Message>>,
+    /// The packet identifiers of QoS 2 publishes that were received but not released.
+    pub inbound: Vec<PacketId>,
+    /// The session's subscriptions.
+    pub subscriptions: Vec<(TopicFilter, Subscription)>,
+}
+
+impl MigrationChunk {
+    /// Sets the publisher to the node `name` on all messages that came directly from a client,
+    /// because other nodes may already have received them too.
+    pub fn set_origin(&mut self, name: &ByteString) {
+        for message in self.messages.iter_mut().filter(|message| !is_node(&message.publisher)) {
+            Rc::make_mut(message).publisher = name.clone();
+        }
+    }
+
+    /// Rebases the expiry times onto this node's clock, given that the source node's clock reads
+    /// `theirs` when this node's reads `ours`.
+    pub fn set_clock(&mut self, theirs: WallTime, ours: WallTime) {
+        for message in &mut self.messages {
+            if let Some(at) = message.expires_at {
+                let left = at.saturating_since(theirs);
+                Rc::make_mut(message).expires_at = Some(ours + left);
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The state of a session on its home shard.
+
+pub(super) mod attachment;
+pub(super) mod migration;
+pub(super) mod owner;
+pub(super) mod read_rules;
+pub(super) mod subscription;
+
+use super::entry::Will;
+use super::peer::PeerOp;
+use super::request_id::GatewayId;
+use super::shard_set::ShardSet;
+use crate::base::ids::{Epoch, Incarnation};
+use crate::base::lazy_box::LazyBox;
+use crate::base::time::{Duration, WallTime};
+use crate::topic::TopicFilter;
+use attachment::Attachment;
+use bytestring::ByteString;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+pub use subscription::Subscription;
+
+/// The session expiry interval of a session that never expires. \[MQTT-3.1.2-23\]
+pub const NEVER_S: u32 = u32::MAX;
+
+/// A session's state on its home shard. Its messages are queued on the shards of their topics: see
+/// [`Participant`](super::Participant).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SessionRecord {
+    /// The client identifier.
+    pub client_id: ByteString,
+    /// The unique ID of the session.
+    pub incarnation: Incarnation,
+    /// The epoch of the session's latest connection.
+    pub epoch: Epoch,
+    /// Whether the session was created with a nonzero expiry interval. Shards hold the messages and
+    /// QoS 2 packet identifiers of a durable session, and the gateway holds those of a clean
+    /// session.
+    pub durable: bool,
+    /// The client's gateway, while it is connected.
+    pub gateway: Option<GatewayId>,
+    /// The session expiry interval, in seconds.
+    pub expiry_s: u32,
+    /// When the session expires. Set only while it is disconnected.
+    pub expires_at: Option<WallTime>,
+    /// The will of the last connection, until it is sent or deleted.
+    pub will: Option<Box<Will>>,
+    /// When to publish the will. Set only while the session is disconnected.
+    pub will_due: Option<WallTime>,
+    /// The maximum number of unacknowledged messages in flight to the client.
+    pub window: u16,
+    /// The session's subscriptions. For a clean session, only the shared ones.
+    pub subscriptions: LazyBox<BTreeMap<TopicFilter, Subscription>>,
+    /// Shards on which a current or former subscription can match. Each may have a queue for the
+    /// session.
+    pub consuming: ShardSet,
+    /// Shards that may hold packet identifiers of the session's QoS 2 publishes.
+    pub touched: ShardSet,
+}
+
+impl SessionRecord {
+    /// The current attachment.
+    pub fn attachment(&self) -> Attachment {
+        Attachment { incarnation: self.incarnation, epoch: self.epoch }
+    }
+
+    /// The shards that may hold state for the session.
+    pub(super) fn reached(&self) -> ShardSet {
+        self.consuming.union(self.touched)
+    }
+
+    /// Whether the session is connected and its disconnect will start a timer: the session expiry
+    /// or the will delay.
+    pub(super) fn is_timed(&self) -> bool {
+        let delayed = self.will.as_ref().is_some_and(|will| will.delay_s > 0);
+        self.gateway.is_some() && self.expiry_s > 0 && (self.expiry_s != NEVER_S || delayed)
+    }
+
+    /// Marks the session as disconnected at `closed_at`, and starts its expiry and will delay.
+    pub(super) fn detach(&mut self, closed_at: WallTime) {
+        self.gateway = None;
+        self.expires_at = match self.expiry_s {
+            NEVER_S => None,
+            seconds => Some(closed_at + Duration::from_secs(u64::from(seconds))),
+        };
+        self.will_due = self.will.as_ref().map(|will| {
+            let due = closed_at + Duration::from_secs(u64::from(will.delay_s));
+            self.expires_at.map_or(due, |end| end.min(due))
+        });
+    }
+
+    /// The `Bind` operation that a topic's shard needs before it can hold state for the session.
+    pub(super) fn bind(&self) -> PeerOp {
+        PeerOp::Bind {
+            attachment: self.attachment(),
+            client_id: self.client_id.clone(),
+            window: self.window,
+            gateway: self.gateway,
+        }
+    }
+}

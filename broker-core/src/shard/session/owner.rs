@@ -1,0 +1,75 @@
+//! The owner of a session.
+
+use crate::base::lazy_box::Empty;
+use bytestring::ByteString;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The user who created a session. No other user may resume it or take it over.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Owner {
+    /// A client that gave no user name.
+    #[default]
+    Anonymous,
+    /// The clients that gave this user name.
+    User(ByteString),
+}
+
+impl Empty for Owner {
+    const NOTHING: &'static Self = &Owner::Anonymous;
+}
+
+impl Owner {
+    /// The owner for a client that connects with this user name.
+    pub fn of(user_name: Option<&ByteString>) -> Self {
+        user_name.map_or(Owner::Anonymous, |name| Owner::User(name.clone()))
+    }
+}
+
+impl fmt::Display for Owner {
+    /// For logs: names chosen by clients are quoted and escaped.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Owner::Anonymous => f.write_str("an anonymous client"),
+            Owner::User(name) => write!(f, "user {:?}", &**name),
+        }
+    }
+}
+
+/// The user identity with which a client attaches to a session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// The connecting user.
+    pub user: Owner,
+    /// Whether the user may take over the sessions of anonymous clients, because anonymous access
+    /// has been disabled.
+    pub takes_anonymous: bool,
+}
+
+impl Claim {
+    /// Whether the user may attach to a session that belongs to `owner`.
+    pub fn covers(&self, owner: &Owner) -> bool {
+        self.user == *owner || (self.takes_anonymous && *owner == Owner::Anonymous)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Claim, Owner};
+
+    #[test]
+    fn claim_covers_own_sessions_and_optionally_anonymous_ones() {
+        let user = |name: &'static str| Owner::User(name.into());
+        let claim = |user: Owner, takes_anonymous| Claim { user, takes_anonymous };
+        assert!(claim(user("a"), false).covers(&user("a")));
+        assert!(!claim(user("a"), true).covers(&user("b")));
+        assert!(!claim(Owner::Anonymous, false).covers(&user("a")));
+        assert!(!claim(user("a"), false).covers(&Owner::Anonymous));
+        assert!(claim(user("a"), true).covers(&Owner::Anonymous));
+    }
+
+    #[test]
+    fn user_name_is_escaped_in_logs() {
+        assert_eq!(Owner::User("a\n\"b".into()).to_string(), "user \"a\\n\\\"b\"");
+    }
+}

@@ -1,0 +1,181 @@
+//! A point-in-time view of the shard state, encoded incrementally while entries continue to be
+//! applied.
+//!
+//! Collections that grow with the number of clients and messages are shared copy-on-write: see
+//! [`shared_map`](crate::base::shared_map). The rest is encoded immediately. The output is the
+//! encoding of [`OwnedState`](super::OwnedState), followed by that of
+//! [`Added`](super::Added).
+
+use crate::base::format;
+use crate::base::ids::Incarnation;
+use crate::base::shared_map::{SharedMap, Walk};
+use crate::base::shared_queue::SharedQueue;
+use crate::shard::hub::HubQueue;
+use crate::shard::participant::Participant;
+use bytes::Bytes;
+use serde::Serialize;
+use std::collections::VecDeque;
+use std::fmt;
+use std::rc::Rc;
+
+/// The maximum size of a chunk.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// The minimum cost charged per item against the encoding budget, since even a small item costs a
+/// memory lookup.
+const ITEM_BYTES: usize = 64;
+
+/// A snapshot being encoded. Call [`ShardSnapshotEncoder::go_on`] until it returns true, then take the
+/// result with [`ShardSnapshotEncoder::into_chunks`].
+pub struct ShardSnapshotEncoder {
+    /// The sections still to be encoded, in order.
+    parts: VecDeque<Part>,
+    chunks: Vec<Bytes>,
+    /// The chunk being filled.
+    chunk: Vec<u8>,
+    /// Scratch buffer for the item being encoded.
+    item: Vec<u8>,
+}
+
+/// Encodes the next item of a section into the buffer. Returns false when the section is exhausted.
+type Part = Box<dyn FnMut(&mut Vec<u8>) -> bool>;
+
+impl ShardSnapshotEncoder {
+    /// Starts a snapshot with the format version byte `version`.
+    pub(in crate::shard) fn new(version: u8) -> Self {
+        ShardSnapshotEncoder {
+            parts: VecDeque::new(),
+            chunks: Vec::new(),
+            chunk: vec![version],
+            item: Vec::new(),
+        }
+    }
+
+    /// Encodes about `bytes` more bytes. Returns true once the snapshot is complete.
+    pub fn go_on(&mut self, bytes: usize) -> bool {
+        let mut done = 0;
+        while let Some(part) = self.parts.front_mut() {
+            if done >= bytes {
+                return false;
+            }
+            if part(&mut self.item) {
+                done += self.item.len().max(ITEM_BYTES);
+                self.flush_item();
+            } else {
+                self.parts.pop_front();
+            }
+        }
+        true
+    }
+
+    /// Finishes encoding and returns the snapshot, in chunks of bounded size.
+    pub fn into_chunks(mut self) -> Vec<Bytes> {
+        while !self.go_on(usize::MAX) {}
+        self.end_chunk();
+        self.chunks
+    }
+
+    /// Moves the scratch buffer's contents into the chunks.
+    fn flush_item(&mut self) {
+        let item = std::mem::take(&mut self.item);
+        let mut rest = &item[..];
+        while !rest.is_empty() {
+            if self.chunk.len() == CHUNK_BYTES {
+                self.end_chunk();
+            }
+            let (now, later) = rest.split_at(rest.len().min(CHUNK_BYTES - self.chunk.len()));
+            self.chunk.extend_from_slice(now);
+            rest = later;
+        }
+        self.item = item;
+        self.item.clear();
+    }
+
+    fn end_chunk(&mut self) {
+        let full = std::mem::take(&mut self.chunk);
+        self.chunks.extend((!full.is_empty()).then(|| Bytes::from(full.into_boxed_slice())));
+    }
+
+    /// Encodes a small value immediately. Must precede all deferred sections.
+    pub(in crate::shard) fn now(&mut self, value: &impl Serialize) {
+        assert!(self.parts.is_empty(), "what is encoded now is before everything else");
+        format::append(value, &mut self.item);
+        self.flush_item();
+    }
+
+    /// Queues a single value for encoding.
+    pub(in crate::shard) fn value(&mut self, value: impl Serialize + 'static) {
+        let mut value = Some(value);
+        self.parts.push_back(Box::new(move |out| {
+            value.take().inspect(|value| format::append(value, out)).is_some()
+        }));
+    }
+
+    /// Queues a map for encoding.
+    pub(in crate::shard) fn map<K: Serialize + 'static, V: Serialize + 'static>(
+        &mut self,
+        map: &SharedMap<K, V>,
+    ) {
+        self.each(map.len(), map.walk(), |key, value, out| format::append(&(key, value), out));
+    }
+
+    /// Queues a list for encoding, with one item per entry of a map.
+    pub(in crate::shard) fn each<K: 'static, V: 'static>(
+        &mut self,
+        len: usize,
+        mut entries: Walk<K, V>,
+        append: impl Fn(&K, &V, &mut Vec<u8>) + 'static,
+    ) {
+        self.value(len);
+        self.parts
+            .push_back(Box::new(move |out| entries.next(|key, value| append(key, value, out)).is_some()));
+    }
+
+    /// Adds a `SharedQueue` as the next section to encode.
+    pub(in crate::shard) fn queue<T: Serialize + 'static>(&mut self, queue: &SharedQueue<T>) {
+        self.value(queue.len());
+        let mut blocks = queue.blocks();
+        self.parts.push_back(Box::new(move |out| {
+            blocks.next().inspect(|block| block.iter().for_each(|item| format::append(item, out))).is_some()
+        }));
+    }
+
+    /// Adds a gateway's hub queue and its filters as the next section to encode.
+    pub(in crate::shard) fn hub(&mut self, hub: &HubQueue) {
+        let (filters, base, entries, bytes) = hub.parts();
+        self.map(filters);
+        self.value(base);
+        self.queue(entries);
+        self.value(bytes);
+    }
+
+    /// Queues the participants for encoding. Their message queues can be long, so they are encoded
+    /// block by block.
+    pub(in crate::shard) fn participants(&mut self, len: usize, mut all: Walk<Incarnation, Rc<Participant>>) {
+        self.value(len);
+        let mut current = None;
+        self.parts.push_back(Box::new(move |out| {
+            let Some((held, blocks)) = &mut current else {
+                current = all.next(|session, held| {
+                    format::append(&(session, held.before_slots()), out);
+                    (held.clone(), held.queue.slots().blocks())
+                });
+                return current.is_some();
+            };
+            match blocks.next() {
+                Some(block) => block.iter().for_each(|slot| format::append(slot, out)),
+                None => {
+                    format::append(&held.queue.after_slots(), out);
+                    current = None;
+                }
+            }
+            true
+        }));
+    }
+}
+
+impl fmt::Debug for ShardSnapshotEncoder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FrozenMachine").field("chunks", &self.chunks.len()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,190 @@
+//! The health model: the single source for `/ready`, `quorate members`, `quorate top`, the
+//! dashboard, metrics and alerts.
+//!
+//! ```text
+//!   links, Raft groups, leaders' status frames, refusals
+//!                          │ View::health
+//!                          ▼
+//!                 Health of one node ──► /ready, metrics, alerts
+//!                          │ Health::merge, over all nodes that respond
+//!                          ▼
+//!                Health of the cluster ──► members, top, dashboard
+//! ```
+//! A [`Health`] holds observations. All derived results (readiness, quorums, failure tolerance) are
+//! its methods, so consumers only need to format them.
+
+mod group;
+mod merge;
+mod problem;
+#[cfg(test)]
+mod tests;
+
+use crate::base::ids::NodeId;
+use crate::membership::{Directory, META};
+pub use group::{GroupHealth, GroupState};
+pub(crate) use problem::HealthLog;
+pub use problem::{Problem, QueueDrops};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// The health of a cluster as one node observes it, or merged from several nodes.
+///
+/// Members exchange it as JSON, so fields that another version omits take their defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Health {
+    /// The observer: the node that produced this report.
+    pub node: NodeId,
+    /// The cluster members. Excludes the observer before it has joined and after it has left.
+    pub members: BTreeSet<NodeId>,
+    /// The observer, and the members with which it has a working link.
+    pub reachable: BTreeSet<NodeId>,
+    /// Pairs of reachable members without a link between them. Only [`Health::merge`] finds these.
+    pub missing_links: BTreeSet<(NodeId, NodeId)>,
+    /// The Raft groups: all shards, then the meta group. Empty in architectures without quorums.
+    pub groups: Vec<GroupHealth>,
+    /// Problems that keep a node from serving: the observer's own, and those of peers that it
+    /// rejects.
+    pub problems: Vec<Problem>,
+    /// Why the observer deliberately refuses new clients, for example because it is drained.
+    pub closed: Option<String>,
+    /// The messages that the observer has dropped because a queue was full.
+    pub queue_drops: QueueDrops,
+}
+
+/// The number of arbitrary node failures that leave every Raft group with a quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Tolerance {
+    /// The failures tolerated when all voters are healthy.
+    pub configured: usize,
+    /// The further failures tolerated now, in addition to the nodes that have already failed.
+    pub now: usize,
+}
+
+impl Health {
+    /// The health of a node without Raft replication. `peers` lists each other member and whether
+    /// it is connected.
+    pub fn unreplicated(node: NodeId, peers: impl IntoIterator<Item = (NodeId, bool)>) -> Self {
+        let mut health =
+            Health { node, members: [node].into(), reachable: [node].into(), ..Health::default() };
+        for (peer, is_linked) in peers {
+            health.members.insert(peer);
+            health.reachable.extend(is_linked.then_some(peer));
+        }
+        health
+    }
+
+    /// Derives the health from the peer links of `node` alone, for members whose version reports
+    /// nothing else. Groups with a quorum are [`GroupState::Unknown`].
+    pub fn from_links(node: NodeId, directory: &Directory, is_linked: impl Fn(NodeId) -> bool) -> Self {
+        let peers = directory.members().keys().map(|peer| (*peer, is_linked(*peer)));
+        let health = Health::unreplicated(node, peers);
+        let groups = directory.assignments().iter().map(|(group, assignment)| {
+            let mut group = GroupHealth::new(*group, &assignment.replicas, &[], |voter| {
+                health.reachable.contains(&voter)
+            });
+            if group.state == GroupState::NoLeader {
+                group.state = GroupState::Unknown;
+            }
+            group
+        });
+        Health { groups: groups.collect(), ..health }
+    }
+
+    /// Adds the problems and drops that the observer has logged.
+    pub(crate) fn with_log(mut self, log: &HealthLog) -> Self {
+        self.problems.extend(log.problems(self.node));
+        self.queue_drops = log.queue_drops().clone();
+        // A peer that refuses this node keeps the connection open, but ignores its frames.
+        for peer in log.refusing_peers() {
+            self.reachable.remove(&peer);
+            self.groups.iter_mut().for_each(|group| group.lose(peer));
+        }
+        self
+    }
+
+    /// Whether the observer is a member of its cluster. A single node is.
+    pub fn is_member(&self) -> bool {
+        self.members.contains(&self.node)
+    }
+
+    /// Whether the architecture uses quorum replication.
+    pub fn has_quorums(&self) -> bool {
+        !self.groups.is_empty()
+    }
+
+    /// The members that cannot be reached.
+    pub fn unreachable(&self) -> impl Iterator<Item = NodeId> {
+        self.members.difference(&self.reachable).copied()
+    }
+
+    /// The problems of one node.
+    pub fn problems_of(&self, node: NodeId) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(move |problem| problem.node == node)
+    }
+
+    /// Whether a node has a problem.
+    pub fn is_broken(&self, node: NodeId) -> bool {
+        self.problems_of(node).next().is_some()
+    }
+
+    /// The Raft groups that hold sessions and messages.
+    pub fn shards(&self) -> impl Iterator<Item = &GroupHealth> {
+        self.groups.iter().filter(|group| group.group != META)
+    }
+
+    /// The Raft group that manages the cluster membership.
+    pub fn meta(&self) -> Option<&GroupHealth> {
+        self.groups.iter().find(|group| group.group == META)
+    }
+
+    /// The number of shards without a leader, with or without a quorum.
+    pub fn shards_without_leader(&self) -> usize {
+        self.shards().filter(|shard| shard.is_leaderless()).count()
+    }
+
+    /// The number of shards that cannot elect a leader.
+    pub fn shards_without_quorum(&self) -> usize {
+        self.shards().filter(|shard| shard.state == GroupState::NoQuorum).count()
+    }
+
+    /// The failure tolerance of the weakest group, including the meta group. A voter with a problem
+    /// counts as failed. `None` without quorum replication, or while the voters are unknown.
+    pub fn tolerance(&self) -> Option<Tolerance> {
+        if self.groups.iter().any(|group| group.voters.is_empty()) {
+            return None;
+        }
+        let now = |group: &GroupHealth| {
+            group.spare_voters(|voter| group.reachable.contains(&voter) && !self.is_broken(voter))
+        };
+        Some(Tolerance {
+            configured: self.groups.iter().map(|group| group.spare_voters(|_| true)).min()?.unwrap_or(0),
+            now: self.groups.iter().map(now).min()?.unwrap_or(0),
+        })
+    }
+
+    /// Why the observer cannot serve clients; `None` if it can.
+    pub fn why_unready(&self) -> Option<String> {
+        if let Some(problem) = self.problems_of(self.node).next() {
+            return Some(problem.to_string());
+        }
+        if !self.is_member() {
+            return Some(format!("node {} is not a member of the cluster", self.node));
+        }
+        self.closed.clone().or_else(|| match self.shards_without_leader() {
+            0 => None,
+            count => Some(format!("{count} of {} shards have no leader", self.shards().count())),
+        })
+    }
+}
+
+impl fmt::Display for Tolerance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Tolerance { configured, now } = self;
+        let failures = if *configured == 1 { "failure" } else { "failures" };
+        write!(f, "tolerates {configured} node {failures} as configured, {now} right now")
+    }
+}

@@ -1,0 +1,125 @@
+//! WAL compaction: releases disk space before and after a snapshot is stored.
+//!
+//! With enough space the log keeps a *fallback*: the older snapshot and the segments after it, in
+//! case the newer snapshot is damaged. When space is low, the fallback is released first.
+
+use super::Wal;
+use crate::base::ids::Lsn;
+use crate::wal::disk::{Disk, DiskError};
+use crate::wal::segment::DATA_START;
+use crate::wal::snapshot;
+use crate::wal::snapshot::SnapshotJob;
+use crate::wal::space::no_room;
+
+/// The fallback is kept only while the free space is at least this multiple of its size.
+const FREE_PER_FALLBACK: u64 = 4;
+
+impl<D: Disk> Wal<D> {
+    /// Frees space for a snapshot of `bytes` up to record `upto`. A snapshot that cannot fit is
+    /// refused before it is written, because it would take the last space from appends.
+    pub(super) fn free_space_for_snapshot(&mut self, upto: Lsn, bytes: u64) -> Result<(), DiskError> {
+        snapshot::discard(&mut self.disk)?;
+        self.space.temporary_bytes = 0;
+        // Once the reserve file is deleted, another program may take its space. Accept that risk
+        // only if most of the log is garbage, or if the snapshot frees enough for a new reserve file.
+        let is_mostly_garbage = self.space.estimate.bytes() >= 2 * bytes;
+        if self.snapshots.last().is_none_or(|newest| *newest < upto) {
+            self.space.estimate.on_snapshot(upto, bytes);
+        }
+        self.space.look(&mut self.disk);
+        self.release_fallback_if_low()?;
+        let may_use_reserve = is_mostly_garbage
+            || (self.space.is_low() && self.obsoleted_bytes(upto)? >= bytes + self.space.reserve_bytes());
+        if self.space.free_for_snapshot(&mut self.disk, bytes, may_use_reserve)? {
+            Ok(())
+        } else {
+            Err(no_room(snapshot::TEMPORARY))
+        }
+    }
+
+    /// Renames a fully written snapshot into place, and releases the files that it makes obsolete.
+    pub(super) fn finalize_snapshot(&mut self, job: &SnapshotJob) -> Result<(), DiskError> {
+        let upto = job.upto();
+        self.space.temporary_bytes = 0;
+        if self.snapshots.last().is_some_and(|newest| *newest >= upto) {
+            return self.disk.remove(snapshot::TEMPORARY);
+        }
+        // Recovery takes the snapshot's name as proof that all records it covers were durable.
+        if self.durable < upto {
+            self.sync_frames()?;
+        }
+        self.disk.rename(snapshot::TEMPORARY, &snapshot::name(upto))?;
+        self.disk.sync_dir()?;
+        self.snapshots.push(upto);
+        if self.snapshots.len() > 2 {
+            self.snapshots.remove(0);
+        }
+        for name in self.disk.list()? {
+            if snapshot::upto(&name).is_some_and(|upto| !self.snapshots.contains(&upto)) {
+                self.disk.remove(&name)?;
+            }
+        }
+        if let [older, _] = self.snapshots[..] {
+            self.space.recycle(&mut self.disk, older)?;
+        }
+        self.disk.sync_dir()?;
+        self.space.look(&mut self.disk);
+        self.compact()
+    }
+
+    /// Releases the older snapshot and its segments if disk space is low.
+    pub(super) fn release_fallback_if_low(&mut self) -> Result<(), DiskError> {
+        if self.space.is_low() { self.release_fallback() } else { Ok(()) }
+    }
+
+    /// Releases as much as the newest snapshot allows, if the disk needs the space.
+    fn compact(&mut self) -> Result<(), DiskError> {
+        let Some(free) = self.space.free_bytes else { return Ok(()) };
+        if self.space.is_low() || self.fallback_bytes()? > free / FREE_PER_FALLBACK {
+            self.release_fallback()?;
+        }
+        self.space.allocate_reserve(&mut self.disk)?;
+        // Seal the segment early: only sealed segments can be released, and a node with a full disk
+        // writes too little to fill one.
+        if self.space.is_low() && self.end - DATA_START > self.rest() && !self.space.is_write_refused() {
+            self.sync_frames()?;
+            self.begin_segment(self.last.next(), 0)?;
+            self.release_fallback()?;
+            self.space.allocate_reserve(&mut self.disk)?;
+        }
+        Ok(())
+    }
+
+    /// The size of the snapshots and segments that a snapshot up to `upto` makes obsolete.
+    fn obsoleted_bytes(&mut self, upto: Lsn) -> Result<u64, DiskError> {
+        let mut bytes = self.space.covered_bytes(upto);
+        for older in &self.snapshots {
+            bytes += self.disk.len(&snapshot::name(*older))?;
+        }
+        Ok(bytes)
+    }
+
+    fn fallback_bytes(&mut self) -> Result<u64, DiskError> {
+        let Some((newest, older)) = self.snapshots.split_last() else { return Ok(0) };
+        let mut bytes = self.space.covered_bytes(*newest);
+        for upto in older {
+            bytes += self.disk.len(&snapshot::name(*upto))?;
+        }
+        Ok(bytes)
+    }
+
+    /// Removes the older snapshot, and the segments that the newest snapshot covers.
+    fn release_fallback(&mut self) -> Result<(), DiskError> {
+        let Some(&newest) = self.snapshots.last() else { return Ok(()) };
+        if self.snapshots.len() == 1 && self.space.covered_bytes(newest) == 0 {
+            return Ok(());
+        }
+        for older in self.snapshots.drain(..self.snapshots.len() - 1) {
+            self.disk.remove(&snapshot::name(older))?;
+        }
+        self.space.recycle(&mut self.disk, newest)?;
+        self.disk.sync_dir()?;
+        self.space.look(&mut self.disk);
+        Ok(())
+    }
+}

@@ -1,0 +1,171 @@
+//! Opens a WAL in two phases: a read-only recovery, then a repair of the log's tail. In between,
+//! the caller can check that it is able to decode the records.
+
+use super::{Wal, WalOptions};
+use crate::base::ids::Lsn;
+use crate::wal::data::{Recovered, RecoveryReport};
+use crate::wal::disk::{Disk, DiskError};
+use crate::wal::error::WalError;
+use crate::wal::header::Identity;
+use crate::wal::recovery;
+use crate::wal::recovery::{Files, RecoveryScan};
+use crate::wal::segment::{DATA_START, SECTOR, Segment};
+use crate::wal::snapshot;
+use crate::wal::space;
+use crate::wal::space::{Space, Spare};
+
+/// The minimum segment length. Smaller configured values are raised to it.
+const SEGMENT_BYTES_MIN: u64 = 4096;
+/// The buffer for zeroing a segment; its length is the size of one write.
+static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+
+/// A log that has been read but not yet modified.
+///
+/// Dropping it leaves the data directory untouched, for example when the records turn out to have a
+/// newer format.
+#[derive(Debug)]
+pub struct ScannedWal<D> {
+    disk: D,
+    options: WalOptions,
+    content: Content,
+}
+
+/// The contents of the data directory.
+#[derive(Debug)]
+enum Content {
+    /// No log yet, but possibly files left by an interrupted first start.
+    Nothing(Files),
+    /// An existing log.
+    Log(Box<RecoveryScan>),
+}
+
+impl<D: Disk> ScannedWal<D> {
+    pub(super) fn read(mut disk: D, mut options: WalOptions) -> Result<(Self, Recovered), WalError> {
+        options.segment_bytes = options.segment_bytes.max(SEGMENT_BYTES_MIN).next_multiple_of(SECTOR);
+        let files = Files::list(&mut disk)?;
+        if files.is_new() {
+            let content = Content::Nothing(files);
+            return Ok((ScannedWal { disk, options, content }, Recovered::default()));
+        }
+        let mut survey = recovery::survey(&mut disk, options.node, files)?;
+        let recovered = std::mem::take(&mut survey.recovered);
+        Ok((ScannedWal { disk, options, content: Content::Log(Box::new(survey)) }, recovered))
+    }
+
+    /// The underlying disk.
+    pub fn disk_mut(&mut self) -> &mut D {
+        &mut self.disk
+    }
+
+    /// Makes the recovered records durable, discards a torn tail, and returns the log, ready for
+    /// appends.
+    ///
+    /// # Errors
+    /// If a disk operation fails.
+    pub fn settle(self) -> Result<Wal<D>, WalError> {
+        let ScannedWal { disk, options, content } = self;
+        match content {
+            Content::Nothing(files) => begin(disk, options, files).map_err(WalError::from),
+            Content::Log(survey) => resume(disk, options, *survey),
+        }
+    }
+}
+
+fn begin<D: Disk>(mut disk: D, options: WalOptions, files: Files) -> Result<Wal<D>, DiskError> {
+    let identity = Identity { data: options.data_id, node: options.node };
+    let mut space = clean(&mut disk, identity, options.segment_bytes, files)?;
+    if !space.add_segment(&mut disk, Lsn(1), 0)? {
+        return Err(space.obstacle.expect("a segment that cannot be made was refused by the disk"));
+    }
+    let report = RecoveryReport { segments: 1, ..RecoveryReport::default() };
+    Ok(Wal {
+        disk,
+        space,
+        end: DATA_START,
+        last: Lsn(0),
+        durable: Lsn(0),
+        attested: Lsn(0),
+        snapshots: Vec::new(),
+        snapshot_job: 0,
+        failed: None,
+        frames: Vec::new(),
+        report,
+    })
+}
+
+fn resume<D: Disk>(mut disk: D, options: WalOptions, survey: RecoveryScan) -> Result<Wal<D>, WalError> {
+    let identity = Identity { data: survey.data, node: options.node };
+    let mut space = clean(&mut disk, identity, options.segment_bytes, survey.files)?;
+    space.segments.extend(survey.segments);
+    if let Some(newest) = survey.kept.last() {
+        space.estimate.on_snapshot(*newest, disk.len(&snapshot::name(*newest))?);
+    }
+    space.estimate.on_append(survey.last, survey.log_bytes);
+    space.look(&mut disk);
+    let end = survey.tail.unproven_at + survey.tail.unproven.len();
+    let mut wal = Wal {
+        disk,
+        space,
+        end,
+        last: survey.last,
+        durable: survey.last,
+        attested: survey.proven,
+        snapshots: survey.kept,
+        snapshot_job: 0,
+        failed: None,
+        frames: Vec::new(),
+        report: survey.report,
+    };
+    wal.rewrite_tail(survey.tail.unproven_at, &survey.tail.unproven)?;
+    wal.write_attest()?;
+    wal.release_fallback_if_low()?;
+    wal.space.allocate_reserve(&mut wal.disk)?;
+    Ok(wal)
+}
+
+impl<D: Disk> Wal<D> {
+    /// Makes the recovered records durable, and ensures that discarded records cannot reappear.
+    ///
+    /// A killed process leaves writes in the page cache, where they are readable but can still be
+    /// lost in a power failure. After a failed fsync the kernel may even mark those pages clean, so
+    /// that a sync alone would not write them. Frames not proven durable are therefore rewritten.
+    /// The rest of the segment is always zeroed, so that unsynced or recycled bytes never follow a
+    /// new record.
+    fn rewrite_tail(&mut self, at: usize, unproven: &[u8]) -> Result<(), DiskError> {
+        let Segment { name, bytes, .. } = self.space.active();
+        if !unproven.is_empty() {
+            self.disk.write_at(name, at as u64, unproven)?;
+        }
+        let mut zero_at = self.end as u64;
+        while zero_at < *bytes {
+            let len = (*bytes - zero_at).min(ZEROS.len() as u64);
+            let zeros = &ZEROS[..usize::try_from(len).expect("at most the array's length")];
+            self.disk.write_at(name, zero_at, zeros)?;
+            zero_at += len;
+        }
+        self.disk.sync(name)?;
+        self.disk.sync_dir()
+    }
+}
+
+/// Removes files that a crash left unfinished, and registers the spares.
+fn clean<D: Disk>(
+    disk: &mut D,
+    identity: Identity,
+    segment_bytes: u64,
+    files: Files,
+) -> Result<Space, DiskError> {
+    if files.temporary {
+        disk.remove(snapshot::TEMPORARY)?;
+    }
+    let mut space = Space::new(identity, segment_bytes);
+    let numbers = files.spares.iter().filter_map(|name| space::spare_number(name));
+    space.spare_next = numbers.max().map_or(1, |number| number + 1);
+    for name in files.spares {
+        let bytes = disk.len(&name)?;
+        if let Some(useless) = space.adopt(Spare { name, bytes }) {
+            disk.remove(&useless.name)?;
+        }
+    }
+    Ok(space)
+}

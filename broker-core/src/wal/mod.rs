@@ -1,0 +1,33 @@
+//! Persistent storage: one write-ahead log (WAL) per node, and snapshots of the node's state.
+//!
+//! The engine ([`Wal`]) does all I/O through a [`disk::Disk`]. In production that is a directory;
+//! in tests it is a simulated disk that injects lost writes, torn writes and bit rot. Record bodies
+//! and snapshot chunks are opaque to this module.
+//!
+//! Modules, lowest layer first: `disk` (file operations), `data` (records and recovery results),
+//! `error`, `header` (file headers), `frame` (record framing), `segment` (WAL files), `snapshot`,
+//! `estimate` (size of the next snapshot), `space` (file allocation), `room` (remaining capacity),
+//! `recovery` (read-only validation of the directory), `wal` (the log), `backlog` (queued writes).
+//! The on-disk format is specified in `docs/reference/wal-format.md`.
+
+mod backlog;
+mod capacity;
+pub mod conformance;
+mod data;
+pub mod disk;
+mod engine;
+mod error;
+mod estimate;
+mod frame;
+mod header;
+mod recovery;
+mod segment;
+mod snapshot;
+mod space;
+
+pub use backlog::Backlog;
+pub use capacity::DiskSpace;
+pub use data::{DataId, Record, Recovered, RecoveryReport, Snapshot, TornTail, UnreadableSnapshot};
+pub use engine::{ScannedWal, Wal, WalOptions};
+pub use error::WalError;
+pub use snapshot::SnapshotJob;

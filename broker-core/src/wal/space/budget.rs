@@ -1,0 +1,136 @@
+//! Divides disk space between new data, the next snapshot, and the records needed to drain queues.
+//!
+//! Only a snapshot releases segments, and a snapshot is as large as the state. So the state may grow
+//! only while a snapshot of it still fits. Each new byte counts twice: in the log, and in that
+//! snapshot.
+//!
+//! ```text
+//!   ├─ snapshots, segments ─┼─── growth, twice ───┼─ next snapshot + 25 % ─┼─ reserve file ─┤
+//! ```
+//! The reserve file is preallocated, so another program that fills the disk cannot take its space.
+//! It becomes a segment when no other segment can be created.
+
+use super::{Space, Spare};
+use crate::wal::capacity::DiskSpace;
+use crate::wal::disk::{Disk, DiskError};
+use crate::wal::segment::DATA_START;
+
+/// The reserve file is at least this large, or four segments if that is less.
+const RESERVE_BYTES_MIN: u64 = 1 << 20;
+/// File systems allocate space in blocks of this size.
+pub(super) const BLOCK_BYTES: u64 = 4096;
+
+impl Space {
+    /// The remaining capacity of the log, given that the active segment has `rest` bytes left.
+    pub(in crate::wal) fn room(&self, rest: u64) -> DiskSpace {
+        if self.free_bytes.is_none() && self.obstacle.is_none() {
+            return DiskSpace::AMPLE;
+        }
+        let unallocated = self.free().saturating_sub(self.shortest());
+        let unallocated = if unallocated < self.shortest() { 0 } else { unallocated };
+        let spares = self.all_spares().map(|spare| spare.bytes - DATA_START as u64).sum::<u64>();
+        let bytes = rest + spares + unallocated;
+        let reserve = u64::try_from(i128::from(bytes) - self.growth(rest)).unwrap_or(0);
+        DiskSpace { bytes, reserve: reserve.max(self.shortest()) }
+    }
+
+    /// How many bytes the state may still grow by. Negative if it is too large already.
+    fn growth(&self, rest: u64) -> i128 {
+        let slack = i128::from(self.pool()) - i128::from(self.headroom(0));
+        // A byte in the active segment needs 5/4 bytes of slack, any later one 9/4.
+        let (rest, for_rest) = (i128::from(rest), i128::from(with_margin(rest)));
+        let growth = match slack {
+            ..0 => slack * 4 / 9,
+            _ if slack < for_rest => slack * 4 / 5,
+            _ => rest + (slack - for_rest) * 4 / 9,
+        };
+        // The first segment is allocated regardless of the budget, and may take most of a small disk.
+        if self.active().seq == 1 { growth.max(rest - i128::from(self.shortest())) } else { growth }
+    }
+
+    /// Whether a snapshot still fits after a new segment of `bytes` has been filled with new state.
+    pub(super) fn can_afford(&self, bytes: u64) -> bool {
+        self.free_bytes.is_none() || self.pool() >= bytes + self.headroom(bytes)
+    }
+
+    /// Whether disk space is low enough to delete the older snapshot and to seal segments early.
+    pub(in crate::wal) fn is_low(&self) -> bool {
+        !self.can_afford(2 * self.segment_bytes)
+    }
+
+    /// Allocates the reserve file, shortened if necessary to leave space for a snapshot. Does
+    /// nothing if the disk does not report its free space.
+    pub(in crate::wal) fn allocate_reserve<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        let Some(free) = self.free_bytes else { return Ok(()) };
+        let available = free.saturating_sub(with_margin(self.estimate.bytes()) + 2 * BLOCK_BYTES);
+        let bytes = self.reserve_bytes().min(available / BLOCK_BYTES * BLOCK_BYTES);
+        // A short reserve file is replaced only by a full-size one.
+        let is_better = |held: &Spare| held.bytes < bytes && bytes == self.reserve_bytes();
+        if bytes == 0 || !self.reserve.as_ref().is_none_or(is_better) {
+            return Ok(());
+        }
+        let name = self.spare_name();
+        match disk.create(&name, bytes) {
+            Err(error) if error.is_refusal() => return Ok(()),
+            created => created?,
+        }
+        disk.sync(&name)?;
+        if let Some(short) = self.reserve.replace(Spare { name, bytes }) {
+            disk.remove(&short.name)?;
+        }
+        disk.sync_dir()?;
+        self.look(disk);
+        Ok(())
+    }
+
+    /// Removes spares until a snapshot of `bytes` fits. Returns false, and removes nothing, if it
+    /// cannot fit. The reserve file is removed only if `may_use_reserve`.
+    pub(in crate::wal) fn free_for_snapshot<D: Disk>(
+        &mut self,
+        disk: &mut D,
+        bytes: u64,
+        may_use_reserve: bool,
+    ) -> Result<bool, DiskError> {
+        let Some(mut free) = self.free_bytes else { return Ok(true) };
+        let removable = self.spares.iter().chain(self.reserve.iter().filter(|_| may_use_reserve));
+        if free + removable.map(|spare| spare.bytes).sum::<u64>() < bytes {
+            return Ok(false);
+        }
+        while free < bytes
+            && let Some(spare) = self.spares.pop().or_else(|| self.reserve.take())
+        {
+            disk.remove(&spare.name)?;
+            free += spare.bytes;
+        }
+        self.free_bytes = Some(free);
+        Ok(true)
+    }
+
+    /// The bytes that a snapshot could use: free space, spares, and the snapshot being written.
+    fn pool(&self) -> u64 {
+        self.free() + self.all_spares().map(|spare| spare.bytes).sum::<u64>() + self.temporary_bytes
+    }
+
+    /// The part of the pool that must remain after the state has grown by `growth` bytes.
+    fn headroom(&self, growth: u64) -> u64 {
+        with_margin(self.estimate.bytes() + growth) + self.reserve_bytes() + self.shortest()
+    }
+
+    fn free(&self) -> u64 {
+        self.free_bytes.filter(|_| self.obstacle.is_none()).unwrap_or(0)
+    }
+
+    fn all_spares(&self) -> impl Iterator<Item = &Spare> {
+        self.spares.iter().chain(&self.reserve)
+    }
+
+    /// The full size of the reserve file.
+    pub(in crate::wal) fn reserve_bytes(&self) -> u64 {
+        self.shortest().max(RESERVE_BYTES_MIN.min(4 * self.segment_bytes)).next_multiple_of(BLOCK_BYTES)
+    }
+}
+
+/// The size of a snapshot, plus space for the records that are logged until it is stored.
+fn with_margin(bytes: u64) -> u64 {
+    bytes + bytes / 4
+}

@@ -1,0 +1,52 @@
+//! A gateway that cannot be notified of a session takeover serves the old connection only until its
+//! lease expires.
+
+use super::{STEADY, TICK, elected};
+use crate::nodes::SHARDS;
+use broker_core::ids::NodeId;
+use broker_core::membership::Placement;
+use broker_core::time::Duration;
+
+/// The maximum time from a takeover until the old connection is fenced (invariant 17 in
+/// `docs/reference/invariants.md`).
+const BOUND: Duration = Duration::from_millis(10_500);
+
+#[test]
+fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() {
+    let mut nodes = elected(6);
+    nodes.pass(STEADY + Duration::from_secs(3));
+    let (leaders, placement) = (nodes.leaders(), Placement::new(SHARDS));
+    let leader = leaders[&placement.session_shard("c")];
+    let shard = placement.all().find(|shard| leaders[shard] != leader).expect("all nodes lead");
+    let old = leaders[&shard];
+    let new = NodeId(6 - leader.0 - old.0);
+    nodes.connect(old);
+    nodes.unlink(old, leader);
+    nodes.connect(new);
+    let taken_at = nodes.now;
+    let mut acknowledged_at = Vec::new();
+    while nodes.now < taken_at + BOUND + Duration::from_secs(2) {
+        let before = nodes.acknowledged;
+        nodes.publish(old, shard);
+        nodes.settle();
+        acknowledged_at.extend((nodes.acknowledged > before).then_some(nodes.now));
+        nodes.pass(TICK);
+    }
+    let last = acknowledged_at.last().expect("the old gateway does not know of the takeover at first");
+    assert!(
+        *last <= taken_at + BOUND,
+        "acknowledged {:?} after the takeover",
+        last.saturating_since(taken_at)
+    );
+}
+
+#[test]
+fn a_disconnect_that_cannot_be_committed_is_not_answered_with_a_second_connack() {
+    let mut nodes = elected(1);
+    let gateway = NodeId(1);
+    nodes.connect_with_will(gateway);
+    [2, 3].into_iter().for_each(|peer| nodes.unlink(gateway, NodeId(peer)));
+    nodes.disconnect(gateway);
+    nodes.pass(2 * BOUND);
+    assert_eq!(nodes.connacks, [0]);
+}

@@ -1,0 +1,9 @@
+//! Integration tests of the core.
+
+mod leadership_transfer;
+mod nodes;
+mod raft_groups;
+mod recovery;
+mod scenarios;
+mod shard_model;
+mod topic_matching;

@@ -1,0 +1,80 @@
+//! Helpers that apply requests from gateways and other shards to one shard of a cluster.
+
+use broker_core::codec::packet::{PublishProperties, QoS};
+use broker_core::ids::{Epoch, Incarnation, NodeId, PacketId, ShardId};
+use broker_core::membership::Placement;
+use broker_core::message::Message;
+use broker_core::shard::entry::{Expected, OldConnection};
+use broker_core::shard::{
+    Attach, Attachment, Effect, Entry, GatewayId, Op, PeerOp, Producer, Publish, ShardState, Stamp, Verdict,
+};
+use broker_core::time::WallTime;
+use broker_core::topic::{TopicFilter, TopicName};
+use bytes::Bytes;
+use bytestring::ByteString;
+use std::rc::Rc;
+
+/// Shard 1 of four. It holds topics used by sessions whose home is another shard.
+pub(crate) fn topic_shard() -> ShardState {
+    ShardState::new(ShardId(1), Placement::new(4))
+}
+
+pub(crate) fn session(epoch: u64) -> Attachment {
+    Attachment { incarnation: Incarnation::first_of(ShardId(0)), epoch: Epoch(epoch) }
+}
+
+pub(crate) fn gateway(node: u32, life: u64, generation: u32) -> GatewayId {
+    GatewayId { node: NodeId(node), life, generation }
+}
+
+pub(crate) fn apply(machine: &mut ShardState, producer: Option<Producer>, op: Op) -> (Verdict, Vec<Effect>) {
+    let stamp = producer.map(|producer| {
+        let sequence = machine.last_of(producer) + 1;
+        Stamp { producer, sequence, answered: sequence }
+    });
+    let mut effects = Vec::new();
+    let verdict = machine.apply(&Entry { at: WallTime::from_millis(1), stamp, op }, &mut effects);
+    machine.check();
+    (verdict, effects)
+}
+
+pub(crate) fn ask(machine: &mut ShardState, gateway: GatewayId, op: Op) -> Verdict {
+    apply(machine, Some(Producer::Gateway(gateway)), op).0
+}
+
+pub(crate) fn tell(machine: &mut ShardState, op: PeerOp) {
+    assert_eq!(apply(machine, Some(Producer::Shard(ShardId(0))), Op::Peer(op)).0, Verdict::Applied);
+}
+
+pub(crate) fn publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -> Op {
+    let message = Message {
+        topic: TopicName::parse(ByteString::from("t")).expect("valid"),
+        payload: Bytes::from(payload),
+        qos: if inbound.is_some() { QoS::ExactlyOnce } else { QoS::AtLeastOnce },
+        retain: true,
+        properties: PublishProperties::default(),
+        publisher: ByteString::from("a"),
+        expires_at: None,
+    };
+    let inbound = inbound.and_then(PacketId::new);
+    Op::Publish(Publish { session: session(epoch), inbound, message: Rc::new(message) })
+}
+
+pub(crate) fn attach(old: OldConnection) -> Op {
+    Op::Attach(Box::new(Attach {
+        client_id: ByteString::from("a"),
+        clean_start: false,
+        expiry_s: 1,
+        window: 1,
+        will: None,
+        old,
+        expected: Expected::Anything,
+    }))
+}
+
+pub(crate) fn retained(machine: &ShardState) -> Option<Bytes> {
+    let mut kept = None;
+    let all = TopicFilter::parse(&ByteString::from("t")).expect("valid");
+    machine.retained(&all, WallTime::from_millis(1), |message| kept = Some(message.payload.clone()));
+    kept
+}

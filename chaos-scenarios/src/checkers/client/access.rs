@@ -1,0 +1,48 @@
+//! Access lists (checker 36).
+
+use crate::checkers::{Because, Checker, Verdict};
+use crate::model::Model;
+use broker_core::auth::Action;
+
+/// Exemptions:
+/// - A subscriber that had the right at any time between the message's sending, or its own CONNECT
+///   if later, and the delivery.
+/// - A publisher that had the right at any time between one of its sendings, or the CONNECT for a
+///   will, and the delivery.
+pub(in crate::checkers) const ACL_ON_REPLAY: Checker = Checker {
+    number: 36,
+    name: "AclOnReplay",
+    statement: "nobody receives what the access list denies, be it live, queued, retained or a will; nor what its sender may not publish",
+    clause: "ours",
+    check: |model| Verdict::first(denied(model)),
+};
+
+fn denied(model: &Model<'_>) -> Option<Because> {
+    if model.scenario.acl.is_empty() {
+        return None;
+    }
+    model.deliveries.iter().flatten().find_map(|delivery| {
+        let topic = &delivery.publish.topic[..];
+        let (conn, received_at) = (&model.conns[&delivery.conn], model.at(delivery.place));
+        let message = delivery.tag.and_then(|tag| model.published.get(&tag));
+        // What was sent before a right was taken back may still be on its way.
+        let (_, connected_at, _) = conn.connect?;
+        let sent_at = message.map_or(connected_at, |message| model.at(message.first().place));
+        let there = (sent_at.max(connected_at), received_at);
+        if model.allowed_between(conn.client, Action::Subscribe, topic, there) == Some(false) {
+            let what = format!("a message on '{topic}' was delivered to a client that may not receive it");
+            return Some(Because::at(model, delivery.place, what).about(delivery.tag).after(conn.accepted()));
+        }
+        let message = message?;
+        let denied = message.sent.iter().all(|sending| {
+            let (publisher, sent) =
+                (model.conns[&sending.conn].client, (model.at(sending.place), received_at));
+            model.allowed_between(publisher, Action::Publish, topic, sent) == Some(false)
+        });
+        denied.then(|| {
+            let what =
+                format!("{} on '{topic}' was delivered, and its sender may not publish there", message.tag);
+            Because::at(model, delivery.place, what).about(message.tag).after([message.first().place])
+        })
+    })
+}

@@ -1,0 +1,75 @@
+//! Sessions belong to users (checker 43).
+
+use crate::checkers::{Because, Checker, Verdict};
+use crate::model::{Conn, Model, Place};
+use broker_core::feature_level::FeatureLevel;
+use sim::history::{ClientNo, What};
+use sim::scenario::{Architecture, CleanStart, ClientSpec};
+use std::collections::BTreeMap;
+
+/// Exemptions:
+/// - Sessions that may end: their client ever asks for a clean start, or their expiry is below an
+///   hour.
+/// - Sessions attached before every node reported level 2, or on a single node with an older
+///   program.
+pub(in crate::checkers) const OWNERS_ONLY: Checker = Checker {
+    number: 43,
+    name: "OwnersOnly",
+    statement: "as long as a session lives, only the user who made it gets it, from the level on at which sessions belong to users",
+    clause: "ours",
+    check: |model| Verdict::first(taken_by_another(model)),
+};
+
+/// A client that was given the session of another user.
+fn taken_by_another(model: &Model<'_>) -> Option<Because> {
+    let mut owners: BTreeMap<&str, (Place, ClientNo)> = BTreeMap::new();
+    let accepted = model.conns.values().filter_map(|conn| Some((conn.accepted()?, conn)));
+    let mut accepted: Vec<(Place, &Conn<'_>)> = accepted.collect();
+    accepted.sort_by_key(|(place, _)| *place);
+    for (place, conn) in accepted {
+        let Some(client_id) = conn.client_id() else { continue };
+        if let Some((earlier, owner)) =
+            owners.get(client_id).filter(|(_, owner)| differ(model, *owner, conn.client))
+        {
+            let what =
+                format!("{} was given the session {client_id:?}, which is that of {owner}", conn.client);
+            return Some(Because::at(model, place, what).after([*earlier]));
+        }
+        if lives_on(spec(model, conn.client)) && belongs(model, conn) {
+            owners.insert(client_id, (place, conn.client));
+        }
+    }
+    None
+}
+
+fn spec<'m>(model: &Model<'m>, client: ClientNo) -> &'m ClientSpec {
+    &model.scenario.clients[client.index()]
+}
+
+/// Whether two clients with one identifier are two users.
+pub(in crate::checkers) fn differ(model: &Model<'_>, one: ClientNo, other: ClientNo) -> bool {
+    let own = |client| model.scenario.is_stranger(client);
+    one != other && (own(one) || own(other))
+}
+
+/// Whether the session outlives every run: its user never begins it anew, and it lasts longer than
+/// any absence.
+fn lives_on(spec: &ClientSpec) -> bool {
+    spec.keeps_session() && spec.clean_start == CleanStart::Never && spec.session_expiry_s >= 3_600
+}
+
+/// Whether sessions already belonged to users when `conn` asked for one.
+fn belongs(model: &Model<'_>, conn: &Conn<'_>) -> bool {
+    let Some((asked, at, _)) = conn.connect else { return false };
+    if model.scenario.architecture == Architecture::Centralized {
+        return model.ground.program(conn.node, at) >= FeatureLevel::OWNED_SESSIONS;
+    }
+    let mut levels: BTreeMap<_, FeatureLevel> =
+        model.scenario.topology.nodes.iter().map(|spec| (spec.node, FeatureLevel::FIRST)).collect();
+    for record in &model.history.records[..asked] {
+        if let What::Cluster { node, level, .. } = record.what {
+            levels.insert(node, level);
+        }
+    }
+    levels.values().all(|level| *level >= FeatureLevel::OWNED_SESSIONS)
+}

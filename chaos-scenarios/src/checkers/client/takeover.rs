@@ -1,0 +1,219 @@
+//! One connection for each client identifier (checkers 16 and 17).
+
+use crate::checkers::{Because, Checker, Verdict};
+use crate::model::{Conn, Model, Place, Published, TAKEN_OVER};
+use broker_core::time::{Duration, Instant};
+use sim::history::{Closer, Packet, What};
+use sim::scenario::{Architecture, FaultKind};
+
+/// Exemptions:
+/// - Two connections, unless the older one had its CONNACK before the newer one sent CONNECT.
+/// - Another reason than 0x8E, if a node went down or the nodes were disturbed meanwhile, or the
+///   client sent DISCONNECT, garbage or a second CONNECT, sent more publishes than the broker's
+///   Receive Maximum, or was closed for its silence.
+/// - The reason and the DISCONNECT packet, for MQTT 3.1.1 and for clients that sent DISCONNECT.
+/// - A half-open connection may stay open, and so may any connection in a run that did not heal and
+///   end. Checker 17 bounds the time of the close.
+pub(in crate::checkers) const ONE_CONNECTION: Checker = Checker {
+    number: 16,
+    name: "OneConnection",
+    statement: "one live connection for one client identifier; the older one is closed with 0x8E",
+    clause: "MQTT-3.1.4-3",
+    check: |model| {
+        Verdict::first(pairs(model).into_iter().find_map(|(old, new)| one_connection(model, old, new)))
+    },
+};
+
+/// Exemptions:
+/// - Two connections, unless the older one had its CONNACK before the newer one sent CONNECT.
+/// - In `ownership`, requests and messages sent before the nodes had caught up after the new
+///   CONNACK, but **never more than 10.5 s after it**. Time in which any node is paused, or that a
+///   slow clock loses, adds to the 10.5 s.
+/// - In federated architectures, requests and messages sent before the nodes had caught up, without
+///   a bound.
+/// - An answer whose packet identifier also fits a request from before that time. PINGRESP.
+/// - The close is judged only in `ownership`, with the healthy delay as margin, and not if the old
+///   node went down or the connection was half-open or delayed.
+/// - Simulated clients ignore a connection that was taken over, except for its end. In their
+///   histories only the close is judged.
+pub(in crate::checkers) const FENCING: Checker = Checker {
+    number: 17,
+    name: "Fencing",
+    statement: "a connection whose session was taken over gets nothing acknowledged and no new message: on one node from the new CONNACK on, in a cluster at most 10.5 s later, when it is closed",
+    clause: "MQTT-3.1.4-3",
+    check: |model| {
+        Verdict::first(
+            pairs(model)
+                .into_iter()
+                .find_map(|(old, new)| fencing(model, old, new).or_else(|| outlives_lease(model, old, new))),
+        )
+    },
+};
+
+/// Reason code 0x8D, Keep Alive timeout.
+const KEEP_ALIVE_TIMEOUT: u8 = 0x8d;
+
+/// How long after a takeover a gateway may still serve the old connection, whatever the network
+/// does. A deposed leader confirms renewals for up to 2 s, a confirmed renewal lasts 8 s, and the
+/// gateway needs up to 0.5 s to notice the end of its lease.
+const FENCING_BOUND: Duration = Duration::from_millis(10_500);
+
+/// Pairs of connections with the same client identifier. The first was accepted before the second
+/// sent its CONNECT, and was still open when the second was accepted.
+fn pairs<'m, 'a>(model: &'m Model<'a>) -> Vec<(&'m Conn<'a>, &'m Conn<'a>)> {
+    let mut pairs = Vec::new();
+    for list in model.by_client_id.values() {
+        let conns: Vec<&Conn<'a>> = list.iter().map(|id| &model.conns[id]).collect();
+        for new in &conns {
+            let (Some(taken), Some((asked, _, _))) = (new.accepted(), new.connect) else { continue };
+            let older = conns.iter().filter(|old| old.accepted().is_some_and(|accepted| accepted < asked));
+            pairs.extend(older.filter(|old| old.open_at(taken)).map(|old| (*old, *new)));
+        }
+    }
+    pairs
+}
+
+fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because> {
+    let taken = new.accepted()?;
+    let asked = new.connect.map_or(taken, |(place, _, _)| place);
+    if let Some((place, dismissed)) = old.dismissed.filter(|(place, _)| *place > taken) {
+        // A cluster node that lost its lease or its link closes its clients for that reason.
+        let sooner =
+            model.ground.went_down(asked, place) || model.ground.disturbed(model.at(asked), model.at(place));
+        if dismissed.reason != TAKEN_OVER
+            && old.is_v5()
+            && !sooner
+            && old.left.is_none()
+            && behaved(model, old)
+        {
+            let what =
+                format!("the older connection was closed with 0x{:02X} instead of 0x8E", dismissed.reason);
+            return Some(Because::at(model, place, what).after([asked, taken]));
+        }
+    }
+    let silent_link = model.ground.half_open(old.client, old.opened_at, model.ground.last_at);
+    if old.closed.is_none() && !silent_link && model.ground.end.is_some() && model.ground.healed.is_some() {
+        let what = "the older connection is still open at the end".to_owned();
+        return Some(Because::at(model, taken, what).after(old.accepted()));
+    }
+    match old.closed {
+        Some((place, _, Closer::Broker)) if old.is_v5() && old.dismissed.is_none() && old.left.is_none() => {
+            let what = "the older connection was closed without a DISCONNECT".to_owned();
+            Some(Because::at(model, place, what).after([asked, taken]))
+        }
+        _ => None,
+    }
+}
+
+/// Whether the client gave the broker no other reason to close the connection. It sent only
+/// packets, one CONNECT, and no more messages than the broker's Receive Maximum. The broker did not
+/// close it for its silence either.
+fn behaved(model: &Model<'_>, conn: &Conn<'_>) -> bool {
+    let sent = |wanted: &dyn Fn(&Packet) -> bool| {
+        let packets = conn.places.iter().filter_map(|place| match &model.record(*place).what {
+            What::Sent { packet, .. } => Some(packet),
+            _ => None,
+        });
+        packets.filter(|packet| wanted(packet)).count()
+    };
+    let in_flight = sent(&|packet| matches!(packet, Packet::Publish(publish) if publish.id != 0));
+    let receive_max = conn.connack.map_or(u16::MAX, |(_, _, connack)| connack.receive_max);
+    let silent = conn.dismissed.is_some_and(|(_, dismissed)| dismissed.reason == KEEP_ALIVE_TIMEOUT);
+    sent(&|packet| matches!(packet, Packet::Garbage { .. })) == 0
+        && sent(&|packet| matches!(packet, Packet::Connect(_))) == 1
+        && in_flight <= usize::from(receive_max)
+        && !silent
+}
+
+/// From when on the old connection must be fenced, after a takeover at `taken_at`. At first only the
+/// session's shard knows of it. The old gateway is told, or its lease ends.
+fn fenced_at(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
+    let told_at = model.ground.caught_up_at(taken_at);
+    told_at.into_iter().chain(lease_end(model, taken_at)).min()
+}
+
+/// An old connection that is still open at the end of its gateway's lease. Simulated clients ignore
+/// a connection that was taken over, so its end is all that their histories show.
+fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because> {
+    let (ground, taken) = (&model.ground, new.accepted()?);
+    let due_at = lease_end(model, model.at(taken))? + ground.healthy_delay();
+    let open_until = old.closed.map_or(ground.last_at, |(_, at, _)| at);
+    let would_notice = || {
+        ground.is_up_throughout(old.node, model.at(old.accepted().unwrap_or(old.opened)), due_at)
+            && !ground.half_open(old.client, old.opened_at, due_at)
+            && ground.delayed_until(old.client, old.node, old.opened_at, due_at).is_none()
+    };
+    (open_until > due_at && would_notice()).then(|| {
+        let open_s = open_until.saturating_since(model.at(taken)).as_secs_f64();
+        let what = format!("a connection was still open {open_s:.1} s after its session had been taken over");
+        Because::at(model, taken, what).after(old.accepted())
+    })
+}
+
+/// [`FENCING_BOUND`] after `taken_at`, plus the time that a node could not count meanwhile: it was
+/// paused, or its clock was slow. `None` in architectures without leases.
+fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
+    if !matches!(model.scenario.architecture, Architecture::Ownership { .. }) {
+        return None;
+    }
+    let mut end = taken_at + FENCING_BOUND;
+    // The windows are in the order of their starts.
+    for window in model.ground.windows.iter().filter(|window| window.until > taken_at) {
+        if window.from > end {
+            break;
+        }
+        let lasted = window.until.saturating_since(window.from.max(taken_at));
+        match window.kind {
+            FaultKind::Pause { .. } => end = end + lasted,
+            FaultKind::ClockRate { ppm, .. } if *ppm < 0 => {
+                end = end + lasted * ppm.unsigned_abs() / 1_000_000;
+            }
+            _ => {}
+        }
+    }
+    Some(end)
+}
+
+fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because> {
+    let taken = new.accepted()?;
+    let fenced_at = fenced_at(model, model.at(taken))?;
+    let later: Vec<Place> = old.places.iter().copied().filter(|place| *place > taken).collect();
+    for &place in &later {
+        let What::Received { packet, .. } = &model.record(place).what else { continue };
+        if let Packet::Publish(publish) = packet {
+            let message = publish.tag().and_then(|tag| model.published.get(&tag));
+            let new = |message: &&Published<'_>| {
+                message.first().place > taken && model.at(message.first().place) >= fenced_at
+            };
+            if let Some(message) = message.filter(new) {
+                let what = format!(
+                    "{} was delivered on a connection whose session had been taken over",
+                    message.tag
+                );
+                return Some(
+                    Because::at(model, place, what).about(message.tag).after([taken, message.first().place]),
+                );
+            }
+            continue;
+        }
+        let mut earlier = old.places.iter().filter(|at| **at < taken || model.at(**at) < fenced_at);
+        let earlier_request = earlier.any(|at| is_answered_by(model, *at, packet));
+        let request = later.iter().find(|at| **at < place && is_answered_by(model, **at, packet));
+        if let (false, Some(request)) = (earlier_request, request) {
+            let what = "a request was answered on a connection whose session had been taken over".to_owned();
+            return Some(Because::at(model, place, what).after([taken, *request]));
+        }
+    }
+    None
+}
+
+fn is_answered_by(model: &Model<'_>, place: Place, answer: &Packet) -> bool {
+    let What::Sent { packet, .. } = &model.record(place).what else { return false };
+    match (packet, answer) {
+        (Packet::Publish(request), Packet::PubAck(ack) | Packet::PubRec(ack)) => request.id == ack.id,
+        (Packet::PubRel(request), Packet::PubComp(ack)) => request.id == ack.id,
+        (Packet::Subscribe(request), Packet::SubAck(granted)) => request.id == granted.id,
+        (Packet::Unsubscribe(request), Packet::UnsubAck(granted)) => request.id == granted.id,
+        _ => false,
+    }
+}

@@ -1,0 +1,259 @@
+//! Wills (checkers 29 and 30).
+
+use crate::checkers::{Because, Checker, unless_forgetful};
+use crate::model::{Conn, LATE_DETACH, Life, Model, Place, Published};
+use broker_core::auth::Action;
+use broker_core::time::{Duration, Instant};
+use sim::history::{Disconnect, Qos};
+
+/// Exemptions:
+/// - Non-durable runs.
+/// - Connections that got no accepting CONNACK, sent DISCONNECT with another reason than 0x04, may
+///   have lacked the right to the will's topic, or whose end may not have been noticed.
+/// - A delayed will, if another CONNECT of the client was sent before it was surely due.
+/// - A will is due 1 s plus the clock error after its delay. If the run was not calm, that counts
+///   from when the nodes had settled and the last node had restarted, and a delayed will gets 10 s
+///   more after a node went down or in a cluster.
+/// - A missing will with QoS 0, an expiry or a recorded reason, or that was not due before the run
+///   ended.
+/// - A missing will for a subscriber that is not at rest, set a Maximum Packet Size or may have
+///   lacked the right, or whose subscription is shared, has QoS 0 or No Local, came after the
+///   will's CONNECT, or was ever given up.
+/// - A will up to 2 s late. Later too if the run was not calm, or the subscriber connected late,
+///   was busy, half-open or delayed.
+/// - One further copy for each matching shared subscription. Copies with RETAIN.
+pub(in crate::checkers) const WILL_SENT: Checker = Checker {
+    number: 29,
+    name: "WillSent",
+    statement: "after an abnormal close, a crash of the node included, the will is published when its delay is over, and once only",
+    clause: "MQTT-3.1.2-8",
+    check: |model| {
+        unless_forgetful(model, || {
+            let judge = |(will, conn)| {
+                twice(model, will).or_else(|| unsent(model, will, conn)).or_else(|| late(model, will, conn))
+            };
+            wills(model).find_map(judge)
+        })
+    },
+};
+
+/// Exemptions:
+/// - Non-durable runs.
+/// - A CONNECT without any CONNACK, which is indeterminate.
+/// - A DISCONNECT that may have been lost. A DISCONNECT on a connection without CONNACK.
+/// - A client that came back later than 1 s plus the clock error before the end of the delay or of
+///   the session, counted from its last answered request; an uncertain session; a will that came
+///   before the new CONNACK.
+pub(in crate::checkers) const WILL_SUPPRESSED: Checker = Checker {
+    number: 30,
+    name: "WillSuppressed",
+    statement: "the will is not published after a refused CONNECT or DISCONNECT 0x00, nor if the session goes on within the delay",
+    clause: "MQTT-3.1.2-7, MQTT-3.14.4-3, MQTT-3.1.3-9",
+    check: |model| {
+        unless_forgetful(model, || wills(model).find_map(|(will, conn)| wrongly_sent(model, will, conn)))
+    },
+};
+
+/// DISCONNECT 0x04: Disconnect with Will Message.
+const WITH_WILL: u8 = 0x04;
+
+fn wills<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Published<'a>, &'m Conn<'a>)> {
+    model.published.values().filter_map(|message| Some((message, &model.conns[&message.will_of?])))
+}
+
+fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Because> {
+    for (life, subs, deliveries) in model.sessions() {
+        let copies: Vec<Place> = deliveries
+            .iter()
+            .filter(|delivery| delivery.tag == Some(will.tag) && delivery.begins() && !delivery.retained)
+            .map(|delivery| delivery.place)
+            .collect();
+        let groups = subs.iter().filter(|sub| sub.is_shared() && sub.matches(&will.topic)).count();
+        if copies.len() > 1 + groups {
+            let what =
+                format!("the will {} was delivered {} times to '{}'", will.tag, copies.len(), life.client_id);
+            return Some(Because::at(model, copies[copies.len() - 1], what).about(will.tag).after(copies));
+        }
+    }
+    None
+}
+
+/// The time by which the broker must have published the will of `conn`. `None` if it need not have.
+fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Instant> {
+    let accepted = conn.accepted()?;
+    let (_, _, connect) = conn.connect?;
+    let delay_s = connect.will.as_ref()?.delay_s;
+    if conn.left.is_some_and(|(_, left)| left.reason != WITH_WILL) {
+        return None;
+    }
+    if model.may(conn, Action::Publish, &will.topic) != Some(true) {
+        return None;
+    }
+    let delay = Duration::from_secs(delay_s.into());
+    let margin = model.ground.clock_slack() + Duration::from_secs(1);
+    let in_peace = || {
+        let soon = conn.closed?.1 + delay + margin;
+        Some(conn.detached_at(&model.ground, soon)? + delay + margin)
+    };
+    let due_at = in_peace().or_else(|| due_after_faults(model, conn, delay, margin))?;
+    // A client that comes back before that may have been in time to stop the will.
+    let list = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
+    let mut later = list.into_iter().flatten().map(|id| &model.conns[id]).filter(|other| other.id != conn.id);
+    let in_time = |other: &Conn<'_>| {
+        other.connect.is_some_and(|(sent, sent_at, _)| sent > accepted && sent_at <= due_at)
+    };
+    (delay_s == 0 || !later.any(in_time)).then_some(due_at)
+}
+
+/// The same as [`due_at`], for runs in which something was at fault. A node that is down publishes
+/// nothing. When it comes back, it publishes at once what became due meanwhile.
+fn due_after_faults(
+    model: &Model<'_>,
+    conn: &Conn<'_>,
+    delay: Duration,
+    margin: Duration,
+) -> Option<Instant> {
+    let settled_at = conn.settled_at(&model.ground)?;
+    let last_down = model.ground.downs.last().map(|down| down.place);
+    let up_again =
+        model.ground.ups.iter().rev().find(|(place, _)| last_down.is_none_or(|down| *place > down));
+    let up_at = up_again.map(|(place, _)| model.at(*place))?;
+    let orderly = model.ground.downs.is_empty() && !model.ground.is_cluster();
+    let late = if orderly || delay == Duration::ZERO { Duration::ZERO } else { LATE_DETACH };
+    Some(settled_at.max(up_at) + delay + late + margin)
+}
+
+/// How late a will may reach a client that has nothing else to receive.
+const LATENESS_MAX: Duration = Duration::from_secs(2);
+
+/// If a client answers at once and nothing came to it for this long, its queue was empty.
+const IDLE: Duration = Duration::from_secs(1);
+
+/// A will that came to an idle subscriber long after it was due.
+fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Because> {
+    let due_at = due_at(model, will, conn)?;
+    for life in &model.lives {
+        let Some(place) = got(model, life, will) else { continue };
+        let (reader, at) = (&model.conns[&model.record(place).what.conn()?], model.at(place));
+        let was_idle = || {
+            let busy = reader.places.iter().map(|place| model.at(*place));
+            let mut busy = busy.filter(|busy| due_at < *busy && *busy <= at);
+            let conduct = &model.scenario.clients[reader.client.index()].conduct;
+            let mut since = due_at;
+            let mut idle = |until: Instant| until.saturating_since(std::mem::replace(&mut since, until));
+            busy.any(|until| idle(until) >= IDLE + Duration::from_millis(conduct.ack_ms.max))
+        };
+        let hindered = || {
+            let delayed = model.ground.delayed_until(reader.client, reader.node, due_at, at);
+            delayed.is_some() || model.ground.half_open(reader.client, reader.opened_at, at)
+        };
+        let was_there = reader.accepted().is_some_and(|accepted| model.at(accepted) < due_at);
+        if at > due_at + LATENESS_MAX
+            && was_there
+            && model.ground.calm(due_at, at)
+            && !hindered()
+            && was_idle()
+        {
+            let late_s = at.saturating_since(due_at).as_secs_f64();
+            let what =
+                format!("the will {} on '{}' came {late_s:.1} s after it was due", will.tag, will.topic);
+            let closed = conn.closed.map(|(place, _, _)| place);
+            return Some(
+                Because::at(model, place, what).about(will.tag).after([will.first().place]).after(closed),
+            );
+        }
+    }
+    None
+}
+
+fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Because> {
+    let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at)?;
+    let sent = will.first().place;
+    for life in model.lives.iter().filter(|life| life.at_rest) {
+        let subs = model.subs_of(life.no);
+        let sub = subs.iter().find(|sub| {
+            let local = sub.options.no_local && conn.client_id() == Some(life.client_id);
+            let surely = model.surely(life.no, sub, sent, usize::MAX);
+            !sub.is_shared()
+                && sub.matches(&will.topic)
+                && !local
+                && surely.is_some_and(|qos| qos != Qos::AtMostOnce)
+        });
+        let Some(sub) = sub.filter(|_| will.qos != Qos::AtMostOnce && will.expiry_s.is_none()) else {
+            continue;
+        };
+        if !may_have(model, life, will) || got(model, life, will).is_some() {
+            continue;
+        }
+        let what = format!(
+            "the will {} on '{}' was due at {:.3} s and did not reach '{}', subscribed to '{}'",
+            will.tag,
+            will.topic,
+            due_at.as_nanos() as f64 / 1e9,
+            life.client_id,
+            sub.options.filter
+        );
+        let closed = conn.closed.map(|(place, _, _)| place);
+        let because = Because::at(model, closed.unwrap_or(sent), what).about(will.tag);
+        return Some(because.after([sent]).after(sub.granted().map(|(place, _)| place)));
+    }
+    None
+}
+
+/// Whether nothing lawful keeps the will from the session.
+fn may_have(model: &Model<'_>, life: &Life<'_>, will: &Published<'_>) -> bool {
+    let allowed = life.conns.iter().all(|conn| {
+        let conn = &model.conns[conn];
+        let limited = conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some());
+        !limited && model.may(conn, Action::Subscribe, &will.topic) == Some(true)
+    });
+    allowed && model.reasons(life.client_id, will.tag).next().is_none()
+}
+
+fn got(model: &Model<'_>, life: &Life<'_>, will: &Published<'_>) -> Option<Place> {
+    let mut deliveries = model.deliveries_of(life.no).iter();
+    deliveries.find(|delivery| delivery.tag == Some(will.tag)).map(|delivery| delivery.place)
+}
+
+fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Because> {
+    let (life, place) = model.lives.iter().find_map(|life| Some((life, got(model, life, will)?)))?;
+    let (why, cause) = suppressed(model, conn, place)?;
+    let what = format!(
+        "the will {} on '{}' was delivered to '{}', although {why}",
+        will.tag, will.topic, life.client_id
+    );
+    Some(Because::at(model, place, what).about(will.tag).after([will.first().place, cause]))
+}
+
+/// Why the will of `conn` must not have been published, with the place that shows it. A subscriber
+/// received the will at `seen`.
+fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: Place) -> Option<(&'static str, Place)> {
+    if let Some((place, ..)) = conn.connack.filter(|(_, _, connack)| connack.reason != 0) {
+        return Some(("its CONNECT was refused", place));
+    }
+    let accepted = conn.accepted()?;
+    if let Some((place, Disconnect { reason: 0, .. })) = conn.left
+        && conn.goodbye_heard
+    {
+        return Some(("its client had said DISCONNECT 0x00", place));
+    }
+    if seen < accepted {
+        return None;
+    }
+    let (_, _, connect) = conn.connect?;
+    let delay = Duration::from_secs(connect.will.as_ref()?.delay_s.into());
+    let list = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id))?;
+    let next = list
+        .iter()
+        .map(|id| &model.conns[id])
+        .filter(|other| other.accepted().is_some_and(|place| place > accepted));
+    let next = next.min_by_key(|other| other.accepted())?;
+    let (back, back_at, _) = next.connack?;
+    // The session must have gone on. When a session ends, its will is published.
+    let goes_on = next.resumed() && model.life_of.get(&next.id) == model.life_of.get(&conn.id);
+    let margin = model.ground.clock_slack() + Duration::from_secs(1);
+    let in_time = conn.alive_at + delay > back_at + margin;
+    let ended = conn.expiry_s().0;
+    let kept = ended == u32::MAX || conn.alive_at + Duration::from_secs(ended.into()) > back_at + margin;
+    (goes_on && in_time && kept && seen > back).then_some(("its session went on within the delay", back))
+}

@@ -1,0 +1,15 @@
+//! Scenarios of sessions, subscriptions and wills in a cluster.
+
+pub(super) mod fencing;
+pub(super) mod gateways;
+pub(super) mod heard_by_one;
+pub(super) mod hearer;
+pub(super) mod identifiers;
+pub(super) mod queued;
+pub(super) mod refused_will;
+pub(super) mod resumed;
+pub(super) mod retained;
+pub(super) mod shared;
+pub(super) mod subscribing;
+pub(super) mod takeover;
+pub(super) mod wills;

@@ -1,0 +1,16 @@
+//! Scenarios of leader changes, partitions and restarts in a cluster.
+
+pub(super) mod applied_late;
+pub(super) mod blackout;
+pub(super) mod broken_link;
+pub(super) mod clocks;
+pub(super) mod clog;
+pub(super) mod leaders;
+pub(super) mod leases;
+pub(super) mod left_behind;
+pub(super) mod quorum_loss;
+pub(super) mod recovered;
+pub(super) mod restarts;
+pub(super) mod splits;
+pub(super) mod stale_entries;
+pub(super) mod stand_still;

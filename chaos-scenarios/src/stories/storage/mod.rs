@@ -1,0 +1,15 @@
+//! Scenarios of one node that crashes, restarts or has a faulty disk.
+
+pub(super) mod async_crash;
+pub(super) mod backlog_fills_disk;
+pub(super) mod bit_rot;
+pub(super) mod crash_loop;
+pub(super) mod disk_full;
+pub(super) mod expiry_over_restart;
+pub(super) mod queued_at_crash;
+pub(super) mod retained_power_loss;
+pub(super) mod room_again;
+pub(super) mod session_expiry_crash;
+pub(super) mod shutdown;
+pub(super) mod torn_tail;
+pub(super) mod upgrade;

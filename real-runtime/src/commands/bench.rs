@@ -1,0 +1,335 @@
+//! The `bench` subcommand, which benchmarks an MQTT broker.
+
+use super::flag;
+use crate::error::Failure;
+use crate::loadgen;
+use crate::loadgen::{LoadOptions, Login, Named, Order, Plan, Speed, Workload};
+use crate::transport::tls::trust;
+use crate::util::address::Address;
+use crate::util::text_file;
+use broker_core::auth::Password;
+use broker_core::codec::QoS;
+use broker_core::topic::TopicName;
+use bytestring::ByteString;
+use clap::builder::{PossibleValuesParser, RangedU64ValueParser};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The environment variable that holds the password.
+const PASSWORD: &str = "QUORATE_PASSWORD";
+/// Maximum size of the password file, in bytes.
+const PASSWORD_BYTES_MAX: u64 = 64 << 10;
+/// Maximum durations of the measurement and of the warm-up, in seconds. Their sum is below
+/// [`KEEP_ALIVE_S`].
+const SECONDS_MAX: u64 = 43_200;
+const WARM_UP_MAX: u64 = 3_600;
+/// The keep-alive interval of the benchmark clients, in seconds.
+const KEEP_ALIVE_S: u16 = u16::MAX;
+
+pub(super) fn command() -> Command {
+    let number = |name: &'static str, range: std::ops::RangeInclusive<u64>, help: &'static str| {
+        Arg::new(name)
+            .long(name)
+            .value_name("N")
+            .value_parser(RangedU64ValueParser::<u32>::new().range(range))
+            .help(help)
+    };
+    let path = |name: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help)
+    };
+    Command::new("bench")
+        .about("Measure an MQTT broker's throughput, latency and message loss")
+        .arg(
+            Arg::new("addresses")
+                .value_name("ADDRESS")
+                .required(true)
+                .num_args(1..)
+                .value_parser(value_parser!(Address))
+                .help("The broker's address, HOST:PORT; several addresses are nodes of one cluster"),
+        )
+        .arg(
+            Arg::new("workload")
+                .long("workload")
+                .value_name("NAME")
+                .value_delimiter(',')
+                .default_value("pairs")
+                .value_parser(PossibleValuesParser::new(Workload::ALL.map(Workload::name)))
+                .help("The publish/subscribe pattern; separate several with commas"),
+        )
+        .arg(number(
+            "publishers",
+            1..=1_000_000,
+            "Number of publishing or connecting clients [default: 1 to 25]",
+        ))
+        .arg(number("subscribers", 1..=1_000_000, "Number of subscribers [default: 1 to 25]"))
+        .arg(
+            Arg::new("qos")
+                .long("qos")
+                .value_name("0|1|2")
+                .default_value("1")
+                .value_parser(["0", "1", "2"])
+                .hide_possible_values(true)
+                .help("The QoS level of publishers and subscribers"),
+        )
+        .arg(number("size", 20..=16_777_216, "Message size in bytes").default_value("64"))
+        .arg(
+            number(
+                "rate",
+                1..=10_000_000,
+                "Publish N messages per second in total, regardless of broker speed",
+            )
+            .conflicts_with("window"),
+        )
+        .arg(
+            number("window", 1..=1_000, "Without --rate: messages in flight per publisher")
+                .default_value("16"),
+        )
+        .arg(number("seconds", 1..=SECONDS_MAX, "Measurement duration in seconds").default_value("10"))
+        .arg(number("warm-up", 0..=WARM_UP_MAX, "Warm-up duration in seconds").default_value("2"))
+        .arg(number("rounds", 1..=1_000, "Number of rounds; the table shows the medians").default_value("1"))
+        .arg(
+            Arg::new("beside")
+                .long("beside")
+                .value_name("NAME=ADDRESS[,ADDRESS...]")
+                .action(ArgAction::Append)
+                .value_parser(peer)
+                .help("Also measure this broker, alternating with the first; can be repeated"),
+        )
+        .arg(
+            Arg::new("process")
+                .long("process")
+                .value_name("[NAME=]PID")
+                .action(ArgAction::Append)
+                .value_parser(process)
+                .help("Measure CPU and memory of this broker process; NAME selects a --beside broker"),
+        )
+        .arg(Arg::new("user").long("user").value_name("NAME").help("The user name for all clients"))
+        .arg(
+            path("password-file", "The file whose first line is the password [default: $QUORATE_PASSWORD]")
+                .requires("user"),
+        )
+        .arg(flag("tls", "Use TLS and trust the system's CA certificates"))
+        .arg(path("cafile", "Use TLS and trust the CA certificate in this file"))
+        .arg(
+            Arg::new("prefix")
+                .long("prefix")
+                .value_name("TOPIC")
+                .default_value("quorate-bench")
+                .value_parser(topic)
+                .help("Publish under this topic prefix"),
+        )
+        .arg(flag("json", "Print the results as JSON"))
+        .arg(path("html", "Write an HTML report with charts to this file"))
+        .after_help(
+            "Examples:\n  quorate bench localhost:1883\n  \
+             quorate bench localhost:1883 --workload fan-in,fan-out --rate 1000\n  \
+             quorate bench localhost:1883 --beside mosquitto=localhost:1884 --rounds 5",
+        )
+}
+
+/// Runs `bench`. Returns `None` if `matches` is for a different subcommand.
+pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
+    let ("bench", options) = matches.subcommand()? else { return None };
+    Some(order(options, std::env::var_os(PASSWORD)).and_then(|order| loadgen::run(&order)))
+}
+
+/// Builds the benchmark request from the command line. `password` is the value from the
+/// environment.
+fn order(options: &ArgMatches, password: Option<OsString>) -> Result<Order, Failure> {
+    let number = |name| options.get_one::<u32>(name).copied();
+    let preset = |name| number(name).expect("it has a default");
+    let qos = match options.get_one::<String>("qos").map(String::as_str) {
+        Some("0") => QoS::AtMostOnce,
+        Some("1") => QoS::AtLeastOnce,
+        _ => QoS::ExactlyOnce,
+    };
+    let wishes = LoadOptions {
+        publishers: number("publishers"),
+        subscribers: number("subscribers"),
+        qos,
+        size: preset("size"),
+        speed: number("rate").map_or_else(|| Speed::Window(preset("window")), Speed::Rate),
+        warm_up: Duration::from_secs(preset("warm-up").into()),
+        time: Duration::from_secs(preset("seconds").into()),
+    };
+    let names = options.get_many::<String>("workload").into_iter().flatten();
+    let wanted = names.filter_map(|name| Workload::ALL.into_iter().find(|known| known.name() == name));
+    let plans: Result<Vec<Plan>, String> = wanted.map(|workload| Plan::new(workload, &wishes)).collect();
+    let tls = match options.get_one::<PathBuf>("cafile") {
+        Some(path) => Some(trust::only(path)),
+        None => options.get_flag("tls").then(trust::with_system_roots),
+    };
+    Ok(Order {
+        brokers: brokers(options)?,
+        plans: plans.map_err(Failure::usage)?,
+        rounds: preset("rounds"),
+        tls: tls.transpose().map_err(Failure::usage)?,
+        login: login(options, password)?,
+        prefix: options.get_one::<String>("prefix").cloned().expect("it has a default"),
+        json: options.get_flag("json"),
+        html: options.get_one::<PathBuf>("html").cloned(),
+    })
+}
+
+fn login(options: &ArgMatches, password: Option<OsString>) -> Result<Login, Failure> {
+    let user = options.get_one::<String>("user").map(|user| ByteString::from(user.as_str()));
+    let password = match options.get_one::<PathBuf>("password-file") {
+        Some(path) => Some(read_password(path)?),
+        None => password.filter(|_| user.is_some()).map(|text| Password::new(text.into_encoded_bytes())),
+    };
+    Ok(Login { user, password, keep_alive_s: KEEP_ALIVE_S })
+}
+
+fn read_password(path: &Path) -> Result<Password, Failure> {
+    let text = text_file::read(path, PASSWORD_BYTES_MAX).map_err(|error| {
+        Failure::usage(format!(
+            "cannot read the password in {}: {error}; give a file whose first line is the password",
+            path.display()
+        ))
+    })?;
+    Ok(Password::new(text.lines().next().unwrap_or_default().to_owned()))
+}
+
+/// The brokers to measure, each with the PIDs given for it by `--process`.
+fn brokers(options: &ArgMatches) -> Result<Vec<Named>, Failure> {
+    let addresses: Vec<Address> = options.get_many("addresses").into_iter().flatten().cloned().collect();
+    let name = match &addresses[..] {
+        [one] => one.to_string(),
+        several => format!("{} nodes", several.len()),
+    };
+    let mut brokers = vec![Named { name, addresses, processes: Vec::new() }];
+    for peer in options.get_many::<Named>("beside").into_iter().flatten() {
+        if brokers.iter().any(|broker| broker.name == peer.name) {
+            return Err(Failure::usage(format!(
+                "two brokers are called `{}`; give each its own name",
+                peer.name
+            )));
+        }
+        brokers.push(peer.clone());
+    }
+    for (name, process) in options.get_many::<(Option<String>, u32)>("process").into_iter().flatten() {
+        let broker = match name {
+            None => brokers.first_mut(),
+            Some(name) => brokers.iter_mut().skip(1).find(|broker| broker.name == *name),
+        };
+        let Some(broker) = broker else {
+            let name = name.as_deref().unwrap_or_default();
+            return Err(Failure::usage(format!(
+                "--process names `{name}`, and no --beside does; write --beside {name}=ADDRESS, or only the number for \
+                 the first broker"
+            )));
+        };
+        broker.processes.push(*process);
+    }
+    Ok(brokers)
+}
+
+/// Parses `NAME=ADDRESS[,ADDRESS...]`.
+fn peer(text: &str) -> Result<Named, String> {
+    let (name, addresses) = text
+        .split_once('=')
+        .filter(|(name, _)| !name.is_empty())
+        .ok_or("write it like mosquitto=localhost:1884")?;
+    let addresses: Result<Vec<Address>, _> = addresses.split(',').map(str::parse).collect();
+    let addresses = addresses.map_err(|error| error.to_string())?;
+    Ok(Named { name: name.to_owned(), addresses, processes: Vec::new() })
+}
+
+/// Parses `[NAME=]PID`.
+fn process(text: &str) -> Result<(Option<String>, u32), String> {
+    let (name, number) = match text.rsplit_once('=') {
+        Some((name, number)) => (Some(name.to_owned()), number),
+        None => (None, text),
+    };
+    let number = number.parse().map_err(|_| "write the number of a process, like 1234 or mosquitto=1234")?;
+    Ok((name, number))
+}
+
+/// Parses a topic prefix, which must not contain wildcards or begin with `$`.
+fn topic(text: &str) -> Result<String, String> {
+    let text = text.trim_end_matches('/');
+    match TopicName::parse(ByteString::from(text)) {
+        Ok(_) if !text.starts_with('$') => Ok(text.to_owned()),
+        _ => Err("write a topic without +, #, and $ at its beginning, like lab/bench".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Order, OsString, Speed, Workload, order};
+    use crate::commands::command;
+    use crate::error::Failure;
+    use std::fs;
+
+    fn asked(line: &str) -> Result<Order, Failure> {
+        let matches = command().try_get_matches_from(line.split(' ')).expect("a valid line");
+        order(matches.subcommand().expect("a command").1, Some(OsString::from("of the environment")))
+    }
+
+    fn refused(line: &str) -> String {
+        asked(line).err().expect("it cannot be").to_string()
+    }
+
+    #[test]
+    fn an_address_is_enough() {
+        let order = asked("quorate bench localhost:1883").expect("the defaults are valid");
+        assert_eq!(order.brokers[0].name, "localhost:1883");
+        assert_eq!((order.plans.len(), order.plans[0].workload), (1, Workload::Pairs));
+        assert_eq!((order.plans[0].speed, order.rounds), (Speed::Window(16), 1));
+        assert!(order.tls.is_none() && order.login.user.is_none() && order.login.password.is_none());
+    }
+
+    #[test]
+    fn brokers_have_names_and_processes() {
+        let line = "quorate bench a:1 b:1 --beside m=c:2,d:2 --process 7 --process m=8 --process 9 --rate 5";
+        let order = asked(line).expect("it is valid");
+        let brokers = order
+            .brokers
+            .iter()
+            .map(|broker| (broker.name.as_str(), broker.addresses.len(), broker.processes.clone()));
+        assert_eq!(brokers.collect::<Vec<_>>(), [("2 nodes", 2, vec![7, 9]), ("m", 2, vec![8])]);
+        assert_eq!(order.plans[0].speed, Speed::Rate(5));
+        assert!(refused("quorate bench a:1 --process m=8").contains("--beside m=ADDRESS"));
+        assert!(refused("quorate bench a:1 --beside m=b:1 --beside m=c:1").contains("its own name"));
+    }
+
+    #[test]
+    fn a_password_comes_from_a_file_or_from_the_environment() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("password");
+        fs::write(&path, "of the file\nnot this\n").expect("writable");
+        let password = |line: &str| {
+            let login = asked(line).expect("it is valid").login;
+            login.password.map(|password| password.reveal().to_vec())
+        };
+        assert_eq!(password("quorate bench a:1").as_deref(), None);
+        assert_eq!(password("quorate bench a:1 --user u").as_deref(), Some(&b"of the environment"[..]));
+        let line = format!("quorate bench a:1 --user u --password-file {}", path.display());
+        assert_eq!(password(&line).as_deref(), Some(&b"of the file"[..]));
+        assert!(refused(&format!("{line}.not")).contains("give a file"));
+    }
+
+    #[test]
+    fn invalid_arguments_are_rejected() {
+        for wrong in [
+            "",
+            "here",
+            "a:1 --rate 0",
+            "a:1 --rate 1 --window 1",
+            "a:1 --size 19",
+            "a:1 --qos 3",
+            "a:1 --workload all",
+            "a:1 --beside b:1",
+            "a:1 --process one",
+            "a:1 --prefix a/#",
+            "a:1 --prefix $SYS",
+            "a:1 --password-file f",
+        ] {
+            let line = format!("quorate bench {wrong}");
+            assert!(command().try_get_matches_from(line.split_whitespace()).is_err(), "{line}");
+        }
+        assert!(refused("quorate bench a:1 --workload persistent --qos 0").contains("--qos 1 or 2"));
+    }
+}

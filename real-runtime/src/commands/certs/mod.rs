@@ -1,0 +1,349 @@
+//! `quorate certs`: creates a private certificate authority (CA), and issues and revokes
+//! certificates.
+//!
+//! The directory holds `ca.crt` and `ca.key`, and a `.crt` and `.key` file for each name. Anyone
+//! with `ca.key` can issue certificates, so that file must not be copied to brokers or devices.
+
+mod revoke;
+
+use crate::commands::CertsArgs;
+use crate::error::Failure;
+use crate::transport::tls::crl::FILE_BYTES_MAX;
+use crate::util::text_file;
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _, SerialNumber, date_time_ymd,
+};
+use revoke::RevokedKeys;
+use std::fmt::Display;
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind, Write as _};
+use std::net::IpAddr;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+use x509_parser::extensions::GeneralName;
+use x509_parser::pem::parse_x509_pem;
+
+/// Default validity of a certificate, in days.
+pub const DAYS: u16 = 3_650;
+/// Validity of the CA certificate in days, and the upper limit for all other certificates.
+pub const DAYS_MAX: i64 = 7_300;
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const AUTHORITY: &str = "ca";
+/// Maximum length of a name in bytes. Names are also used as file names, and few file systems allow
+/// much longer ones.
+const NAME_BYTES_MAX: usize = 200;
+/// Certificates are world-readable.
+const CERTIFICATE_MODE: u32 = 0o644;
+/// Private keys are readable by their owner only.
+const KEY_MODE: u32 = 0o600;
+
+/// Issues the certificates requested in `args`, creating the CA first if necessary.
+///
+/// # Errors
+/// If a name is not valid in a certificate, or a file cannot be read or written. Names are
+/// validated before anything is written.
+pub fn run(args: &CertsArgs) -> Result<(), Failure> {
+    make(args, &print)
+}
+
+/// `quorate certs --revoke`: revokes the certificates and keys of `args.names`.
+///
+/// # Errors
+/// If a certificate was not issued by the CA in the directory. Nothing is revoked in that case.
+pub(crate) fn revoke(args: &CertsArgs) -> Result<(), Failure> {
+    let folder = &args.folder;
+    if let Some(several) = args.names.iter().find(|names| names.contains(',')) {
+        return Err(Failure::usage(format!(
+            "cannot revoke {several:?}; give only the first name of each certificate, separated by spaces"
+        )));
+    }
+    let names = parse_names(args)?;
+    revoke_names(folder, &names.iter().map(|names| names.first).collect::<Vec<_>>())
+}
+
+/// `quorate certs --new-key`: revokes the existing certificates of `args.names`, and issues new
+/// ones with new keys. Revocation comes first because an old key cannot be revoked once its files
+/// are overwritten.
+///
+/// # Errors
+/// As [`revoke()`] and [`run`].
+pub(crate) fn replace_keys(args: &CertsArgs) -> Result<(), Failure> {
+    let mut issued = Vec::new();
+    for names in parse_names(args)? {
+        issued.extend(read(&args.folder, names.first, "crt")?.map(|_| names.first));
+    }
+    if !issued.is_empty() {
+        revoke_names(&args.folder, &issued)?;
+    }
+    issue(args, true, &print)
+}
+
+fn revoke_names(folder: &Path, names: &[&str]) -> Result<(), Failure> {
+    let Some((certificate, key)) = read(folder, AUTHORITY, "crt")?.zip(read(folder, AUTHORITY, "key")?)
+    else {
+        return Err(Failure::run(format!(
+            "{} lacks {AUTHORITY}.crt or {AUTHORITY}.key; give the folder in which the certificates were made",
+            folder.display()
+        )));
+    };
+    revoke::revoke(folder, &load_authority(folder, &certificate, &key)?, names)?;
+    print(&format!(
+        "{}.crt: revokes {}; copy this file to every node, and send SIGHUP",
+        folder.join(AUTHORITY).display(),
+        names.join(", ")
+    ))
+}
+
+fn print(line: &str) -> Result<(), Failure> {
+    writeln!(io::stdout(), "{line}")
+        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+}
+
+fn parse_names(args: &CertsArgs) -> Result<Vec<Names<'_>>, Failure> {
+    args.names.iter().map(|names| Names::parse(names)).collect()
+}
+
+/// Like `run`, but passes the progress messages to `tell` instead of printing them.
+///
+/// # Errors
+/// As [`run`], and if `tell` fails.
+pub fn make(args: &CertsArgs, tell: &Progress) -> Result<(), Failure> {
+    issue(args, false, tell)
+}
+
+/// Issues the certificates. An existing key is reused unless it is revoked or `new_keys` is set.
+fn issue(args: &CertsArgs, new_keys: bool, tell: &Progress) -> Result<(), Failure> {
+    let names = parse_names(args)?;
+    let folder = &args.folder;
+    DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(|error| {
+        Failure::run(format!("cannot make the folder {}: {error}; choose another", folder.display()))
+    })?;
+    let authority = authority(folder, tell)?;
+    let revoked = RevokedKeys::read(folder)?;
+    for mut names in names {
+        let previous = read(folder, names.first, "crt")?;
+        let before = previous.as_deref().map_or_else(Vec::new, names_in);
+        names.all.extend(before.into_iter().filter(|name| !names.all.contains(name)).collect::<Vec<_>>());
+        let mut key = if new_keys { new_key(folder, names.first)? } else { key(folder, names.first)? };
+        if revoked.has(&key, previous.as_deref()) {
+            key = new_key(folder, names.first)?;
+            tell(&format!(
+                "{}.key: replaced, because the old key is revoked",
+                folder.join(names.first).display()
+            ))?;
+        }
+        let params = names.params(args.days).map_err(|error| cannot_sign(names.first, &error))?;
+        let signed =
+            params.signed_by(&key, &authority.issuer).map_err(|error| cannot_sign(names.first, &error))?;
+        let chain = signed.pem() + &authority.above;
+        write(folder, names.first, "crt", &chain, CERTIFICATE_MODE)?;
+        tell(&line(folder, names.first, &format!("for {}", names.all.join(", "))))?;
+    }
+    Ok(())
+}
+
+/// Callback that receives a progress message for each created certificate or replaced key.
+pub type Progress = dyn Fn(&str) -> Result<(), Failure>;
+
+/// The names of one certificate.
+struct Names<'a> {
+    /// The common name, also used as the file stem.
+    first: &'a str,
+    /// The subject alternative names (host names and IP addresses), including `first`.
+    all: Vec<String>,
+}
+
+/// The CA that signs certificates.
+struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// For an intermediate CA, its certificate in PEM, which is appended to each issued certificate
+    /// to complete the chain. Empty for a root CA.
+    above: String,
+}
+
+impl<'a> Names<'a> {
+    fn parse(text: &'a str) -> Result<Self, Failure> {
+        let all: Vec<_> = text.split(',').map(str::trim).collect();
+        let first = all[0];
+        let is_plain = |name: &str| {
+            let good = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
+            (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(good) && !name.starts_with('.')
+        };
+        if first == AUTHORITY || !is_plain(first) {
+            return Err(Failure::usage(format!(
+                "{first:?} cannot be the name of a certificate; take 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' and '.', \
+                 and not \"{AUTHORITY}\""
+            )));
+        }
+        let is_wildcard = |name: &str| name.strip_prefix("*.").is_some_and(is_plain);
+        match all.iter().find(|name| !is_plain(name) && !is_wildcard(name) && name.parse::<IpAddr>().is_err())
+        {
+            None => Ok(Names { first, all: all.into_iter().map(str::to_owned).collect() }),
+            Some(wrong) => Err(Failure::usage(format!(
+                "{wrong:?} is neither a name nor an address of a machine; correct it"
+            ))),
+        }
+    }
+
+    fn params(&self, days: u16) -> Result<CertificateParams, rcgen::Error> {
+        let mut params = valid_for(CertificateParams::new(self.all.clone())?, u32::from(days));
+        params.distinguished_name = Default::default();
+        params.distinguished_name.push(DnType::CommonName, self.first);
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        params.use_authority_key_identifier_extension = true;
+        Ok(params)
+    }
+}
+
+/// The subject alternative names of a PEM certificate. Empty if it cannot be parsed, which is no
+/// error because the certificate is about to be replaced.
+fn names_in(text: &str) -> Vec<String> {
+    let Ok((_, pem)) = parse_x509_pem(text.as_bytes()) else { return Vec::new() };
+    let Ok(parsed) = pem.parse_x509() else { return Vec::new() };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };
+    let names = names.value.general_names.iter().filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from))
+                .ok()
+                .map(|address| address.to_string())
+        }
+        _ => None,
+    });
+    names.collect()
+}
+
+/// Loads the CA from `folder`, or creates one if there is none.
+fn authority(folder: &Path, tell: &Progress) -> Result<Authority, Failure> {
+    let (certificate, key) = (read(folder, AUTHORITY, "crt")?, read(folder, AUTHORITY, "key")?);
+    match (certificate, key) {
+        (Some(certificate), Some(key)) => load_authority(folder, &certificate, &key),
+        (None, None) => new_authority(folder, tell),
+        // An earlier run was interrupted between writing the key and writing the certificate.
+        (None, Some(_)) if !has_certificates(folder) => new_authority(folder, tell),
+        (found, _) => {
+            let (there, missing) = if found.is_some() { ("crt", "key") } else { ("key", "crt") };
+            Err(Failure::run(format!(
+                "{} has {AUTHORITY}.{there} and no {AUTHORITY}.{missing}; bring that back, or choose another folder for a new \
+                 authority",
+                folder.display()
+            )))
+        }
+    }
+}
+
+fn load_authority(folder: &Path, certificate: &str, key: &str) -> Result<Authority, Failure> {
+    let unusable = |why: &dyn Display| {
+        Failure::run(format!(
+            "cannot use the authority in {}: {why}; bring its files back, or choose another folder for a new one",
+            folder.display()
+        ))
+    };
+    let key = parse_key(&folder.join(format!("{AUTHORITY}.key")), key)?;
+    let (_, pem) = parse_x509_pem(certificate.as_bytes()).map_err(|error| unusable(&error))?;
+    let parsed = pem.parse_x509().map_err(|error| unusable(&error))?;
+    if parsed.public_key().raw != key.subject_public_key_info() {
+        return Err(unusable(&format_args!("{AUTHORITY}.key does not belong to {AUTHORITY}.crt")));
+    }
+    if !parsed.is_ca() {
+        return Err(unusable(&format_args!("{AUTHORITY}.crt is the certificate of no authority")));
+    }
+    let above =
+        if parsed.issuer() == parsed.subject() { String::new() } else { revoke::without_crls(certificate) };
+    let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(|error| unusable(&error))?;
+    Ok(Authority { issuer, above })
+}
+
+fn has_certificates(folder: &Path) -> bool {
+    let is_certificate = |path: &Path| path.extension().is_some_and(|kind| kind == "crt");
+    // Assume that an unreadable directory contains certificates.
+    fs::read_dir(folder).map_or(true, |files| files.flatten().any(|file| is_certificate(&file.path())))
+}
+
+fn new_authority(folder: &Path, tell: &Progress) -> Result<Authority, Failure> {
+    let failed = |error: rcgen::Error| cannot_sign(AUTHORITY, &error);
+    let key = key(folder, AUTHORITY)?;
+    let days = u32::try_from(DAYS_MAX).expect("a small number");
+    let mut params = valid_for(CertificateParams::default(), days);
+    params.distinguished_name = Default::default();
+    // Devices look up a CA by its subject name, so the name must be unique.
+    let number = getrandom::u32()
+        .map_err(|error| Failure::run(format!("the system gives no random numbers: {error}")))?;
+    params.distinguished_name.push(DnType::CommonName, format!("Quorate authority {number:08x}"));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let certificate = params.self_signed(&key).map_err(failed)?;
+    write(folder, AUTHORITY, "crt", &certificate.pem(), CERTIFICATE_MODE)?;
+    tell(&line(folder, AUTHORITY, "the authority; whoever has its key can sign, so keep that to yourself"))?;
+    Ok(Authority { issuer: Issuer::new(params, key), above: String::new() })
+}
+
+/// Makes the certificate valid from yesterday until `days` days from now. The start is backdated to
+/// tolerate clock skew on devices.
+fn valid_for(mut params: CertificateParams, days: u32) -> CertificateParams {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let yesterday = date_time_ymd(1970, 1, 1) + now.saturating_sub(DAY);
+    (params.not_before, params.not_after) = (yesterday, yesterday + DAY * (days + 1));
+    // A renewed certificate reuses the key, but needs a different serial number.
+    params.serial_number = getrandom::u64().ok().map(|number| SerialNumber::from(number >> 1));
+    params
+}
+
+/// Loads the key of `name`, or generates one if there is none.
+fn key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
+    match read(folder, name, "key")? {
+        Some(text) => parse_key(&folder.join(format!("{name}.key")), &text),
+        None => new_key(folder, name),
+    }
+}
+
+/// Generates and writes an ECDSA P-256 key, a type that even small embedded devices support.
+fn new_key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| cannot_sign(name, &error))?;
+    write(folder, name, "key", &key.serialize_pem(), KEY_MODE)?;
+    Ok(key)
+}
+
+fn parse_key(path: &Path, text: &str) -> Result<KeyPair, Failure> {
+    KeyPair::from_pem(text).map_err(|error| {
+        let path = path.display();
+        Failure::run(format!(
+            "cannot use the key in {path}: {error}; bring it into the form that is read here: openssl pkcs8 -topk8 -nocrypt \
+             -in {path} -out NEW"
+        ))
+    })
+}
+
+fn cannot_sign(name: &str, error: &rcgen::Error) -> Failure {
+    Failure::run(format!("cannot make a certificate for {name}: {error}"))
+}
+
+fn read(folder: &Path, name: &str, kind: &str) -> Result<Option<String>, Failure> {
+    let path = folder.join(format!("{name}.{kind}"));
+    match text_file::read(&path, FILE_BYTES_MAX) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Failure::run(format!(
+            "cannot read {}: {error}; correct the file, or remove it",
+            path.display()
+        ))),
+    }
+}
+
+fn write(folder: &Path, name: &str, kind: &str, text: &str, mode: u32) -> Result<(), Failure> {
+    let path = folder.join(format!("{name}.{kind}"));
+    text_file::replace(&path, text, mode)
+        .map_err(|error| Failure::run(format!("cannot write {}: {error}", path.display())))
+}
+
+fn line(folder: &Path, name: &str, what: &str) -> String {
+    let file = folder.join(name);
+    let file = file.display();
+    format!("{file}.crt, {file}.key: {what}")
+}

@@ -1,0 +1,136 @@
+//! `quorate check`: reports whether a node could start with a configuration, without starting it.
+//!
+//! This module has no checks of its own. It runs the normal startup sequence up to the first write
+//! and prints the result.
+
+use crate::commands::serve::{Findings, dry_run};
+use crate::config::replica_count;
+use crate::config::{ClusterOptions, Config, Source, shadowed_rules};
+use crate::error::Failure;
+use crate::util::address::Address;
+use broker_core::membership::Directory;
+use std::fmt::Write as _;
+use std::io::{self, Write as _};
+use std::path::Path;
+
+/// Checks the configuration at `path`, and prints what a node would do with it. Changes nothing on
+/// disk, and works while the node runs.
+///
+/// # Errors
+/// With the same error that a real start would report. Also if the node would start with a
+/// certificate that its peers reject.
+pub fn run(path: &Path) -> Result<(), Failure> {
+    let config = Source::read(path)?.checked()?;
+    let findings = dry_run(&config)?;
+    io::stdout()
+        .write_all(summary(&config, &findings).as_bytes())
+        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+}
+
+fn summary(config: &Config, findings: &Findings) -> String {
+    let mut out = String::new();
+    let mut line = |what: &str, value: String| {
+        writeln!(out, "{what:<10}{value}").expect("a String takes everything");
+    };
+    let list =
+        |addresses: &[Address]| addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let tls = config.tls.as_ref().map_or(&[][..], |tls| &tls.listen);
+    let (web, plain) = (&config.websocket, config.listens_on());
+    let doors = [("mqtt", &plain[..]), ("mqtts", tls), ("ws", &web.listen[..]), ("wss", &web.listen_tls[..])];
+    for (protocol, addresses) in doors.into_iter().filter(|(_, addresses)| !addresses.is_empty()) {
+        line(protocol, list(addresses));
+    }
+    line(
+        "users",
+        match findings.users {
+            Some(count) => count.to_string(),
+            None if config.needs_certificates() => "those with a certificate, where there is TLS".to_owned(),
+            None => "everybody, without a password".to_owned(),
+        },
+    );
+    line(
+        "rules",
+        match config.acl.len() {
+            0 => "none: every user may read and write everything".to_owned(),
+            count => count.to_string(),
+        },
+    );
+    line("data", config.data.display().to_string());
+    if findings.is_running {
+        line("running", "a node uses this data, so its log and its ports were not checked".to_owned());
+    }
+    if let Some(cluster) = &config.cluster {
+        let encrypted = if cluster.ca.is_some() { "encrypted" } else { "in the clear" };
+        let directory = findings.directory.as_ref();
+        let members = directory.map_or(cluster.members.len(), |directory| directory.members().len());
+        line(
+            "cluster",
+            format!("node {} of {:?}, {members} members, {encrypted}", cluster.node, cluster.name),
+        );
+        line("failures", fault_tolerance(cluster, directory));
+    }
+    for warning in findings.warnings.iter().cloned().chain(shadowed_rules(&config.acl)) {
+        line("warning", warning);
+    }
+    out + "A node can start with this.\n"
+}
+
+/// Describes how many nodes may fail while every shard keeps a quorum.
+fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> String {
+    if cluster.federation().is_some() {
+        return "the cluster tolerates 0 node failures: this architecture does not replicate sessions"
+            .to_owned();
+    }
+    let assigned =
+        directory.and_then(|known| known.assignments().values().map(|group| group.replicas.len()).min());
+    let (replicas, source) = match assigned {
+        Some(replicas) => (replicas, ""),
+        // The configuration of a joining node does not give the size of the cluster.
+        None if cluster.joins => (cluster.replicas.into(), ", by the configuration"),
+        None => (cluster.members.len().min(cluster.replicas.into()), ", by the configuration"),
+    };
+    format!("{}{source}", replica_count::fault_tolerance(replicas))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClusterOptions, Config, Directory, Findings, fault_tolerance, run, summary};
+    use broker_core::ids::NodeId;
+    use broker_core::membership::Member;
+    use std::fs;
+
+    #[test]
+    fn summary_describes_the_configuration() {
+        let said = summary(&Config::default(), &Findings::default());
+        assert!(said.starts_with("mqtt      127.0.0.1:1883, [::1]:1883\nusers     everybody"), "{said}");
+    }
+
+    #[test]
+    fn missing_referenced_file_is_reported() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("q.toml");
+        fs::write(&path, "password_file = \"/nowhere/passwords\"\n").expect("writable");
+        assert!(run(&path).expect_err("it is missing").to_string().contains("/nowhere/passwords"));
+        fs::write(&path, "listen = [\"127.0.0.1:0\"]\ndata = \"/dev/null\"\n").expect("writable");
+        assert!(run(&path).expect_err("a device").to_string().contains("is no folder"));
+    }
+
+    #[test]
+    fn the_directory_decides_how_many_failures_are_tolerated() {
+        let text = "name = 'lab'\nnode = 9\nlisten = '127.0.0.1:1'\njoins = true";
+        let cluster: ClusterOptions = toml::from_str(text).expect("well-formed");
+        let expected =
+            "the cluster tolerates 1 node failure (3 replicas of each shard), by the configuration";
+        assert_eq!(fault_tolerance(&cluster, None), expected);
+        for (members, replicas, expected) in [
+            (5, 5, "the cluster tolerates 2 node failures (5 replicas of each shard)"),
+            (5, 3, "the cluster tolerates 1 node failure (3 replicas of each shard)"),
+            (4, 5, "the cluster tolerates 1 node failure (4 replicas of each shard)"),
+            (1, 3, "the cluster tolerates 0 node failures (1 replica of each shard)"),
+        ] {
+            let members = (1..=members).map(NodeId).map(|node| (node, Member::plain(node, "a:1")));
+            let directory = Directory::found(4, replicas, members.collect());
+            assert_eq!(fault_tolerance(&cluster, Some(&directory)), expected);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Joins newly added nodes to the cluster, and sets the cluster's replica count.
+
+use super::layout::DevNode;
+use super::say;
+use crate::commands::members::client_of;
+use crate::config::replica_count;
+use crate::error::Failure;
+use broker_core::ids::NodeId;
+use broker_core::membership::{Change, Directory, Member};
+use std::io::{self, Write as _};
+
+/// Adds the joining `nodes` that are not members yet, and sets the replica count. Waits until all
+/// replicas are in place, then prints the fault tolerance.
+pub(super) async fn reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) {
+    if let Err(failure) = try_reconcile(nodes, replicas).await {
+        // Not fatal: the other nodes keep running, and the operator can retry.
+        let _ = writeln!(io::stderr(), "cannot set up the members and replicas of the cluster: {failure}");
+    }
+}
+
+async fn try_reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) -> Result<(), Failure> {
+    let Some(first) = nodes.first() else { return Ok(()) };
+    let mut client = client_of(&first.config)?;
+    let known = client.directory().await?;
+    let (mut version, mut joined) = (0, Vec::new());
+    for (number, address) in nodes.iter().filter_map(|node| Some((node.number, node.joins_at?))) {
+        let node = NodeId(number.into());
+        if known.members().contains_key(&node) {
+            continue;
+        }
+        let member = Member::plain(node, address.to_string());
+        version = client.decide(&Change::Join { node, member }, say).await?;
+        say(&format!("node {node} joins"))?;
+        joined.push(node);
+    }
+    let count = replicas.unwrap_or_else(|| count_after_growth(&known, joined.len()));
+    if count != known.shape().1 {
+        version = client.decide(&Change::Replicas(count), say).await?;
+    }
+    let directory = client.settled(version, |_| Ok(())).await?;
+    let replicas = directory.replicas();
+    let held =
+        |node: &NodeId| say(&format!("node {node} holds {} of {replicas} replicas", directory.held(*node)));
+    joined.iter().try_for_each(held)?;
+    let smallest_group = directory.assignments().values().map(|held| held.replicas.len()).min();
+    say(&replica_count::fault_tolerance(smallest_group.unwrap_or_default()))
+}
+
+/// The replica count after `joined` more nodes have joined. A cluster that has the default for its
+/// size gets the default for the new size. Any other count was chosen by the user, and stays.
+fn count_after_growth(directory: &Directory, joined: usize) -> u8 {
+    let (members, (_, count)) = (directory.members().len(), directory.shape());
+    if count == replica_count::default_for(members) {
+        replica_count::default_for(members + joined)
+    } else {
+        count
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Directory, Member, NodeId, count_after_growth};
+
+    #[test]
+    fn only_a_default_count_follows_the_size_of_the_cluster() {
+        let count = |nodes: u32, replicas, joined| {
+            let members = (1..=nodes).map(|node| (NodeId(node), Member::plain(NodeId(node), ""))).collect();
+            count_after_growth(&Directory::found(1, replicas, members), joined)
+        };
+        assert_eq!([count(3, 3, 1), count(3, 3, 2), count(4, 3, 3)], [3, 5, 5]);
+        assert_eq!([count(5, 3, 0), count(5, 3, 1), count(3, 1, 2)], [3, 3, 1]);
+    }
+}

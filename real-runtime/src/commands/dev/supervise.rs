@@ -1,0 +1,271 @@
+//! Keeps the nodes running, reports their state, and stops them.
+
+use super::layout::DevNode;
+use super::say;
+use crate::error::Failure;
+use crate::node::run::ShutdownSignal as _;
+use crate::os::child::{Child, ChildEvent};
+use crate::os::signals::StopSignals;
+use std::future::Future;
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::time::{Sleep, sleep};
+
+/// The delay before a node that has exited is restarted.
+const RESTART_AFTER: Duration = Duration::from_secs(2);
+/// The shutdown timeout. Nodes that are still running after it are killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A task that runs concurrently with the nodes.
+pub(super) type Task = Pin<Box<dyn Future<Output = ()>>>;
+
+/// A future that supervises the node processes and completes when all have exited.
+pub(super) struct Supervisor {
+    program: PathBuf,
+    nodes: Vec<Supervised>,
+    restart: bool,
+    signals: StopSignals,
+    joining: Joining,
+    /// The task to start when the founders are ready.
+    when_founded: Option<Task>,
+    /// The output line with the dashboard URL, held back until the cluster is ready.
+    dashboard: Option<String>,
+    stopping: Option<Stopping>,
+}
+
+/// The progress of the task that adds the joining nodes to the cluster.
+enum Joining {
+    /// The founders are not ready yet.
+    Waiting,
+    Asking(Task),
+    Done,
+}
+
+/// A node and its state.
+struct Supervised {
+    node: DevNode,
+    state: ChildState,
+    /// Whether the node has ever reported its MQTT listener.
+    has_served: bool,
+    ready: bool,
+}
+
+enum ChildState {
+    Running(Box<Child>),
+    Waiting(Pin<Box<Sleep>>),
+    Gone,
+}
+
+struct Stopping {
+    time_is_up: Pin<Box<Sleep>>,
+    /// The error that caused the shutdown. `None` if a signal requested it.
+    failure: Option<Failure>,
+    killed: bool,
+}
+
+impl Supervisor {
+    /// Starts all nodes.
+    pub(super) fn start(
+        program: PathBuf,
+        nodes: Vec<DevNode>,
+        when_founded: Option<Task>,
+        restart: bool,
+        signals: StopSignals,
+    ) -> Result<Self, Failure> {
+        let mut supervisor = Supervisor {
+            program,
+            nodes: Vec::new(),
+            restart,
+            signals,
+            joining: Joining::Waiting,
+            when_founded,
+            dashboard: None,
+            stopping: None,
+        };
+        for node in nodes {
+            let state = supervisor.begin(&node)?;
+            supervisor.nodes.push(Supervised { node, state, has_served: false, ready: false });
+        }
+        Ok(supervisor)
+    }
+
+    fn begin(&self, node: &DevNode) -> Result<ChildState, Failure> {
+        let child = Child::start(&self.program, &node.config).map_err(|error| {
+            Failure::run(format!("cannot start {} for node {}: {error}", self.program.display(), node.number))
+        })?;
+        Ok(ChildState::Running(Box::new(child)))
+    }
+
+    /// Handles the output and exit of the node at `index`, and restarts it when that is due.
+    fn hear(&mut self, index: usize, context: &mut Context<'_>) -> Result<(), Failure> {
+        loop {
+            let supervised = &mut self.nodes[index];
+            let number = supervised.node.number;
+            match &mut supervised.state {
+                ChildState::Gone => return Ok(()),
+                ChildState::Waiting(sleep) => {
+                    if sleep.as_mut().poll(context).is_pending() {
+                        return Ok(());
+                    }
+                    let state = self.begin(&self.nodes[index].node)?;
+                    self.nodes[index].state = state;
+                }
+                ChildState::Running(child) => {
+                    let pid = child.pid();
+                    let Poll::Ready(news) = child.poll_news(context) else { return Ok(()) };
+                    match news {
+                        ChildEvent::Logged(line) => {
+                            // A closed stderr is no reason to exit.
+                            let _ = writeln!(io::stderr(), "node {number}: {line}");
+                        }
+                        ChildEvent::Said(line) => self.said(index, pid, &line)?,
+                        ChildEvent::Ended(how) => {
+                            self.ended(index, &format!("{number} pid {pid} ended {how}"))?;
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    fn said(&mut self, index: usize, pid: u32, line: &str) -> Result<(), Failure> {
+        let supervised = &mut self.nodes[index];
+        let is_alone = supervised.node.is_alone;
+        if let Some(address) = line.strip_prefix("listening mqtt ") {
+            supervised.has_served = true;
+            say(&format!("node {} mqtt {address} pid {pid}", supervised.node.number))?;
+            if is_alone {
+                self.is_ready(index)?;
+            }
+        } else if line == "cluster ready" {
+            self.is_ready(index)?;
+        } else if line.starts_with("dashboard ") && is_alone {
+            say(line)?;
+        } else if line.starts_with("dashboard ")
+            && matches!(self.joining, Joining::Waiting)
+            && (self.dashboard.is_none() || supervised.node.number == 1)
+        {
+            self.dashboard = Some(line.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Records that the node at `index` is ready. Starts the join task once all founders are ready.
+    fn is_ready(&mut self, index: usize) -> Result<(), Failure> {
+        self.nodes[index].ready = true;
+        let is_founder = |supervised: &&Supervised| supervised.node.joins_at.is_none();
+        if matches!(self.joining, Joining::Waiting)
+            && self.nodes.iter().filter(is_founder).all(|supervised| supervised.ready)
+        {
+            self.joining = self.when_founded.take().map_or(Joining::Done, Joining::Asking);
+        }
+        if self.nodes.iter().all(|supervised| supervised.ready) {
+            say("cluster ready")?;
+            self.dashboard.take().map_or(Ok(()), |line| say(&line))?;
+        }
+        Ok(())
+    }
+
+    fn ended(&mut self, index: usize, what: &str) -> Result<(), Failure> {
+        let is_stopping = self.stopping.is_some();
+        let supervised = &mut self.nodes[index];
+        supervised.ready = false;
+        supervised.state = ChildState::Gone;
+        if is_stopping {
+            return Ok(());
+        }
+        if !supervised.has_served {
+            return Err(Failure::run(format!("node {what} before it served; its last line above says why")));
+        }
+        if self.restart {
+            supervised.state = ChildState::Waiting(Box::pin(sleep(RESTART_AFTER)));
+            return say(&format!("node {what}; it is started again in {} s", RESTART_AFTER.as_secs()));
+        }
+        say(&format!("node {what}"))?;
+        match self.nodes.iter().all(|supervised| matches!(supervised.state, ChildState::Gone)) {
+            true => Err(Failure::run("all nodes have ended; start them again, or leave out --no-restart")),
+            false => Ok(()),
+        }
+    }
+
+    fn stop(&mut self, failure: Option<Failure>) {
+        for supervised in &mut self.nodes {
+            match &supervised.state {
+                ChildState::Running(child) => warn_if_signal_failed(child.terminate()),
+                ChildState::Waiting(_) => supervised.state = ChildState::Gone,
+                ChildState::Gone => {}
+            }
+        }
+        let time_is_up = Box::pin(sleep(STOP_TIMEOUT));
+        self.stopping = Some(Stopping { time_is_up, failure, killed: false });
+    }
+
+    /// Kills the remaining nodes when the shutdown timeout expires or a second signal arrives.
+    fn kill_if_overdue(&mut self, context: &mut Context<'_>) {
+        let signal = self.signals.poll_next(context).is_ready();
+        let Some(stopping) = self.stopping.as_mut().filter(|stopping| !stopping.killed) else { return };
+        if !signal && stopping.time_is_up.as_mut().poll(context).is_pending() {
+            return;
+        }
+        stopping.killed = true;
+        for supervised in &mut self.nodes {
+            if let ChildState::Running(child) = &mut supervised.state {
+                let _ = writeln!(
+                    io::stderr(),
+                    "node {} did not stop in time and is killed",
+                    supervised.node.number
+                );
+                warn_if_signal_failed(child.kill());
+            }
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        self.nodes.iter().all(|supervised| matches!(supervised.state, ChildState::Gone))
+    }
+}
+
+impl Future for Supervisor {
+    type Output = Result<(), Failure>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let supervisor = &mut *self;
+        if supervisor.stopping.is_none() && supervisor.signals.poll_next(context).is_ready() {
+            supervisor.stop(None);
+        }
+        for index in 0..supervisor.nodes.len() {
+            if let Err(failure) = supervisor.hear(index, context)
+                && supervisor.stopping.is_none()
+            {
+                supervisor.stop(Some(failure));
+                // Poll again, because `stop` also affects the nodes that this loop has already
+                // visited.
+                context.waker().wake_by_ref();
+            }
+        }
+        if supervisor.stopping.is_none() {
+            if let Joining::Asking(asking) = &mut supervisor.joining
+                && asking.as_mut().poll(context).is_ready()
+            {
+                supervisor.joining = Joining::Done;
+            }
+            return Poll::Pending;
+        }
+        supervisor.kill_if_overdue(context);
+        match (supervisor.is_over(), &mut supervisor.stopping) {
+            (true, Some(stopping)) => Poll::Ready(stopping.failure.take().map_or(Ok(()), Err)),
+            _ => Poll::Pending,
+        }
+    }
+}
+
+/// Warns if signalling a node failed. The node still exits after this process does, because it sees
+/// EOF on stdin.
+fn warn_if_signal_failed(result: io::Result<()>) {
+    if let Err(error) = result {
+        let _ = writeln!(io::stderr(), "a node cannot be told to end: {error}");
+    }
+}

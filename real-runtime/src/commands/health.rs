@@ -1,0 +1,46 @@
+//! `quorate health`: a readiness probe for service managers and container runtimes.
+
+use crate::admin_api::client::{Answer, Client};
+use crate::error::Failure;
+use crate::util::escape::plain;
+use hyper::StatusCode;
+use std::io::{self, Write as _};
+use std::time::Duration;
+use tokio::runtime::Builder;
+
+/// Request timeout. A node that takes longer to respond cannot serve clients either.
+const PATIENCE: Duration = Duration::from_millis(2_500);
+
+/// Requests `/ready` through `client`, and prints `ready` if the node can serve clients.
+///
+/// # Errors
+/// If the node is not ready or does not respond. The exit status is then 1, the only failure status
+/// that Docker defines for health checks.
+pub(crate) fn run(client: &Client) -> Result<(), Failure> {
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
+    let answer = runtime.block_on(client.get("/ready", PATIENCE));
+    // Do not wait for a DNS lookup that may still be running.
+    runtime.shutdown_background();
+    match answer.and_then(|answer| judge(&client.address(), &answer)) {
+        Ok(()) => writeln!(io::stdout(), "ready")
+            .map_err(|error| Failure::run(format!("cannot write to standard output: {error}"))),
+        Err(why) => Err(Failure::run(format!("not ready: {why}"))),
+    }
+}
+
+fn judge(address: &str, answer: &Answer) -> Result<(), String> {
+    let text = String::from_utf8_lossy(&answer.body);
+    let reason = plain(text.lines().next().unwrap_or_default().trim());
+    match answer.status {
+        StatusCode::OK => Ok(()),
+        StatusCode::SERVICE_UNAVAILABLE if !reason.is_empty() => Err(reason.into_owned()),
+        StatusCode::SERVICE_UNAVAILABLE => Err(format!("{address} says so, and gives no reason")),
+        status => Err(format!(
+            "{address} answers {} to /ready; is that the address of `monitoring.listen`?",
+            status.as_u16()
+        )),
+    }
+}

@@ -1,0 +1,236 @@
+//! `quorate import-acl`: converts a mosquitto ACL file to `[[acl]]` rules.
+//!
+//! Mosquitto checks a user's denials first, then the user's grants, then the patterns that apply to
+//! all clients, again denials first. In Quorate the first matching rule wins, so the rules are
+//! emitted in that order.
+//!
+//! No line is skipped. A line that cannot be converted with the same meaning fails the import,
+//! because a missing denial would grant access.
+
+use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
+use crate::error::Failure;
+use crate::util::text_file;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::{self, Write as _};
+use std::path::Path;
+
+/// Maximum size of the ACL file in bytes.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// Converts the ACL file at `path` and prints the rules. Comments in the output point out
+/// differences from mosquitto.
+///
+/// # Errors
+/// If the file cannot be read, or has a line that is invalid or cannot be converted.
+pub fn run(path: &Path) -> Result<(), Failure> {
+    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
+        Failure::run(format!("cannot read {}: {error}; give the `acl_file` of mosquitto", path.display()))
+    })?;
+    let imported = import(&text).map_err(|why| Failure::run(format!("{}:{why}", path.display())))?;
+    io::stdout()
+        .write_all(imported.as_bytes())
+        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+}
+
+/// Converts the contents of an ACL file to `[[acl]]` rules in TOML.
+///
+/// # Errors
+/// If a line is invalid or cannot be converted. The message gives the first such line's number and
+/// the reason.
+pub fn import(text: &str) -> Result<String, String> {
+    let mut file = AclFile::default();
+    for (line, number) in text.lines().zip(1..) {
+        // Trim ASCII only: mosquitto treats other whitespace as part of a name or topic.
+        let line = line.trim_ascii();
+        file.add(line).map_err(|why| format!("{number}: {why}"))?;
+    }
+    Ok(file.to_toml())
+}
+
+/// Parser state for an ACL file.
+#[derive(Default)]
+struct AclFile<'a> {
+    /// The name in the last `user` line. Topics before the first one are for anonymous clients.
+    user: Option<&'a str>,
+    /// The order in which users first appear.
+    ranks: BTreeMap<Option<&'a str>, usize>,
+    /// Each rule with the rank of its user. Patterns have the highest rank, so they sort last.
+    rules: Vec<(usize, AclRule)>,
+}
+
+impl<'a> AclFile<'a> {
+    fn add(&mut self, line: &'a str) -> Result<(), String> {
+        if line.contains('\r') {
+            return Err("lines are separated by CR alone; save the file with LF or CRLF".to_owned());
+        }
+        if line.is_empty() || line.starts_with('#') {
+            return Ok(());
+        }
+        let (keyword, value) = line.split_once([' ', '\t']).unwrap_or((line, ""));
+        // Mosquitto splits at spaces only: `topic deny<TAB>a` allows the topic "deny<TAB>a".
+        let mut words = line.split(' ').filter(|word| !word.is_empty());
+        let has_tab_in_access =
+            words.next() == Some(keyword) && words.next().is_some_and(|word| word.contains('\t'));
+        match (keyword, value.trim_ascii()) {
+            ("user", name) if !name.is_empty() => self.user = Some(name),
+            ("topic" | "pattern", _) if has_tab_in_access => {
+                return Err(format!(
+                    "{line:?} has a tab, which mosquitto does not take as a separator; use a space"
+                ));
+            }
+            ("pattern", value) if !value.is_empty() => self.rules.push((usize::MAX, rule(None, value)?)),
+            ("topic", value) if !value.is_empty() => self.add_topic(value)?,
+            _ => {
+                return Err(format!("{line:?} is not `user`, `topic` or `pattern` with a value; correct it"));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_topic(&mut self, value: &str) -> Result<(), String> {
+        if let Some(name) = self.user.filter(|name| name.contains(['*', '\0'])) {
+            return Err(format!(
+                "no [[acl]] rule can match exactly the user {name:?}, because `*` is a wildcard there and NUL is not allowed; \
+                 rename the user"
+            ));
+        }
+        if value.contains("%c") || value.contains("%u") {
+            return Err(format!(
+                "{value:?} has `%c` or `%u`, which mosquitto takes literally in a `topic` line, and [[acl]] rules always \
+                 replace; write the name out, or use a `pattern` line, which applies to all clients"
+            ));
+        }
+        let next = self.ranks.len();
+        let rank = *self.ranks.entry(self.user).or_insert(next);
+        self.rules.push((rank, rule(Some(self.user.unwrap_or(ANONYMOUS)), value)?));
+        Ok(())
+    }
+
+    fn to_toml(&self) -> String {
+        let mut out = format!(
+            "# {} rules from mosquitto. Without any rule everything is allowed here.\n\
+             # Belongs to the top of the file, before any section: as in mosquitto, clients may subscribe\n\
+             # to more than they may read, and get what they may read.\n\
+             wide_subscriptions = true\n",
+            self.rules.len()
+        );
+        let has = |is_pattern, access| {
+            self.rules.iter().any(|(_, rule)| rule.user.is_none() == is_pattern && rule.access == access)
+        };
+        if has(true, AclAccess::Deny) && has(false, AclAccess::Allow) {
+            out.push_str(
+                "\n# As in mosquitto, a `topic` line that allows access wins over `pattern deny`. To reverse that,\n\
+                 # move the denials that have neither `user` nor `anonymous` to the top.\n",
+            );
+        }
+        let mut rules = self.rules.clone();
+        if rules.is_empty() {
+            out.push_str("\n# The file has no rules, so mosquitto refuses everything.\n");
+            let (access, action) = (AclAccess::Deny, AclAction::All);
+            rules.push((0, AclRule { user: None, client: None, access, action, filter: "#".to_owned() }));
+        }
+        // The sort is stable: rules with the same key keep their order.
+        rules.sort_by_key(|(rank, rule)| (*rank, rule.access != AclAccess::Deny));
+        for (_, rule) in rules {
+            let text = toml::to_string(&rule).expect("a rule can be written as TOML");
+            write!(out, "\n[[acl]]\n{text}").expect("a String takes everything");
+        }
+        out
+    }
+}
+
+/// Parses `[read|write|readwrite|deny] TOPIC` into a rule.
+fn rule(user: Option<&str>, value: &str) -> Result<AclRule, String> {
+    let (word, filter) = value.split_once([' ', '\t']).unwrap_or(("readwrite", value));
+    let (access, action) = match word {
+        "read" => (AclAccess::Allow, AclAction::Subscribe),
+        "write" => (AclAccess::Allow, AclAction::Publish),
+        "readwrite" => (AclAccess::Allow, AclAction::All),
+        "deny" => (AclAccess::Deny, AclAction::All),
+        _ => {
+            return Err(format!(
+                "{word:?} is not an access type; write `read`, `write`, `readwrite` or `deny` (a topic with a space needs one)"
+            ));
+        }
+    };
+    let filter = filter.trim_ascii().to_owned();
+    let rule = AclRule { user: user.map(str::to_owned), client: None, access, action, filter };
+    rule.check().map_err(|why| format!("{value:?} has no topic filter: {why}"))?;
+    Ok(rule)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::import;
+    use crate::config::{Config, permissions};
+    use broker_core::auth::Action;
+    use broker_core::topic::TopicName;
+
+    /// The permissions of client `c1` on `topic` after importing `file`: "r", "w", "rw" or "".
+    fn rights(file: &str, user: Option<&str>, topic: &str) -> String {
+        let text = import(file).expect("a good file");
+        let config: Config = toml::from_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
+        assert_eq!(config.check(), Ok(()));
+        let permissions = permissions(&config.acl, "c1", user).expect("plain names");
+        let topic = TopicName::parse(topic.into()).expect("a topic");
+        let actions = [(Action::Subscribe, 'r'), (Action::Publish, 'w')].into_iter();
+        actions.filter(|(action, _)| permissions.allows(*action, &topic)).map(|(_, letter)| letter).collect()
+    }
+
+    #[test]
+    fn imported_rules_decide_as_mosquitto_does() {
+        let file = "# ours\ntopic read news/#\ntopic deny lab/door\n\n\
+            user alice\ntopic home/#\ntopic deny home/safe\ntopic read a topic\ntopic read lab/vault\n\
+            pattern lab/#\npattern deny lab/vault\npattern write dev/%c/%u\n\
+            user bob\ntopic  write   log\r\nuser alice\ntopic deny home/attic\n";
+        let (alice, bob) = (Some("alice"), Some("bob"));
+        for (user, topic, expected) in [
+            (None, "news/today", "r"),
+            (alice, "news/today", ""),
+            (None, "lab/door", ""),
+            (None, "lab/light", "rw"),
+            (bob, "lab/door", "rw"),
+            (alice, "home/hall", "rw"),
+            (alice, "home/safe", ""),
+            (alice, "home/attic", ""),
+            (alice, "a topic", "r"),
+            (bob, "home/hall", ""),
+            (bob, "log", "w"),
+            (bob, "lab/vault", ""),
+            (alice, "lab/vault", "r"),
+            (bob, "dev/c1/bob", "w"),
+            (bob, "dev/c1/alice", ""),
+            (None, "dev/c1/", ""),
+        ] {
+            assert_eq!(rights(file, user, topic), expected, "{user:?} on {topic}");
+        }
+    }
+
+    #[test]
+    fn a_file_without_rules_allows_nothing() {
+        for file in ["", "# none\n", "user alice\n"] {
+            assert_eq!(rights(file, None, "a") + &rights(file, Some("alice"), "a"), "", "{file:?}");
+        }
+    }
+
+    #[test]
+    fn a_line_that_is_invalid_or_would_change_its_meaning_fails_the_import() {
+        for (text, expected) in [
+            ("user a\ntopc b\n", "2: \"topc b\" is not `user`, `topic` or `pattern`"),
+            ("user\n", "1: \"user\" is not"),
+            ("pattern read a/#/b\n", "1: \"read a/#/b\" has no topic filter: "),
+            ("topic deny a/#/b\n", "1: \"deny a/#/b\" has no topic filter: "),
+            ("user a\ntopic Deny b\n", "2: \"Deny\" is not an access type"),
+            ("pattern none %u/b\n", "1: \"none\" is not an access type"),
+            ("topic living room\n", "1: \"living\" is not an access type"),
+            ("topic read\ta\n", "1: \"topic read\\ta\" has a tab"),
+            ("user a*\ntopic deny b\n", "2: no [[acl]] rule can match exactly the user \"a*\""),
+            ("user a\ntopic deny %u/b\n", "2: \"deny %u/b\" has `%c` or `%u`"),
+            ("# ours\rtopic deny a\r", "1: lines are separated by CR alone"),
+        ] {
+            let why = import(text).expect_err(text);
+            assert!(why.starts_with(expected), "{why}");
+        }
+    }
+}

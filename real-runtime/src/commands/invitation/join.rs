@@ -1,0 +1,312 @@
+//! `quorate join`: creates the directory of a new member, adds the member to the cluster, and runs
+//! it.
+
+use super::settings::Settings;
+use super::{Token, now_s};
+use crate::commands::ServeArgs;
+use crate::commands::members::{client_for, members_at, request_from_any_node};
+use crate::commands::prepare::{TOKEN, monitoring, node_text};
+use crate::commands::serve;
+use crate::config::{Config, Source};
+use crate::error::Failure;
+use crate::peer::Secret;
+use crate::peer::admin_protocol::{AdminRequest, AdminResponse, JoinBundle};
+use crate::peer::handshake::{INVITED, Identity};
+use crate::transport::tls::{Keys, SecureNet};
+use crate::transport::{Net as _, TokioNet};
+use crate::util::address::Host;
+use crate::util::text_file;
+use broker_core::ids::NodeId;
+use broker_core::membership::{Change, Directory, Member};
+use std::env;
+use std::fs::{self, DirBuilder};
+use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::LocalSet;
+use toml::Table;
+
+const CONFIGURATION: &str = "quorate.toml";
+/// The name of the configuration file until the join is committed. An interrupted attempt is
+/// retried with the node ID in this file, because the cluster may have committed the join and would
+/// otherwise wait for that member forever.
+const PENDING_CONFIGURATION: &str = "quorate.toml.asked";
+
+/// Arguments of `quorate join`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinArgs {
+    /// The token; `-` reads it from standard input.
+    pub token: String,
+    /// The directory for the new member.
+    pub folder: PathBuf,
+}
+
+/// Joins the cluster, and then serves until shutdown.
+///
+/// # Errors
+/// If the token is invalid or expired, no member responds, the directory already contains a node,
+/// the cluster already has a member at this address, or the node cannot start.
+pub fn join(args: &JoinArgs) -> Result<(), Failure> {
+    join_in_place_of(None, args)
+}
+
+/// Like [`join`], but the new member replaces the member `old`, if given.
+pub(crate) fn join_in_place_of(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
+    let text = match args.token.as_str() {
+        "-" => io::read_to_string(io::stdin().lock())
+            .map_err(|error| Failure::run(format!("cannot read the token from standard input: {error}")))?,
+        token => token.to_owned(),
+    };
+    let decoded = Token::decode(&text).and_then(|token| Some((token.host()?, token)));
+    let Some((host, token)) = decoded else {
+        return Err(Failure::usage("this is no whole token; copy the line that `quorate invite` printed"));
+    };
+    if token.until_s < now_s() {
+        return Err(Failure::run(
+            "the token is not good any more; make another one with `quorate invite` (and see whether the clock of this machine is right)",
+        ));
+    }
+    enter(&args.folder)?;
+    for (file, text) in
+        [("ca.crt", &token.authority), ("node.crt", &token.certificate), ("node.key", &token.certificate_key)]
+    {
+        write(file, text)?;
+    }
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
+    let node = join_cluster(&runtime, &token, &host, old.map(NodeId));
+    // Do not wait for a DNS lookup that may still be running.
+    runtime.shutdown_background();
+    let node = node?;
+    let folder = args.folder.display();
+    writeln!(
+        io::stdout(),
+        "node {node} joins; from now on start it in {folder} with `quorate serve --config {CONFIGURATION}`"
+    )
+    .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))?;
+    serve::run(&ServeArgs { config: Some(PathBuf::from(CONFIGURATION)), ..ServeArgs::default() })
+}
+
+/// Creates `folder` and makes it the working directory, because the paths in the member's
+/// configuration are relative to it.
+fn enter(folder: &Path) -> Result<(), Failure> {
+    let shown = folder.display();
+    if folder.join(CONFIGURATION).exists() {
+        return Err(Failure::run(format!(
+            "{shown} already has a node; start it there with `quorate serve --config {CONFIGURATION}`, or choose another folder with \
+             --folder"
+        )));
+    }
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)
+        .and_then(|()| env::set_current_dir(folder))
+        .map_err(|error| {
+            Failure::run(format!("cannot use the folder {shown}: {error}; choose another with --folder"))
+        })
+}
+
+fn write(file: &str, text: &str) -> Result<(), Failure> {
+    text_file::replace(Path::new(file), text, 0o600)
+        .map_err(|error| Failure::run(format!("cannot write {file}: {error}")))
+}
+
+/// Fetches the secrets and settings that are not in the token, adds the node to the cluster, and
+/// writes its configuration. Returns its node ID.
+fn join_cluster(
+    runtime: &Runtime,
+    token: &Token,
+    host: &Host,
+    old: Option<NodeId>,
+) -> Result<NodeId, Failure> {
+    let tasks = LocalSet::new();
+    // The real node ID is not known yet. This placeholder is never sent to a member.
+    let provisional = token.members.iter().map(|(node, _)| *node).max().unwrap_or(0).saturating_add(1);
+    let config = checked(template(token, host, provisional, ""))?;
+    let (papers, settings) = tasks.block_on(runtime, papers(token, &config))?;
+    let configure = |node: u32| write_files(token, host, node, &papers, &settings);
+    let mut client = client_for(&checked(configure(provisional)?)?, Path::new(CONFIGURATION))?;
+    let directory = tasks.block_on(runtime, client.directory())?;
+    let address = host.at(token.ports.members);
+    let node = choose_node_id(&address.to_string(), pending_node_id(), &directory);
+    let listed = token.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect();
+    let mut others = members_at(&address, &directory, &listed).filter(|other| *other != node);
+    if let Some(other) = others.find(|other| Some(*other) != old) {
+        return Err(Failure::run(format!(
+            "node {other} is already a member at {address}; start it in its folder with `quorate serve --config {CONFIGURATION}`, \
+             or if its data is lost, join with --replace {other}"
+        )));
+    }
+    let text = configure(node.0)?;
+    // A member that never starts would weaken the quorum of every shard that it is assigned to.
+    if serve::dry_run(&checked(text.clone())?)?.lacks_address {
+        return Err(Failure::run(format!(
+            "the token is for {host}, and this machine cannot listen there; use it on that machine, or make another one with \
+             `quorate invite`"
+        )));
+    }
+    write(PENDING_CONFIGURATION, &text)?;
+    let change = match old {
+        Some(old) => Change::Replace { old, new: node, address: address.to_string() },
+        None => Change::Join { node, member: Member::plain(node, address.to_string()) },
+    };
+    old.into_iter().for_each(|old| client.avoid(old));
+    tasks.block_on(runtime, client.decide(&change, |_| Ok(())))?;
+    fs::rename(PENDING_CONFIGURATION, CONFIGURATION)
+        .map_err(|error| Failure::run(format!("cannot write {CONFIGURATION}: {error}")))?;
+    if settings.is_partial {
+        // Ignore write errors: the node can serve without this warning.
+        let _ = writeln!(
+            io::stderr(),
+            "warning: the members run an older version, which passes on only users and [[acl]] rules; copy their other options \
+             for clients, such as `client_id_prefixes` and [limits], to {CONFIGURATION}, and restart this node"
+        );
+    }
+    Ok(node)
+}
+
+/// Writes the files that the configuration of `node` refers to, and returns the configuration text.
+fn write_files(
+    token: &Token,
+    host: &Host,
+    node: u32,
+    papers: &JoinBundle,
+    settings: &Settings,
+) -> Result<String, Failure> {
+    write("cluster-secret", &papers.secret)?;
+    let mut sections = String::new();
+    if let Some(text) = &papers.monitoring_token {
+        write(TOKEN, text)?;
+        sections = monitoring(host, token.ports.monitoring);
+    }
+    let template = template(token, host, node, &sections);
+    let mut config: Table =
+        template.parse().expect("it differs from a checked one in numbers and [monitoring]");
+    match &papers.passwords {
+        Some(text) => write("passwords", text)?,
+        None => drop(config.remove("password_file")),
+    }
+    settings.apply(&mut config).iter().try_for_each(|(file, text)| write(file, text))?;
+    Ok(format!("# Node {node} of a cluster. `quorate config` prints every option.\n{config}"))
+}
+
+/// The node ID requested by an earlier attempt in this directory.
+fn pending_node_id() -> Option<NodeId> {
+    let config = Source::read(Path::new(PENDING_CONFIGURATION)).and_then(|source| source.parse()).ok()?;
+    config.cluster.map(|cluster| NodeId(cluster.node))
+}
+
+/// Reuses the node ID of an earlier attempt, unless another node has or had it. Otherwise picks the
+/// next unused ID.
+fn choose_node_id(address: &str, asked: Option<NodeId>, directory: &Directory) -> NodeId {
+    let is_ours = |node: &NodeId| {
+        let member = directory.members().get(node);
+        !directory.is_former(*node) && member.is_none_or(|member| member.address == address)
+    };
+    asked.filter(is_ours).unwrap_or_else(|| next_number(directory))
+}
+
+/// The configuration of a new member before inherited settings are applied.
+fn template(token: &Token, host: &Host, node: u32, sections: &str) -> String {
+    let mut text = node_text(host, token.ports, node, &token.cluster, sections);
+    text += &format!("joins = true\nshards = {}\nreplicas = {}\nmembers = [\n", token.shards, token.replicas);
+    // Skip this node's own address, which may be listed for the member that it replaces.
+    let own = host.at(token.ports.members);
+    for (node, address) in token.members.iter().filter(|(_, address)| *address != own) {
+        text += &format!("    {{ node = {node}, address = \"{address}\" }},\n");
+    }
+    text + "]\n"
+}
+
+fn checked(text: String) -> Result<Config, Failure> {
+    Source::of(Path::new(CONFIGURATION), text).checked()
+}
+
+/// Fetches the cluster's secrets and settings from a member, authenticating with the token. During
+/// a rolling upgrade, prefers a member that sends its complete settings.
+async fn papers(token: &Token, config: &Config) -> Result<(JoinBundle, Settings), Failure> {
+    let net = SecureNet::new(TokioNet, Keys::of(config).map_err(Failure::run)?);
+    let secret = Secret::from_bytes(token.key.clone());
+    let identity = Identity { cluster: token.cluster.clone(), node: INVITED, life: token.until_s, secret };
+    let (mut troubles, mut partial) = (Vec::new(), None);
+    for (node, address) in &token.members {
+        let numbers = match net.look_up(address).await {
+            Ok(numbers) => numbers,
+            Err(error) => {
+                troubles.push(format!("node {node} at {address}: {error}"));
+                continue;
+            }
+        };
+        for number in numbers {
+            match request_from_any_node(&net, &identity, address, number, &AdminRequest::Papers).await {
+                Ok(AdminResponse::Papers(papers)) => {
+                    match Settings::decode(&papers.rules, &token.authority) {
+                        Ok(settings) if settings.is_partial => partial = partial.or(Some((papers, settings))),
+                        Ok(settings) => return Ok((papers, settings)),
+                        Err(why) => {
+                            troubles.push(format!(
+                                "node {node} at {address}: its settings cannot be read: {why}"
+                            ));
+                        }
+                    }
+                }
+                Ok(_) => troubles.push(format!(
+                    "node {node} at {address}: it gives nothing to who is invited; see its log"
+                )),
+                Err(why) => troubles.push(format!("node {node} at {address}: {why}")),
+            }
+        }
+    }
+    partial.ok_or_else(|| {
+        Failure::run(format!(
+            "no member lets this machine in ({}); correct that, and try again",
+            troubles.join("; ")
+        ))
+    })
+}
+
+/// A node ID that no current or former member has used.
+fn next_number(directory: &Directory) -> NodeId {
+    let most = directory.members().keys().next_back().map_or(0, |node| node.0);
+    let free = (most.saturating_add(1)..).map(NodeId).find(|node| !directory.is_former(*node));
+    free.expect("there are more numbers than members")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Directory, Member, NodeId, choose_node_id, members_at};
+    use broker_core::membership::MemberState;
+
+    #[test]
+    fn interrupted_join_resumes_with_the_same_node_id() {
+        let member = |node: u32| (NodeId(node), Member::plain(NodeId(node), format!("192.0.2.{node}:7001")));
+        let directory = Directory::found(16, 3, (1..=4).map(member).collect());
+        let number =
+            |address: &str, asked: Option<u32>| choose_node_id(address, asked.map(NodeId), &directory).0;
+        assert_eq!(number("192.0.2.8:7001", None), 5);
+        assert_eq!(number("192.0.2.4:7001", Some(4)), 4, "it was taken in");
+        assert_eq!(number("192.0.2.8:7001", Some(7)), 7, "that may still be decided");
+        assert_eq!(number("192.0.2.8:7001", Some(4)), 5, "another node was faster");
+        assert_eq!(number("192.0.2.4:7001", None), 5, "a node without its data is another one");
+    }
+
+    #[test]
+    fn an_address_is_taken_unless_its_member_leaves_or_has_moved() {
+        let member = |node: u32| {
+            let standing = if node == 4 { MemberState::Leaving } else { MemberState::Serving };
+            (
+                NodeId(node),
+                Member { standing, ..Member::plain(NodeId(node), format!("Node-{node}.lab:7001")) },
+            )
+        };
+        let directory = Directory::found(16, 3, (1..=4).map(member).collect());
+        let address = |node: u32| format!("node-{node}.lab:7001").parse().expect("an address");
+        let moved = [(NodeId(1), address(9))].into();
+        let at = |node: u32| members_at(&address(node), &directory, &moved).map(|node| node.0).next();
+        assert_eq!([1, 2, 4, 5, 9].map(at), [None, Some(2), None, None, Some(1)]);
+    }
+}

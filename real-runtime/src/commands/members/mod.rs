@@ -1,0 +1,180 @@
+//! `quorate members`: lists the members of a cluster and their replicas, and changes the
+//! membership.
+
+mod health;
+mod table;
+
+pub(crate) use crate::admin_client::{OperatorClient, request_from_any_node};
+use crate::commands::MembersArgs;
+use crate::config::replica_count;
+use crate::config::{Config, Source};
+use crate::error::Failure;
+use crate::transport::tls::{Keys, SecureNet};
+use crate::transport::{Net, TokioNet};
+use crate::util::address::Address;
+use broker_core::ids::NodeId;
+use broker_core::membership::{Change, Directory, MemberState};
+use health::Survey;
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+use std::path::Path;
+use table::table;
+use tokio::runtime::Builder;
+use tokio::task::LocalSet;
+
+/// Lists the members, or makes the membership change in `args`.
+///
+/// # Errors
+/// If the configuration is unusable, no member responds, or the cluster rejects the change.
+pub fn run(args: &MembersArgs) -> Result<(), Failure> {
+    let Some(path) = &args.config else {
+        return Err(Failure::usage("whose members? Give the configuration of any member with --config FILE"));
+    };
+    let client = client_of(path)?;
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
+    let done = LocalSet::new().block_on(&runtime, operate(client, args));
+    // Do not wait for a DNS lookup that may still be running.
+    runtime.shutdown_background();
+    done
+}
+
+/// Creates an admin client from the configuration file at `path`.
+///
+/// # Errors
+/// If it is not a member's configuration, or its secret cannot be read.
+pub(crate) fn client_of(path: &Path) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
+    client_for(&Source::read(path)?.checked()?, path)
+}
+
+/// Creates an admin client from `config`. `path` is only used in error messages.
+///
+/// # Errors
+/// As [`client_of`].
+pub(crate) fn client_for(
+    config: &Config,
+    path: &Path,
+) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
+    let Some(cluster) = &config.cluster else {
+        return Err(Failure::usage(format!(
+            "{} is the configuration of a node that stands alone; give that of a member of a cluster, with a section [cluster]",
+            path.display()
+        )));
+    };
+    if cluster.federation().is_some() {
+        return Err(Failure::usage(format!(
+            "the members of a cluster that is {} are those of `cluster.members` in the configuration of each; change them there, and \
+             start the members again",
+            cluster.architecture.name()
+        )));
+    }
+    let keys = Keys::of(config).map_err(Failure::run)?;
+    Ok(OperatorClient::new(SecureNet::new(TokioNet, keys), cluster, cluster.secret()?))
+}
+
+async fn operate<N: Net + Clone + 'static>(
+    mut client: OperatorClient<N>,
+    args: &MembersArgs,
+) -> Result<(), Failure> {
+    if args.change.is_some() {
+        client.wait_for_restarts();
+    }
+    let before = client.directory().await?;
+    let mut version = before.version();
+    if let Some(change) = &args.change {
+        check_address_is_free(change, &before, client.configured())?;
+        if let Change::Leave(old) | Change::Replace { old, .. } = change {
+            // Avoid the departing node, which may be the last to learn of the change.
+            client.avoid(*old);
+        }
+        version = client.decide(change, say).await?;
+        say(&done(change))?;
+    }
+    if args.wait {
+        let after = client.settled(version, say).await?;
+        let (moved, replicas) = (after.moved_since(&before), after.replicas());
+        return say(&format!("everything is where it should be: {moved} of {replicas} replicas have moved"));
+    }
+    let now = client.directory_since(version).await?;
+    if args.change.is_some() {
+        return say(&progress(&now));
+    }
+    let survey = Survey::of(&client, &now).await;
+    say(&table(&now, &survey))?;
+    survey.tolerance().iter().try_for_each(|line| say(line))?;
+    let complaints = survey.complaints();
+    complaints.iter().try_for_each(|line| say(line))?;
+    if complaints.is_empty() || !now.is_at_rest() { say(&progress(&now)) } else { Ok(()) }
+}
+
+/// The members at `address`, except leaving ones. An address in `configured` takes precedence,
+/// because the directory keeps the first address of a founder that has moved.
+pub(crate) fn members_at(
+    address: &Address,
+    directory: &Directory,
+    configured: &BTreeMap<NodeId, Address>,
+) -> impl Iterator<Item = NodeId> {
+    let staying = directory.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
+    staying.filter_map(move |(node, member)| {
+        let current = configured.get(node).cloned().or_else(|| member.address.parse().ok())?;
+        (current == *address).then_some(*node)
+    })
+}
+
+/// Refuses to add a member at the address of another one. The new member could never start, and
+/// would weaken the quorum of its shards.
+fn check_address_is_free(
+    change: &Change,
+    directory: &Directory,
+    configured: &BTreeMap<NodeId, Address>,
+) -> Result<(), Failure> {
+    let (new, address, replaced) = match change {
+        Change::Join { node, member } => (node, &member.address, None),
+        Change::Replace { old, new, address } => (new, address, Some(*old)),
+        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => return Ok(()),
+    };
+    // The cluster itself answers for an invalid address, and for a number that is not new.
+    let is_new = !directory.members().contains_key(new) && !directory.is_former(*new);
+    let Some(address) = address.parse::<Address>().ok().filter(|_| is_new) else { return Ok(()) };
+    match members_at(&address, directory, configured).find(|other| Some(*other) != replaced) {
+        None => Ok(()),
+        Some(other) => Err(Failure::run(format!(
+            "node {other} is already a member at {address}; give node {new} another address, or if the data of node {other} is lost, \
+             run `quorate members replace {other} {new} {address}`"
+        ))),
+    }
+}
+
+/// Describes a committed membership change.
+fn done(change: &Change) -> String {
+    match change {
+        Change::Join { node, .. } => format!("node {node} joins"),
+        Change::Drain(node) => format!("node {node} is drained"),
+        Change::Serve(node) => format!("node {node} serves"),
+        Change::Leave(node) => format!("node {node} leaves"),
+        Change::Replace { old, new, .. } => format!("node {new} takes the place of node {old}"),
+        Change::Replicas(count) => format!(
+            "the replica count is {count}; once all replicas are in place, {}",
+            replica_count::fault_tolerance(usize::from(*count))
+        ),
+    }
+}
+
+/// Describes the progress of rebalancing.
+pub(crate) fn progress(directory: &Directory) -> String {
+    match directory.to_move() {
+        0 if directory.is_at_rest() => "everything is where it should be".to_owned(),
+        0 => "nothing is left to move, and who leaves is about to be gone".to_owned(),
+        1 => "1 replica is still to move".to_owned(),
+        moves => format!("{moves} replicas are still to move"),
+    }
+}
+
+fn say(text: &str) -> Result<(), Failure> {
+    let mut stdout = io::stdout().lock();
+    writeln!(stdout, "{text}")
+        .and_then(|()| stdout.flush())
+        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+}

@@ -1,0 +1,193 @@
+//! Subcommands that query a running node over HTTP: `health` and `top`.
+
+use crate::admin_api::client::Client;
+use crate::commands::DevArgs;
+use crate::commands::dev;
+use crate::commands::health;
+use crate::commands::top;
+use crate::config::{MONITORING_PORT, MonitoringOptions, Source};
+use crate::error::Failure;
+use crate::util::address::Address;
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Connect timeout for probing a port. A closed loopback port refuses immediately, so a timeout
+/// means that a busy process is listening.
+const PROBE_MAX: Duration = Duration::from_millis(100);
+
+pub(super) fn commands() -> [Command; 2] {
+    [
+        Command::new("top")
+            .about("Show a cluster's nodes, clients, sessions and alerts, refreshed every second")
+            .args(node_args())
+            .arg(
+                Arg::new("once")
+                    .long("once")
+                    .action(ArgAction::SetTrue)
+                    .help("Print the status once as text and exit; the default without a terminal"),
+            )
+            .after_help("Any node reports on the whole cluster. NO_COLOR=1 disables colours."),
+        Command::new("health")
+            .about("Check whether a node can serve clients: exit status 0 if it can, 1 if not")
+            .args(node_args())
+            .after_help(
+                "Takes at most 3 seconds, so a container or supervisor can use it as a health check.",
+            ),
+    ]
+}
+
+/// Runs `health` or `top`. Returns `None` if `matches` is for a different subcommand.
+pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
+    match matches.subcommand()? {
+        ("health", options) => {
+            Some(find(options).map_err(Failure::run).and_then(|client| health::run(&client)))
+        }
+        ("top", options) => Some(
+            find(options)
+                .map_err(Failure::usage)
+                .and_then(|client| top::run(client, options.get_flag("once"))),
+        ),
+        _ => None,
+    }
+}
+
+/// The options that select the node to query.
+fn node_args() -> [Arg; 3] {
+    [
+        Arg::new("config")
+            .long("config")
+            .value_name("FILE")
+            .value_parser(value_parser!(PathBuf))
+            .help("The node's configuration file; its [monitoring] section supplies the address"),
+        Arg::new("url")
+            .long("url")
+            .value_name("URL")
+            .help(format!("The node's monitoring URL [default: http://127.0.0.1:{MONITORING_PORT}, or else a node of `quorate dev`]")),
+        Arg::new("token-file")
+            .long("token-file")
+            .value_name("FILE")
+            .value_parser(value_parser!(PathBuf))
+            .help("The token file, if the node requires a token and the configuration names no file"),
+    ]
+}
+
+/// Creates a client for the node selected by `options`. Without options, it uses the default
+/// address or, if nothing listens there, a node of `quorate dev`.
+fn find(options: &ArgMatches) -> Result<Client, String> {
+    if node_args().iter().any(|arg| options.contains_id(arg.get_id().as_str())) {
+        return client(options);
+    }
+    let default = SocketAddr::from((Ipv4Addr::LOCALHOST, MONITORING_PORT));
+    match first_listening([default].into_iter().chain(dev::dashboards(&DevArgs::default()))) {
+        Some(address) => Client::new(&address.to_string()),
+        None => client(options),
+    }
+}
+
+/// The first address that does not refuse a connection. An unresponsive node is not skipped.
+fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<SocketAddr> {
+    addresses.into_iter().find(|address| {
+        TcpStream::connect_timeout(address, PROBE_MAX)
+            .err()
+            .is_none_or(|error| error.kind() == ErrorKind::TimedOut)
+    })
+}
+
+/// Creates a client from `--config`, `--url` and `--token-file`.
+///
+/// # Errors
+/// If an option is invalid, or a file that it names cannot be used.
+fn client(options: &ArgMatches) -> Result<Client, String> {
+    let configured = match options.get_one::<PathBuf>("config") {
+        Some(path) => monitoring_of(path)?,
+        None => MonitoringOptions::default(),
+    };
+    let client = match options.get_one::<String>("url") {
+        Some(url) => Client::new(url)?,
+        None => Client::new(&format!("http://{}", address_of(&configured.listen)?))?,
+    };
+    match options.get_one::<PathBuf>("token-file").or(configured.token_file.as_ref()) {
+        Some(path) => client.with_token_file(path),
+        None => Ok(client),
+    }
+}
+
+/// Reads the `[monitoring]` section of the configuration at `path`.
+fn monitoring_of(path: &Path) -> Result<MonitoringOptions, String> {
+    let config =
+        Source::read(path).and_then(|source| source.parse()).map_err(|failure| failure.to_string())?;
+    config.monitoring.ok_or_else(|| {
+        let path = path.display();
+        format!(
+            "{path} has no section [monitoring], so the node does not answer; add one, and start it again"
+        )
+    })
+}
+
+/// Picks the address at which to reach a local node that listens on `listen`, preferring loopback.
+fn address_of(listen: &[Address]) -> Result<Address, String> {
+    let reached = |address: &Address| match address.number() {
+        Some(number) if number.ip().is_unspecified() => {
+            let own: IpAddr =
+                if number.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+            SocketAddr::new(own, number.port()).into()
+        }
+        _ => address.clone(),
+    };
+    let mut addresses = listen.iter().map(reached);
+    let first = addresses.clone().next();
+    addresses.find(Address::is_loopback).or(first).ok_or_else(|| {
+        "this command speaks no TLS, and `monitoring.listen` is empty; add a loopback address there"
+            .to_owned()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Client, Ipv4Addr, client, first_listening};
+    use crate::commands::command;
+    use std::fs;
+    use std::net::{TcpListener, TcpStream};
+
+    fn asked(line: &str) -> Result<Client, String> {
+        let matches = command().try_get_matches_from(line.split(' ')).expect("a valid line");
+        client(matches.subcommand().expect("a command").1)
+    }
+
+    #[test]
+    fn the_first_address_that_listens_is_chosen() {
+        let listeners = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"));
+        let [first, second] = listeners.each_ref().map(|listener| listener.local_addr().expect("bound"));
+        // The local port of an open connection is reserved, but has no listener.
+        let connection = TcpStream::connect(first).expect("it listens");
+        let closed = connection.local_addr().expect("bound");
+        assert_eq!(first_listening([closed, first, second]), Some(first));
+        assert_eq!(first_listening([closed]), None);
+    }
+
+    #[test]
+    fn local_node_is_queried_unless_another_is_given() {
+        assert_eq!(asked("quorate health").expect("the default").address(), "127.0.0.1:9883");
+        assert_eq!(asked("quorate health --url http://lab:1").expect("a URL").address(), "lab:1");
+        assert!(asked("quorate health --token-file /nowhere/token").is_err());
+        let folder = tempfile::tempdir().expect("there is room for a folder");
+        let path = folder.path().join("q.toml");
+        let configured = |text: &str| {
+            fs::write(&path, text).expect("the folder is writable");
+            asked(&format!("quorate top --config {}", path.display())).map(|client| client.address())
+        };
+        for (listen, address) in [
+            ("'192.0.2.1:5', '0.0.0.0:6'", "127.0.0.1:6"),
+            ("'192.0.2.1:5'", "192.0.2.1:5"),
+            ("'[::]:7'", "[::1]:7"),
+        ] {
+            let text = format!("[monitoring]\nlisten = [{listen}]\n");
+            assert_eq!(configured(&text).as_deref(), Ok(address));
+        }
+        assert!(configured("").expect_err("it does not answer").contains("has no section [monitoring]"));
+        assert!(configured("[monitoring]\nlisten = []").expect_err("TLS").contains("speaks no TLS"));
+    }
+}

@@ -1,0 +1,277 @@
+//! `quorate prepare`: generates a directory for each node of a TLS-encrypted cluster, ready to be
+//! copied to the node's host.
+//!
+//! ```text
+//! DIR/certs/     the CA and the certificates of all nodes
+//! DIR/node-1/    quorate.toml, node.crt, node.key, ca.crt, cluster-secret, passwords, monitoring-token
+//! DIR/node-2/    ...
+//! ```
+
+use crate::auth::Passwords;
+use crate::commands::CertsArgs;
+use crate::commands::certs;
+use crate::config::replica_count;
+use crate::config::{ClusterOptions, MONITORING_PORT, Source};
+use crate::error::Failure;
+use crate::peer::new_secret;
+use crate::util::address::Host;
+use crate::util::text_file;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::fs::DirBuilder;
+use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+/// The ports on which a node listens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ports {
+    /// The port for MQTT over TLS.
+    pub(crate) clients: u16,
+    pub(crate) members: u16,
+    pub(crate) monitoring: u16,
+}
+
+/// The default ports.
+pub(crate) const PORTS: Ports = Ports { clients: 8883, members: 7001, monitoring: MONITORING_PORT };
+
+/// Minimum cluster size. A smaller cluster loses its quorum when one node fails.
+const NODES_MIN: usize = 3;
+/// Name of the file that holds the dashboard's access token.
+pub(crate) const TOKEN: &str = "monitoring-token";
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// The default access rules, used if no rules file is given.
+const RULES: &str = "\
+# Each user may publish and read below its own name, and read what is below `public`. Other rules:
+# `[[acl]]` in `quorate config`. After a change copy them to all nodes, and send each process SIGHUP.
+[[acl]]
+access = \"allow\"
+action = \"all\"
+filter = \"%u/#\"
+
+[[acl]]
+access = \"allow\"
+action = \"subscribe\"
+filter = \"public/#\"
+";
+
+/// Arguments of `quorate prepare`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PrepareArgs {
+    /// The output directory.
+    pub folder: PathBuf,
+    /// The host of each node.
+    pub addresses: Vec<Host>,
+    /// The password file to copy to each node.
+    pub passwords: PathBuf,
+    /// A file with `[[acl]]` rules.
+    pub rules: Option<PathBuf>,
+}
+
+/// Generates the node directories. The replica count is 5 for five or more nodes, and 3 otherwise.
+///
+/// # Errors
+/// If a file cannot be read or written, or the directory already contains a cluster. The input is
+/// validated before anything is written.
+pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
+    run_with_replicas(args, None)
+}
+
+/// Like [`run`], with the replica count of `--replicas`, if that is given.
+pub(crate) fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Failure> {
+    let folder = &args.folder;
+    if args.addresses.len() < NODES_MIN {
+        return Err(Failure::usage(format!(
+            "a cluster that goes on when a node fails needs at least {NODES_MIN} machines; give the address of each"
+        )));
+    }
+    if args.addresses.iter().collect::<BTreeSet<_>>().len() < args.addresses.len() {
+        return Err(Failure::usage("two nodes have the same address; give one for each machine".to_owned()));
+    }
+    let replicas = replica_count::choose(args.addresses.len(), replicas)?;
+    if folder.join("node-1/quorate.toml").exists() {
+        return Err(Failure::run(format!(
+            "{} already has a cluster; choose another folder, or add a node to that cluster with `quorate members join`",
+            folder.display()
+        )));
+    }
+    let passwords = read(
+        &args.passwords,
+        "make it with `quorate passwd FILE USER`, and name it with --passwords if it is elsewhere",
+    )?;
+    Passwords::read(&args.passwords).map_err(|error| Failure::run(error.to_string()))?;
+    let rules = match &args.rules {
+        Some(path) => {
+            let source = Source::read(path)?;
+            source.parse()?.check_acl().map_err(|complaint| source.failure(&complaint))?;
+            read(path, "give a file with [[acl]] rules")?
+        }
+        None => RULES.to_owned(),
+    };
+    let configurations: Vec<String> = (1..=args.addresses.len())
+        .map(|number| configuration(&args.addresses, number, replicas, &rules))
+        .collect();
+    for (text, number) in configurations.iter().zip(1..) {
+        Source::of(&folder.join(format!("node-{number}/quorate.toml")), text.clone()).checked()?;
+    }
+    let random =
+        || new_secret().map_err(|error| Failure::run(format!("the system gives no random numbers: {error}")));
+    let (secret, token) = (random()?, random()?);
+    let certs = folder.join("certs");
+    let names = args.addresses.iter().zip(1..).map(|(host, number)| {
+        let host = host.to_string();
+        format!("node-{number},{}", host.trim_end_matches('.'))
+    });
+    certs::run(&CertsArgs { folder: certs.clone(), names: names.collect(), days: certs::DAYS })?;
+    for ((address, text), number) in args.addresses.iter().zip(configurations).zip(1..) {
+        let name = format!("node-{number}");
+        let own = folder.join(&name);
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&own)
+            .map_err(|error| Failure::run(format!("cannot make the folder {}: {error}", own.display())))?;
+        let copy = |from: &str| read(&certs.join(from), "it was just made");
+        let files = [
+            ("ca.crt", copy("ca.crt")?),
+            ("node.crt", copy(&format!("{name}.crt"))?),
+            ("node.key", copy(&format!("{name}.key"))?),
+            ("cluster-secret", format!("{secret}\n")),
+            ("passwords", passwords.clone()),
+            (TOKEN, format!("{token}\n")),
+            // Written last, so that an incomplete directory can be recognized by its absence.
+            ("quorate.toml", text),
+        ];
+        for (file, text) in files {
+            let path = own.join(file);
+            text_file::replace(&path, &text, 0o600)
+                .map_err(|error| Failure::run(format!("cannot write {}: {error}", path.display())))?;
+        }
+        say(&format!("{}: all that {address} needs", own.display()))?;
+    }
+    say(&replica_count::fault_tolerance(usize::from(replicas)))
+}
+
+fn say(line: &str) -> Result<(), Failure> {
+    writeln!(io::stdout(), "{line}")
+        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+}
+
+fn read(path: &Path, remedy: &str) -> Result<String, Failure> {
+    text_file::read(path, FILE_BYTES_MAX)
+        .map_err(|error| Failure::run(format!("cannot read {}: {error}; {remedy}", path.display())))
+}
+
+/// Renders a node's configuration. The text ends inside the `[cluster]` section, so that the caller
+/// can append `members`.
+pub(crate) fn node_text(host: &Host, ports: Ports, number: u32, cluster: &str, rules: &str) -> String {
+    format!(
+        "# Node {number} of a cluster. Start it in the folder of this file. `quorate config` prints every option.\n\
+         listen = []\ndata = \"./data\"\npassword_file = \"./passwords\"\n\n\
+         {rules}\n\
+         [tls]\nlisten = [\"{clients}\"]\ncertificate = \"./node.crt\"\nkey = \"./node.key\"\nclient_ca = \"./ca.crt\"\n\n\
+         [cluster]\nname = \"{cluster}\"\nnode = {number}\nlisten = \"{members}\"\nsecret_file = \"./cluster-secret\"\nca = \"./ca.crt\"\n",
+        clients = host.at(ports.clients),
+        members = host.at(ports.members),
+    )
+}
+
+/// Renders the `[monitoring]` section: plaintext on loopback, TLS on an external address, and a
+/// token file.
+pub(crate) fn monitoring(host: &Host, port: u16) -> String {
+    let outside = host.at(port);
+    let listen = match outside.is_loopback() {
+        // Nodes that share a host use different loopback addresses.
+        true => format!("listen = [\"{outside}\"]"),
+        false => format!("listen = [\"127.0.0.1:{port}\"]\nlisten_tls = [\"{outside}\"]"),
+    };
+    format!("[monitoring]\n{listen}\ntoken_file = \"./{TOKEN}\"\n")
+}
+
+fn configuration(addresses: &[Host], number: usize, replicas: u8, rules: &str) -> String {
+    let own = u32::try_from(number).expect("nodes are few");
+    let host = &addresses[number - 1];
+    let rules = format!("{rules}\n{}", monitoring(host, PORTS.monitoring));
+    let mut text = node_text(host, PORTS, own, "lab", &rules);
+    if replicas != ClusterOptions::DEFAULT_REPLICAS {
+        writeln!(text, "replicas = {replicas}").expect("a String takes everything");
+    }
+    text += "members = [\n";
+    for (host, node) in addresses.iter().zip(1..) {
+        let address = host.at(PORTS.members);
+        writeln!(text, "    {{ node = {node}, address = \"{address}\" }},")
+            .expect("a String takes everything");
+    }
+    text + "]\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PrepareArgs, configuration, run, run_with_replicas};
+    use crate::commands::import_acl::import;
+    use crate::config::Source;
+    use std::fs;
+    use std::path::Path;
+
+    #[test]
+    fn the_configuration_of_each_node_is_accepted() {
+        let addresses =
+            ["192.0.2.1", "broker-2.lab", "2001:db8::3"].map(|text| text.parse().expect("an address"));
+        for number in 1..=3 {
+            let text = configuration(&addresses, number as usize, 3, super::RULES);
+            let config = Source::of(Path::new("q.toml"), text).checked().expect("a configuration");
+            assert_eq!(config.cluster.expect("a member").node, number);
+            assert_eq!(config.acl.len(), 2);
+        }
+    }
+
+    #[test]
+    fn five_nodes_get_five_replicas_unless_another_count_is_given() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let passwords = folder.path().join("passwords");
+        fs::write(&passwords, "").expect("writable");
+        let prepared = |nodes: u8, replicas: Option<u8>| {
+            let args = PrepareArgs {
+                folder: folder.path().join(format!("{nodes}-{replicas:?}")),
+                addresses: (1..=nodes).map(|node| format!("127.0.0.{node}").parse().expect("one")).collect(),
+                passwords: passwords.clone(),
+                rules: None,
+            };
+            run_with_replicas(&args, replicas).map_err(|_| args.folder.exists())?;
+            let source = Source::read(&args.folder.join("node-3/quorate.toml")).expect("it was written");
+            Ok(source.parse().expect("valid").cluster.expect("a member").replicas)
+        };
+        assert_eq!([prepared(4, None), prepared(5, None), prepared(5, Some(3))], [Ok(3), Ok(5), Ok(3)]);
+        assert_eq!(prepared(4, Some(5)), Err(false), "refused before anything is written");
+    }
+
+    #[test]
+    fn invalid_input_is_reported_before_anything_is_written() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let mut args = PrepareArgs {
+            folder: folder.path().join("lab"),
+            addresses: ["127.0.0.1", "127.0.0.2", "127.0.0.1"]
+                .map(|text| text.parse().expect("one"))
+                .to_vec(),
+            passwords: folder.path().join("passwords"),
+            rules: None,
+        };
+        let refusal = |args: &PrepareArgs| run(args).expect_err("it is wrong").to_string();
+        assert!(refusal(&args).contains("the same address"));
+        args.addresses.truncate(2);
+        assert!(refusal(&args).contains("at least 3 machines"));
+        args.addresses.push("127.0.0.3".parse().expect("one"));
+        assert!(refusal(&args).contains("quorate passwd"));
+        fs::write(&args.passwords, "").expect("writable");
+        args.rules = Some(folder.path().join("rules"));
+        fs::write(folder.path().join("rules"), "[[acl]]\naccess = \"maybe\"\n").expect("writable");
+        assert!(refusal(&args).contains("maybe"), "{}", refusal(&args));
+        assert!(!args.folder.exists());
+        let imported = import("user alice\ntopic lab/#\n").expect("mosquitto takes it");
+        fs::write(folder.path().join("rules"), imported).expect("writable");
+        run(&args).expect("all is there");
+        assert!(refusal(&args).contains("already has a cluster"));
+    }
+}

@@ -1,0 +1,114 @@
+//! Runs the startup sequence up to its first disk write, and reports the findings.
+
+use super::probe_net::ProbeNet;
+use super::runtime;
+use super::startup::{Mode, Prepared, prepare};
+use crate::auth::Passwords;
+use crate::commands::members::OperatorClient;
+use crate::config::Config;
+use crate::error::Failure;
+use crate::storage::dir_lock::{DataDirError, DirLock};
+use crate::transport::tls::HANDSHAKES_MAX;
+use broker_core::ids::NodeId;
+use broker_core::membership::Directory;
+use std::fmt::{self, Write as _};
+use std::sync::mpsc::{Sender, channel};
+use std::time::Duration;
+use tokio::time::timeout;
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+
+/// Timeout for fetching the cluster directory from a running member.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+
+/// The result of a successful dry run.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// How many users the password file has, if there is one.
+    pub(crate) users: Option<usize>,
+    /// Whether a running node holds the data directory, in which case the log was not read.
+    pub(crate) is_running: bool,
+    /// Whether startup would wait for an address that the host does not have.
+    pub(crate) lacks_address: bool,
+    /// The members and their replicas, if this node knows them.
+    pub(crate) directory: Option<Directory>,
+    /// The warnings that startup would log.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Performs all startup steps for `config` that precede the first disk write.
+///
+/// # Errors
+/// The failure that would abort startup, or the first error that it would log.
+pub(crate) fn dry_run(config: &Config) -> Result<Findings, Failure> {
+    let (sender, logged) = channel();
+    let subscriber = tracing_subscriber::registry().with(Collector(sender));
+    let runtime = runtime(config)?;
+    let findings = tracing::subscriber::with_default(subscriber, || runtime.block_on(examine(config)));
+    // Do not wait for a running DNS lookup, whose result is no longer needed.
+    runtime.shutdown_background();
+    let mut findings = findings?;
+    for (level, line) in logged.try_iter() {
+        if level == Level::ERROR {
+            return Err(Failure::run(line));
+        }
+        if !findings.warnings.contains(&line) {
+            findings.warnings.push(line);
+        }
+    }
+    Ok(findings)
+}
+
+async fn examine(config: &Config) -> Result<Findings, Failure> {
+    // The lock is released at once, so that a node can start while a long log is checked.
+    let is_running = match config.data.is_dir().then(|| DirLock::look(&config.data).map(drop)) {
+        None | Some(Ok(())) => false,
+        Some(Err(DataDirError::InUse { .. })) => true,
+        Some(Err(error)) => return Err(Failure::run(error.to_string())),
+    };
+    let prepared =
+        prepare(ProbeNet::new(is_running), config, HANDSHAKES_MAX, Mode::Check { is_running }).await?;
+    let directory = match &prepared.data {
+        Some(data) => data.directory().cloned(),
+        None => ask_running_member(config, &prepared).await,
+    };
+    Ok(Findings {
+        users: prepared.passwords.as_ref().map(Passwords::users),
+        is_running,
+        lacks_address: prepared.doors.is_none(),
+        directory: directory.filter(|directory| directory.version() > 0),
+        warnings: Vec::new(),
+    })
+}
+
+/// Fetches the cluster directory from the running member that holds the data directory. `None` if
+/// it does not answer, for example because the configuration has a new secret or address.
+async fn ask_running_member(config: &Config, prepared: &Prepared<ProbeNet>) -> Option<Directory> {
+    let cluster = config.cluster.as_ref().filter(|cluster| cluster.federation().is_none())?;
+    let node = NodeId(cluster.node);
+    let address = cluster.reached_at().remove(&node).unwrap_or_else(|| cluster.listens_on());
+    let client = OperatorClient::new(prepared.net.clone(), cluster, prepared.secret.clone());
+    timeout(ANSWER_MAX, client.for_one(node, address).directory()).await.ok()?.ok()
+}
+
+/// A tracing layer that collects warnings and errors instead of logging them.
+struct Collector(Sender<(Level, String)>);
+
+impl<S: Subscriber> Layer<S> for Collector {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let level = *event.metadata().level();
+        if level > Level::WARN {
+            return;
+        }
+        let (mut message, mut fields) = (String::new(), String::new());
+        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+            let written = match field.name() {
+                "message" => write!(message, "{value:?}"),
+                name => write!(fields, " {name}={value:?}"),
+            };
+            written.expect("a String takes everything");
+        });
+        self.0.send((level, message + &fields)).expect("the receiver outlives the dry run");
+    }
+}

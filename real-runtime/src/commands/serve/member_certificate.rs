@@ -1,0 +1,87 @@
+//! Verifies this node's certificate as other members will: it is a server certificate when they
+//! dial this node, and a client certificate when this node dials them.
+
+use crate::config::Config;
+use crate::util::address::Host;
+use crate::util::text_file;
+use broker_core::ids::NodeId;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::ring;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, Error, RootCertStore};
+use std::path::Path;
+use std::sync::Arc;
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Verifies this node's certificate for use between members. Succeeds if the cluster does not use
+/// TLS.
+///
+/// # Errors
+/// A message that explains why other members would refuse the certificate, and the remedy.
+pub(super) fn verify(config: &Config) -> Result<(), String> {
+    let Some((tls, cluster)) = config.tls.as_ref().zip(config.cluster.as_ref()) else { return Ok(()) };
+    let Some(ca) = &cluster.ca else { return Ok(()) };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(ca)?);
+    // A joining node's configuration does not list its own address, so the name is not checked
+    // then.
+    let host = cluster.reached_at().get(&NodeId(cluster.node)).map(|address| address.host());
+    verify_chain(&certificates(&tls.certificate)?, roots, host.as_ref()).map_err(|error| {
+        let file = tls.certificate.display();
+        format!("other members will refuse the certificate in {file}: {}", explain(&error, ca))
+    })
+}
+
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let cannot_read = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
+    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| cannot_read(&error))?;
+    CertificateDer::pem_slice_iter(text.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|error| cannot_read(&error))
+}
+
+fn verify_chain(
+    chain: &[CertificateDer<'_>],
+    roots: RootCertStore,
+    host: Option<&Host>,
+) -> Result<(), Error> {
+    #[expect(deprecated, reason = "members use this provider for their links")]
+    let provider = Arc::new(ring::default_provider());
+    let (own, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+    let (parsed, now) = (ParsedCertificate::try_from(own)?, UnixTime::now());
+    let algorithms = provider.signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms)?;
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
+    verifier.map_err(|error| Error::General(error.to_string()))?.verify_client_cert(
+        own,
+        intermediates,
+        now,
+    )?;
+    let Some(host) = host else { return Ok(()) };
+    let name = ServerName::try_from(host.to_string().trim_end_matches('.').to_owned());
+    verify_server_name(&parsed, &name.map_err(|error| Error::General(error.to_string()))?)
+}
+
+fn explain(error: &Error, ca: &Path) -> String {
+    let Error::InvalidCertificate(error) = error else {
+        return format!("{error}; make one with `quorate certs`");
+    };
+    match error {
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            "members are both servers and clients, so it needs the extended key usages serverAuth and clientAuth; make one \
+             with `quorate certs`"
+                .to_owned()
+        }
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
+            "it is not signed by an authority in {}; correct `cluster.ca`, or append the intermediate certificates to it",
+            ca.display()
+        ),
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            format!("{error}; make one for this node's address in `cluster.members` with `quorate certs`")
+        }
+        _ => format!("{error}; check the clock of this machine, or make a new one with `quorate certs`"),
+    }
+}

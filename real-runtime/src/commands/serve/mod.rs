@@ -1,0 +1,360 @@
+//! `quorate serve`: opens the data directory and the listeners, and runs the node until a signal
+//! arrives.
+
+mod dry_run;
+mod join_bundle;
+mod listen;
+mod member_certificate;
+pub mod memory_monitor;
+mod open;
+mod probe_net;
+pub mod reload;
+mod startup;
+mod writable;
+
+pub(crate) use dry_run::{Findings, dry_run};
+
+use crate::admin_api;
+use crate::commands::ServeArgs;
+use crate::commands::serve::reload::{
+    AccessFiles, reload_access, reload_certificates, reload_log, say_nothing_is_reloaded,
+};
+use crate::config::{ClusterOptions, Config, DurabilityOption, Source};
+use crate::discovery::{Announcement, discover};
+use crate::error::Failure;
+use crate::node::run::{NodeHandles, RunError, attend};
+use crate::node::{JoinBundleSource, Membership, Node, ParkingTask, SharedNode};
+use crate::observability::audit::Audit;
+use crate::observability::log;
+use crate::os::fd_budget::FdBudget;
+use crate::os::limits;
+use crate::os::signals::{ReloadSignal, StopSignals};
+use crate::os::systemd;
+use crate::peer::Secret;
+use crate::peer::handshake::Identity;
+use crate::storage::StorageError;
+use crate::transport::io_threads::IoThreads;
+use crate::transport::tls::{HANDSHAKES_MAX, Keys};
+use crate::transport::{Net, Stream, TokioNet};
+use crate::util::address::Address;
+use broker_core::ids::NodeId;
+use listen::BoundListeners;
+use open::{Opened, open, random_u64};
+use startup::{Mode, Prepared};
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
+use tokio::task::spawn_local;
+
+/// The status that `systemctl status` shows once the node serves clients.
+const SERVING: &str = "serving clients";
+
+/// Number of blocking threads for DNS lookups, in addition to those for password checks. Each
+/// member needs at most one lookup at a time.
+const LOOKUPS_MAX: usize = 64;
+
+/// Serves until SIGINT or SIGTERM arrives or, with `--until-stdin-ends`, until standard input is
+/// closed.
+///
+/// # Errors
+/// A one-sentence message with the cause and the remedy. A failed start changes nothing on disk.
+pub fn run(args: &ServeArgs) -> Result<(), Failure> {
+    let mut config = configure(args)?;
+    log::start(&config.log);
+    // Capture the configuration for invited nodes before its limits are lowered to fit this
+    // process.
+    let papers = join_bundle::papers(&config, args.config.as_deref());
+    let Held { refused, handshakes } = reserve_file_descriptors(&mut config);
+    let runtime = runtime(&config)?;
+    let serving = async {
+        let mut signals = StopSignals::catch().map_err(|error| signals_failure(&error))?;
+        if args.until_stdin_ends {
+            signals = signals.and_end_of_input().map_err(|error| {
+                Failure::usage(format!(
+                    "cannot wait for the end of standard input: {error}; leave out --until-stdin-ends"
+                ))
+            })?;
+        }
+        let prepared = startup::prepare(TokioNet, &config, handshakes, Mode::Serve(&mut signals)).await?;
+        serve(prepared, &config, args.config.as_deref(), papers, refused, signals).await
+    };
+    let result = runtime.block_on(serving);
+    // Do not wait for running password checks, whose results are no longer needed.
+    runtime.shutdown_background();
+    result
+}
+
+/// File descriptor budgets for connections beyond `connections_max`.
+struct Held {
+    /// Connections that may be open while their clients are being refused. `None` if open files are
+    /// not limited.
+    refused: Option<u32>,
+    /// Concurrent handshakes per listener.
+    handshakes: usize,
+}
+
+/// Raises the open file limit, and caps client connections so that the node keeps enough file
+/// descriptors for itself.
+fn reserve_file_descriptors(config: &mut Config) -> Held {
+    let files = limits::raise_open_files().unwrap_or_else(|error| {
+        tracing::warn!(
+            name: "open_files_not_raised", target: "node",
+            %error, "the limit of open files cannot be raised, so fewer clients can connect"
+        );
+        limits::open_files()
+    });
+    let Some(files) = files else { return Held { refused: None, handshakes: HANDSHAKES_MAX } };
+    let members_encrypt = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
+    // A secure WebSocket listener has two handshake stages: TLS and the upgrade.
+    let browsers = listeners(&config.websocket.listen) + 2 * listeners(&config.websocket.listen_tls);
+    let encrypted = config.tls.as_ref().map_or(0, |tls| listeners(&tls.listen));
+    // Behind a proxy, each listener also holds connections that are waiting for their PROXY header.
+    let proxied = match config.proxy.from[..] {
+        [] => 0,
+        _ => listeners(&config.listens_on()) + encrypted + browsers,
+    };
+    let listeners = encrypted + browsers + usize::from(members_encrypt) + proxied;
+    let eighth = usize::try_from(files / 8).unwrap_or(usize::MAX);
+    let handshakes = HANDSHAKES_MAX.min(eighth / listeners.max(1));
+    let share = FdBudget::of(files - (handshakes * listeners) as u64, config.cluster.is_some());
+    if share.served < config.limits.connections_max {
+        tracing::warn!(
+            name: "open_files_few", target: "node",
+            files, clients = share.served, connections_max = config.limits.connections_max,
+            "the system lets this process open fewer files than there may be connections; raise that limit (ulimit -n)"
+        );
+        config.limits.connections_max = share.served;
+    }
+    Held { refused: Some(share.refused), handshakes }
+}
+
+/// Estimates the number of listeners for `addresses`. A host name usually resolves to one IPv4 and
+/// one IPv6 address.
+fn listeners(addresses: &[Address]) -> usize {
+    addresses.iter().map(|address| if address.number().is_some() { 1 } else { 2 }).sum()
+}
+
+/// Loads the configuration file that `args` names, and applies the command-line overrides.
+fn configure(args: &ServeArgs) -> Result<Config, Failure> {
+    let source = args.config.as_deref().map(Source::read).transpose()?;
+    let mut config = match &source {
+        Some(source) => source.parse()?,
+        None => Config::default(),
+    };
+    if !args.listen.is_empty() || !args.listen_names.is_empty() {
+        config.listen.clone_from(&args.listen);
+        config.listen_names.clone_from(&args.listen_names);
+    }
+    if let Some(data) = &args.data {
+        config.data.clone_from(data);
+    }
+    config.check().map_err(|complaint| match &source {
+        Some(source) => source.failure(&complaint),
+        None => Failure::usage(complaint.sentence),
+    })?;
+    Ok(config)
+}
+
+fn runtime(config: &Config) -> Result<LocalRuntime, Failure> {
+    Builder::new_current_thread()
+        .enable_io()
+        .enable_time()
+        .max_blocking_threads(usize::from(config.auth.checks_at_once_max) + LOOKUPS_MAX)
+        .build_local(LocalOptions::default())
+        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))
+}
+
+/// The secret of the cluster, if this node is a member of one.
+fn secret(config: &Config) -> Result<Secret, Failure> {
+    let Some(cluster) = &config.cluster else { return Ok(Secret::none()) };
+    if let Some(warning) = cluster.warning() {
+        tracing::warn!(
+            name: "few_replicas", target: "peers",
+            "{warning}"
+        );
+    }
+    if cluster.is_carelessly_clear() {
+        tracing::warn!(
+            name: "not_encrypted", target: "peers",
+            "the members send each other everything in the clear; set `cluster.ca`, or \
+             `cluster.in_the_clear = true` if that is what you want"
+        );
+    }
+    cluster.secret()
+}
+
+/// Takes ownership of the data directory and runs the node. Any step that can fail because of the
+/// configuration belongs in [`startup::prepare`], where `quorate check` runs it too.
+async fn serve<N>(
+    prepared: Prepared<N>,
+    config: &Config,
+    read_from: Option<&Path>,
+    papers: Option<JoinBundleSource>,
+    refused: Option<u32>,
+    mut signals: StopSignals,
+) -> Result<(), Failure>
+where
+    N: Net<Stream = TcpStream> + Clone + 'static,
+{
+    let Prepared { net, secret, passwords, monitoring, watch_alerts, doors, data } = prepared;
+    let (Some(BoundListeners { clients, watchers, members }), Some(data)) = (doors, data) else {
+        return Ok(());
+    };
+    let net = &net;
+    let Opened { node, disk, life } = open(config, data, passwords)?;
+    let mut shown = Vec::new();
+    for (protocol, listener) in &watchers {
+        shown.push(format!("dashboard {protocol}://{}/", listen::local_address(listener)?));
+    }
+    let watchers = watchers.into_iter().map(|(_, listener)| listener).collect();
+    if let Some(access) = monitoring {
+        admin_api::start(&node, net, config, secret.clone(), net.keys(), access, watchers);
+    }
+    watch_alerts(node.clone());
+    if let Some(path) = &config.audit_file {
+        let audit = Audit::start(path).map_err(|error| writable::audit_failure(path, &error))?;
+        node.borrow_mut().set_audit(audit);
+    }
+    refused.into_iter().for_each(|count| node.borrow_mut().refuse_at_most(count));
+    reload_on_sighup(config, read_from, &node, net.keys())?;
+    if let Some(bound) = memory_monitor::bound(config.protection.memory_max_mib) {
+        spawn_local(memory_monitor::watch(node.clone(), bound));
+    }
+    if config.password_file.is_none() && !(config.listens_on().is_empty() && config.needs_certificates()) {
+        tracing::warn!(
+            name: "no_password_file", target: "auth",
+            "there is no password file: whoever connects can read and write every message; see `password_file` in the configuration"
+        );
+    }
+    let mut lines = Vec::new();
+    for (protocol, listener) in &clients {
+        lines.push(format!("listening {protocol} {}", listen::local_address(listener)?));
+    }
+    let listeners = clients.into_iter().map(|(_, listener)| listener).collect();
+    let (mut peers, mut announcement) = (None, None);
+    if let Some((cluster, listener)) = config.cluster.as_ref().zip(members) {
+        let address = listen::local_address(&listener)?;
+        lines.push(format!("listening peers {address}"));
+        announcement = announce(cluster, address);
+        if let Some(papers) = papers {
+            node.borrow_mut().set_join_bundle_source(papers);
+        }
+        spawn_local(discover(net.clone(), cluster.clone(), secret.clone(), node.clone()));
+        peers = Some((listener, membership(cluster, secret, life)?));
+        node.borrow_mut().reach_members_at(cluster.reached_at());
+        spawn_local(announce_ready(node.clone()));
+    }
+    lines.extend(shown);
+    say(&lines).map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))?;
+    systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
+    spawn_local(systemd::reassure());
+    let spare_cores = thread::available_parallelism().map_or(0, |cores| cores.get() - 1);
+    let helpers = spare_cores.min(config.net.io_threads_max.into());
+    if helpers > 0 {
+        let now = node.borrow().now();
+        node.borrow_mut().spread_over(Box::new(IoThreads::new(helpers, now)));
+    }
+    // Parking is optional: without it, idle clients merely use more memory.
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Ok(shelf) = crate::transport::idle_poller::EpollIdleSockets::new() {
+        spawn_local(ParkingTask::new(node.clone(), Box::new(shelf)));
+    }
+    let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));
+    let post = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
+    let ended = attend(net, post, &mut signals).await;
+    drop(announcement);
+    node.borrow_mut().end_audit();
+    ended.map_err(|ended| ended_failure(config, &ended))?;
+    disk.close().map_err(|error| disk_failure(config, &error))?;
+    tracing::info!(
+        name: "stopped", target: "node",
+        "stopped"
+    );
+    Ok(())
+}
+
+/// Reloads users, access rules, certificates and logging options on SIGHUP.
+fn reload_on_sighup<S: Stream>(
+    config: &Config,
+    read_from: Option<&Path>,
+    node: &SharedNode<S>,
+    keys: &Keys,
+) -> Result<(), Failure> {
+    let signal = || ReloadSignal::catch().map_err(|error| signals_failure(&error));
+    if config.password_file.is_some() || read_from.is_some() {
+        let files =
+            AccessFiles { config: read_from.map(Path::to_owned), passwords: config.password_file.clone() };
+        spawn_local(reload_access(signal()?, files, node.clone()));
+    }
+    if let Some(path) = read_from {
+        spawn_local(reload_log(signal()?, path.to_owned(), config.log.clone()));
+    }
+    if config.tls.is_some() {
+        spawn_local(reload_certificates(signal()?, config.clone(), keys.clone()));
+    }
+    if config.password_file.is_none() && read_from.is_none() {
+        spawn_local(say_nothing_is_reloaded(signal()?));
+    }
+    Ok(())
+}
+
+/// Announces this member on the local network, if configured.
+fn announce(cluster: &ClusterOptions, address: SocketAddr) -> Option<Announcement> {
+    let announced = cluster.announce.then(|| Announcement::start(cluster, address))?;
+    let warn = |error: &_| tracing::warn!(name: "cannot_announce", target: "peers", %error, "cannot announce this member on the local network");
+    announced.inspect_err(warn).ok()
+}
+
+fn membership(cluster: &ClusterOptions, secret: Secret, life: u64) -> Result<Membership, Failure> {
+    let addresses = cluster.addresses();
+    let identity = Identity { cluster: cluster.known_as(), node: NodeId(cluster.node), life, secret };
+    let (shards, queue_bytes_max) = (cluster.shards_held(), cluster.queue_bytes_max);
+    Ok(Membership { identity, addresses, shards, queue_bytes_max, seed: random_u64()? })
+}
+
+/// Prints "cluster ready" once this member knows a leader for every shard or, without shards, has
+/// linked with every other member.
+async fn announce_ready<S: Stream>(node: SharedNode<S>) {
+    Node::leaders_known(&node).await;
+    systemd::status(SERVING);
+    if let Err(error) = say(&["cluster ready".to_owned()]) {
+        tracing::warn!(
+            name: "ready_not_printed", target: "node",
+            %error, "cannot write \"cluster ready\" to standard output"
+        );
+    }
+}
+
+fn ended_failure(config: &Config, ended: &RunError) -> Failure {
+    let kept = match config.durability {
+        DurabilityOption::Sync => "what was acknowledged is on disk",
+        DurabilityOption::Async => {
+            "what was acknowledged in the last moments may be lost, as `durability` allows"
+        }
+    };
+    match ended {
+        RunError::Disk(error) => disk_failure(config, error),
+        RunError::Bug(_) | RunError::AtOnce => Failure::run(format!("{ended}; {kept}")),
+    }
+}
+
+fn disk_failure(config: &Config, error: &StorageError) -> Failure {
+    Failure::run(format!(
+        "the data folder {} can no longer be written, so nothing more is acknowledged: {error}",
+        config.data.display()
+    ))
+}
+
+fn signals_failure(error: &io::Error) -> Failure {
+    Failure::run(format!("cannot catch signals: {error}; see to the limits of this process"))
+}
+
+/// Prints `lines` to standard output and flushes it.
+fn say(lines: &[String]) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    lines.iter().try_for_each(|line| writeln!(stdout, "{line}")).and_then(|()| stdout.flush())
+}

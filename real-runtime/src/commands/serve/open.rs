@@ -1,0 +1,164 @@
+//! Opens the data directory and starts the core from the recovered state.
+
+use crate::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
+use crate::config::{AclRule, ClusterOptions, Config};
+use crate::error::Failure;
+use crate::node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
+use crate::storage::data_dir_identity;
+use crate::storage::data_dir_identity::PendingIdentity;
+use crate::storage::file_disk::FileDisk;
+use crate::storage::{DiskQueue, DiskQueueLimits, DiskThread};
+use crate::transport::Stream;
+use crate::util::clock;
+use crate::util::clock::Clock;
+use broker_core::api::{Broker as _, Setup};
+use broker_core::broker;
+use broker_core::ids::NodeId;
+use broker_core::membership::Directory;
+use broker_core::wal::{DataId, ScannedWal, Wal, WalOptions};
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The node ID of a standalone node.
+const ALONE: NodeId = NodeId(1);
+
+/// A node that is ready to serve.
+pub(super) struct Opened<S> {
+    pub(super) node: SharedNode<S>,
+    pub(super) disk: DiskThread,
+    /// The node's boot epoch. 0 for a standalone node.
+    pub(super) life: u64,
+}
+
+/// A data directory whose identity has been checked against the configuration.
+pub(super) struct Identified {
+    disk: FileDisk,
+    mark: PendingIdentity,
+}
+
+/// The core with its recovered state. Nothing on disk has changed yet, so data that this version
+/// cannot read remains usable by another version.
+pub(super) struct Loaded {
+    broker: broker::Node,
+    found: ScannedWal<FileDisk>,
+    mark: PendingIdentity,
+    clock: Clock,
+}
+
+impl Loaded {
+    /// The members of the cluster and their replicas, if this node is a member.
+    pub(super) fn directory(&self) -> Option<&Directory> {
+        self.broker.directory()
+    }
+}
+
+/// Checks the identity of the data directory, and rejects another node's data.
+pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<Identified, Failure> {
+    let mark = data_dir_identity::judge(&mut disk, config.cluster.as_ref())?;
+    Ok(Identified { disk, mark })
+}
+
+/// Reads and replays the log without writing to disk.
+pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Failure> {
+    let Identified { disk, mark } = identified;
+    let node = config.cluster.as_ref().map_or(ALONE, |cluster| NodeId(cluster.node));
+    let cannot_use = |error: &dyn Display| unusable(config, error);
+    let options =
+        WalOptions { node, data_id: DataId(random_u64()?), segment_bytes: config.storage.segment_bytes };
+    let (found, recovered) = Wal::read(disk, options).map_err(|error| cannot_use(&error))?;
+    let clock = Clock::start_with_system();
+    let setup = Setup {
+        node,
+        seed: random_u64()?,
+        limits: config.limits.clone(),
+        durability: config.durability.into(),
+        snapshot_log_bytes: config.storage.snapshot_log_bytes,
+        report_every: report_every(config.sys_interval_s),
+        wall: clock::wall(),
+        cluster: config.cluster.as_ref().map(ClusterOptions::setup),
+    };
+    let broker = match config.cluster.as_ref().and_then(ClusterOptions::federation) {
+        Some(federation) => broker::open_federated(federation, setup, recovered, clock.now()),
+        None => broker::open(setup, recovered, clock.now()),
+    };
+    let broker = broker.map_err(|error| cannot_use(&error))?;
+    if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::api::Broker::directory(&broker))
+    {
+        crate::config::replica_count::warn_if_ignored(cluster.replicas, directory);
+    }
+    Ok(Loaded { broker, found, mark, clock })
+}
+
+/// Takes ownership of the data directory, starts the disk thread, and builds the node.
+pub(super) fn open<S: Stream>(
+    config: &Config,
+    loaded: Loaded,
+    passwords: Option<Passwords>,
+) -> Result<Opened<S>, Failure> {
+    let Loaded { mut broker, mut found, mark, clock } = loaded;
+    let only_certified = config.listens_on().is_empty() && config.needs_certificates();
+    broker.let_anonymous_in((passwords.is_none() || config.allow_anonymous) && !only_certified);
+    broker.bind_client_ids(config.client_ids());
+    broker.accept_wide_subscriptions(config.wide_subscriptions);
+    broker.limit_rates(config.protection.rates());
+    if passwords.is_some() {
+        broker.offer_auth_methods(&[SCRAM]);
+    }
+    mark.put(found.disk_mut())?;
+    let wal = found.settle().map_err(|error| unusable(config, &error))?;
+    tracing::info!(
+        name: "log_opened", target: "storage",
+        data = %config.data.display(), report = %wal.report(), "log opened"
+    );
+    let life = broker.life();
+    let bounds = DiskQueueLimits {
+        queue_bytes_max: config.storage.queue_bytes_max,
+        sync_delay_max: Duration::from_millis(u64::from(config.storage.sync_delay_max_ms)),
+    };
+    let (queue, disk): (DiskQueue, DiskThread) = DiskThread::start(wal, bounds).map_err(|error| {
+        Failure::run(format!("cannot start the disk thread: {error}; see to the limits of this process"))
+    })?;
+    let parts = NodeParts {
+        broker: Box::new(broker),
+        storage: Box::new(queue),
+        authenticator: authenticator(config, passwords),
+        clock,
+        bounds: EventLoopLimits {
+            connections_max: config.limits.connections_max,
+            outbox_bytes_max: config.limits.outbox_bytes_max,
+            close_timeout: Duration::from_millis(u64::from(config.net.close_timeout_ms)),
+        },
+    };
+    Ok(Opened { node: Node::new(parts), disk, life })
+}
+
+fn unusable(config: &Config, error: &dyn Display) -> Failure {
+    Failure::run(format!("cannot use the data in {}: {error}", config.data.display()))
+}
+
+fn report_every(seconds: u32) -> Option<Duration> {
+    (seconds > 0).then(|| Duration::from_secs(u64::from(seconds)))
+}
+
+/// A random number from the operating system.
+pub(super) fn random_u64() -> Result<u64, Failure> {
+    getrandom::u64().map_err(|error| Failure::run(format!("the system gives no random numbers: {error}")))
+}
+
+fn authenticator(config: &Config, passwords: Option<Passwords>) -> Authenticator {
+    let acl: Arc<[AclRule]> = Arc::from(config.acl.as_slice());
+    match passwords {
+        None if config.certifies_users() => {
+            Authenticator::anonymous(Anonymous::new(acl).where_names_are_proven())
+        }
+        None => Authenticator::anonymous(Anonymous::new(acl)),
+        Some(passwords) => Authenticator::passwords(
+            PasswordGate::new(acl, Arc::new(passwords), config.allow_anonymous),
+            AuthLimits {
+                at_once_max: u32::from(config.auth.checks_at_once_max),
+                waiting_max: config.auth.checks_waiting_max,
+            },
+        ),
+    }
+}

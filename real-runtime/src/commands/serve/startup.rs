@@ -1,0 +1,108 @@
+//! The read-only phase of startup. `quorate serve` continues from its result, and `quorate check`
+//! stops after it.
+//!
+//! Every step that can fail because of the configuration, a file or the stored data belongs in
+//! [`prepare`]. That way `check` finds the failure too, and a failed start leaves no trace.
+
+use super::listen::{self, BoundListeners};
+use super::open::{self, Loaded};
+use super::{member_certificate, secret, writable};
+use crate::admin_api;
+use crate::auth::Passwords;
+use crate::config::{AclRule, Config};
+use crate::error::Failure;
+use crate::node::SharedNode;
+use crate::observability::alerts;
+use crate::os::signals::StopSignals;
+use crate::peer::Secret;
+use crate::storage::file_disk::FileDisk;
+use crate::transport::Net;
+use crate::transport::admission::Admission;
+use crate::transport::tls::{Keys, SecureNet, SecureStream};
+use tokio::task::spawn_local;
+
+/// Whether startup runs for `quorate serve` or for `quorate check`.
+pub(super) enum Mode<'a> {
+    /// Waits for missing addresses until a signal arrives, and locks the data directory.
+    Serve(&'a mut StopSignals),
+    /// Waits for nothing and locks nothing.
+    Check {
+        /// Whether a running node holds the data directory. Its log is changing, so it is not read.
+        is_running: bool,
+    },
+}
+
+/// Spawns a task that needs the node.
+pub(super) type NodeTask<S> = Box<dyn FnOnce(SharedNode<SecureStream<S>>)>;
+
+/// Everything that a node needs to serve.
+pub(super) struct Prepared<N: Net> {
+    pub(super) net: SecureNet<N>,
+    pub(super) secret: Secret,
+    pub(super) passwords: Option<Passwords>,
+    pub(super) monitoring: Option<admin_api::Access>,
+    pub(super) watch_alerts: NodeTask<N::Stream>,
+    /// The listeners. `None` if the host lacks a configured address.
+    pub(super) doors: Option<BoundListeners<N::Listener>>,
+    /// The recovered state. `None` if a signal interrupted startup or a node is already running.
+    pub(super) data: Option<Loaded>,
+}
+
+/// Reads the files that `config` names, binds its addresses on `net`, and replays the log. Each
+/// listener may have `handshakes` TLS handshakes at a time.
+///
+/// # Errors
+/// A one-sentence message with the cause and the remedy.
+pub(super) async fn prepare<N: Net + Clone>(
+    net: N,
+    config: &Config,
+    handshakes: usize,
+    mut mode: Mode<'_>,
+) -> Result<Prepared<N>, Failure> {
+    let passwords = passwords(config)?;
+    let secret = secret(config)?;
+    let keys = Keys::of(config).map_err(Failure::run)?;
+    // Not fatal: the clock may not be set yet, and SIGHUP can load a new certificate.
+    if let Err(why) = member_certificate::verify(config) {
+        tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");
+    }
+    let monitoring = admin_api::Access::read(config).map_err(Failure::run)?;
+    let watch = alerts::watch(config, keys.clone()).map_err(Failure::run)?;
+    let watch_alerts: NodeTask<N::Stream> = Box::new(move |node| drop(spawn_local(watch(node))));
+    let admission = Admission::new(config.protection.admission());
+    let net = SecureNet::new(net, keys)
+        .with_handshakes(handshakes)
+        .behind(&config.proxy.from)
+        .admitting(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max));
+    // Bind the addresses first, so that a port in use is reported before a long log is read.
+    let doors = match &mut mode {
+        Mode::Serve(signals) => listen::bind_all(&net, config, *signals).await?,
+        Mode::Check { .. } => listen::bind_once(&net, config).await?,
+    };
+    let mut prepared = Prepared { net, secret, passwords, monitoring, watch_alerts, doors, data: None };
+    let disk = match mode {
+        Mode::Serve(_) if prepared.doors.is_none() => return Ok(prepared),
+        Mode::Serve(_) => FileDisk::look(&config.data),
+        Mode::Check { .. } => FileDisk::open_unlocked(&config.data),
+    };
+    let disk = disk.map_err(|error| Failure::run(error.to_string()))?;
+    writable::check(config)?;
+    let identified = open::identify(config, disk)?;
+    if !matches!(mode, Mode::Check { is_running: true }) {
+        prepared.data = Some(open::load(config, identified)?);
+    }
+    Ok(prepared)
+}
+
+fn passwords(config: &Config) -> Result<Option<Passwords>, Failure> {
+    let Some(path) = &config.password_file else { return Ok(None) };
+    let passwords = Passwords::read(path).map_err(|error| Failure::run(error.to_string()))?;
+    for user in config.acl.iter().filter_map(AclRule::only_user).filter(|user| !passwords.knows(user)) {
+        tracing::warn!(
+            name: "rule_for_nobody", target: "auth",
+            user,
+            "a rule of the access list is for a user who is not in the password file, and applies to nobody"
+        );
+    }
+    Ok(Some(passwords))
+}

@@ -1,0 +1,139 @@
+//! `quorate top`: a live terminal view of a cluster.
+//!
+//! One thread [polls](poller) a node every second, and another waits for signals. Their messages and
+//! the user's key presses update the [state], which [screen] renders.
+
+mod history;
+mod poller;
+mod report;
+mod screen;
+mod state;
+mod summary;
+mod table;
+#[cfg(test)]
+mod tests;
+mod text;
+mod value;
+
+use crate::admin_api::client::Client;
+use crate::error::Failure;
+use crate::node::run::ShutdownSignal as _;
+use crate::os::signals::StopSignals;
+use ratatui::DefaultTerminal;
+use ratatui::crossterm::event::{self, Event, KeyEventKind};
+use screen::Theme;
+use state::{Answer, Next, State};
+use std::future::poll_fn;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread;
+use std::time::{Duration, Instant};
+use tokio::runtime::{Builder, Runtime};
+
+/// How long to wait for a key press before checking for responses.
+const KEY_POLL_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// A message from a background thread to the UI thread.
+#[derive(Debug)]
+enum News {
+    Answer(Box<Answer>),
+    /// A termination signal arrived.
+    Stop,
+}
+
+/// Shows the cluster that `client` connects to: interactively until the user quits, or once as
+/// plain text if `is_once` is set or stdout is not a terminal.
+///
+/// # Errors
+/// If the terminal cannot be used. In text mode, also if the node does not respond.
+pub(crate) fn run(client: Client, is_once: bool) -> Result<(), Failure> {
+    if is_once || !io::stdout().is_terminal() {
+        return print(&client);
+    }
+    let state = State::new(client.address());
+    let (news, comes) = channel();
+    // Install signal handlers before entering raw mode, so that a signal cannot leave the terminal
+    // in that mode.
+    let (signals, runtime) = (runtime()?, runtime()?);
+    let mut stop = {
+        let _inside = signals.enter();
+        StopSignals::catch().map_err(|error| Failure::run(format!("cannot catch signals: {error}")))?
+    };
+    let stopped = news.clone();
+    thread::spawn(move || {
+        signals.block_on(poll_fn(|context| stop.poll_next(context)));
+        // If the receiver is gone, the program is already exiting.
+        let _ = stopped.send(News::Stop);
+    });
+    let (ask, questions) = channel();
+    let first = state.question();
+    thread::spawn(move || {
+        poller::poll_node(&runtime, &client, first, &questions, |answer| {
+            news.send(News::Answer(Box::new(answer))).is_ok()
+        });
+    });
+    // `try_init` installs a panic hook that restores the terminal.
+    let shown = ratatui::try_init().and_then(|mut terminal| show(&mut terminal, state, &comes, &ask));
+    ratatui::restore();
+    shown
+        .map_err(|error| Failure::run(format!("cannot use this terminal: {error}; try `quorate top --once`")))
+}
+
+fn show(
+    terminal: &mut DefaultTerminal,
+    mut state: State,
+    news: &Receiver<News>,
+    ask: &Sender<state::Question>,
+) -> io::Result<()> {
+    let begun = Instant::now();
+    let theme = match std::env::var_os("NO_COLOR") {
+        Some(set) if !set.is_empty() => Theme::Plain,
+        _ => Theme::Colored,
+    };
+    loop {
+        state.now_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+        terminal.draw(|frame| screen::draw(frame, &state, theme))?;
+        if event::poll(KEY_POLL_TIMEOUT)?
+            && let Event::Key(key) = event::read()?
+            && key.kind != KeyEventKind::Release
+        {
+            match state.press(key) {
+                Next::Show => {}
+                Next::Ask => ask.send(state.question()).map_err(io::Error::other)?,
+                Next::Quit => return Ok(()),
+            }
+        }
+        for news in news.try_iter() {
+            match news {
+                News::Answer(answer) => state.take(*answer),
+                News::Stop => return Ok(()),
+            }
+        }
+    }
+}
+
+/// Prints the status once, as plain text. Polls twice, because rates need two samples.
+fn print(client: &Client) -> Result<(), Failure> {
+    let runtime = runtime()?;
+    let mut state = State::new(client.address());
+    for at in 0..2 {
+        if at > 0 {
+            thread::sleep(poller::EVERY);
+        }
+        let said = runtime.block_on(poller::ask(client, &state.question())).map_err(Failure::run)?;
+        let at_ms = at * u64::try_from(poller::EVERY.as_millis()).unwrap_or(u64::MAX);
+        state.take(Answer { at_ms, said: Ok(said) });
+    }
+    match writeln!(io::stdout(), "{}", text::text(&state)) {
+        // The reader, such as `head`, closed the pipe early. That is not an error.
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        written => written.map_err(|error| Failure::run(format!("cannot write to standard output: {error}"))),
+    }
+}
+
+fn runtime() -> Result<Runtime, Failure> {
+    Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))
+}

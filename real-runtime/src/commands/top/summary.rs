@@ -1,0 +1,110 @@
+//! The summary lines that describe the whole cluster.
+
+use super::history::Latency;
+use super::report::{Cluster, Node, Report};
+use super::state::State;
+use super::value::Value;
+use crate::util::escape::plain;
+use broker_core::view::health::GroupState;
+
+/// The status line: how many nodes are up, and how many shards are unavailable.
+pub(super) fn standing(state: &State) -> Option<String> {
+    let cluster = state.history.newest()?;
+    let up = cluster.nodes.iter().filter(|node| node.is_working()).count();
+    let name = cluster.cluster.as_deref().map_or_else(String::new, |name| format!("{}: ", plain(name)));
+    let nodes = format!("{name}{up} of {} {} up", cluster.nodes.len(), plural(cluster.nodes.len(), "node"));
+    let all = cluster.shards.len();
+    let shards = plural(all, "shard");
+    Some(match unusable_shards(cluster) {
+        None => nodes,
+        Some((0, 0)) => format!("{nodes}, {all} {shards}, all with a quorum"),
+        Some((0, electing)) => format!("{nodes}, {electing} of {all} {shards} WITHOUT LEADER"),
+        Some((lost, 0)) => format!("{nodes}, {lost} of {all} {shards} WITHOUT QUORUM"),
+        Some((lost, electing)) => {
+            format!("{nodes}, {lost} of {all} {shards} WITHOUT QUORUM, {electing} more without leader")
+        }
+    })
+}
+
+/// The numbers of shards without a quorum, and with a quorum but without a leader. `None` if the
+/// architecture has no quorums.
+fn unusable_shards(cluster: &Cluster) -> Option<(usize, usize)> {
+    let shards = || cluster.shards.iter();
+    let electing = shards().filter(|shard| shard.state == GroupState::NoLeader).count();
+    cluster.has_quorums().then(|| (shards().filter(|shard| !shard.has_quorum).count(), electing))
+}
+
+/// How many node failures the cluster tolerates.
+pub(super) fn tolerance(state: &State) -> Option<String> {
+    state.history.newest()?.health.tolerated_failures.as_ref().map(ToString::to_string)
+}
+
+/// Whether any node, link or shard is unavailable.
+pub(super) fn is_degraded(state: &State) -> bool {
+    state.history.newest().is_some_and(|cluster| {
+        !cluster.nodes.iter().all(Node::is_working)
+            || !cluster.health.missing_links.is_empty()
+            || unusable_shards(cluster).is_some_and(|counts| counts != (0, 0))
+    })
+}
+
+/// The load line: client count, message rates and p99 acknowledgement latency.
+pub(super) fn load(state: &State) -> Option<String> {
+    let nodes = &state.history.newest()?.nodes;
+    let clients = nodes.iter().filter_map(|node| node.report.as_ref()).map(|report| report.connections).sum();
+    let rate = |count: fn(&Report) -> u64| {
+        let rates: Vec<f64> = nodes.iter().filter_map(|node| state.history.rate(node.node, count)).collect();
+        if rates.is_empty() { Value::Nothing } else { Value::PerSecond(rates.iter().sum()) }
+    };
+    let latency = match state.history.acknowledged() {
+        None => "-".to_owned(),
+        Some(Latency::AtMostUs(bound)) => format!("<= {} ms", millis(bound)),
+        Some(Latency::OverUs(bound)) => format!("> {} ms", millis(bound)),
+    };
+    Some(format!(
+        "{} {}, messages in {}/s out {}/s, p99 to acknowledge {latency}",
+        Value::Count(clients),
+        if clients == 1 { "client" } else { "clients" },
+        rate(|report| report.counters.messages_received),
+        rate(|report| report.counters.messages_sent),
+    ))
+}
+
+/// Problems of nodes, missing links, and the active alerts, newest first; one line each.
+pub(super) fn alerts(state: &State) -> Vec<String> {
+    let Some(cluster) = state.history.newest() else { return Vec::new() };
+    let problems = cluster.health.problems.iter().map(|problem| format!("! {}", plain(&problem.to_string())));
+    let links = cluster
+        .health
+        .missing_links
+        .iter()
+        .map(|(one, other)| format!("! nodes {one} and {other} have no link"));
+    // Skip `node_problem` alerts, which duplicate the problems listed first.
+    let mut alerts: Vec<_> = cluster.alerts.iter().filter(|alert| alert.alert != "node_problem").collect();
+    alerts.sort_by_key(|alert| std::cmp::Reverse(alert.since_ms));
+    let alerts = alerts.iter().map(|alert| {
+        let for_s = cluster.time_ms.saturating_sub(alert.since_ms) / 1_000;
+        format!("! for {}: {}", Value::Seconds(for_s), plain(&alert.text))
+    });
+    problems.chain(links).chain(alerts).collect()
+}
+
+/// The polling error and the age of the displayed data. `None` if the last poll succeeded.
+pub(super) fn trouble(state: &State) -> Option<String> {
+    let why = plain(state.trouble.as_deref()?);
+    Some(match state.history.newest() {
+        None => format!("{why}; trying again"),
+        Some(_) => {
+            let age = Value::Seconds(state.now_ms.saturating_sub(state.answered_ms) / 1_000);
+            format!("{age} old: {why}; trying again")
+        }
+    })
+}
+
+fn plural(count: usize, one: &str) -> String {
+    if count == 1 { one.to_owned() } else { format!("{one}s") }
+}
+
+fn millis(us: u64) -> f64 {
+    us as f64 / 1_000.0
+}

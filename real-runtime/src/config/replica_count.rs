@@ -1,0 +1,86 @@
+//! The replica count as operators see it: its default, its command-line arguments, and the number
+//! of node failures that it tolerates.
+
+use crate::config::ClusterOptions;
+use crate::error::Failure;
+use broker_core::membership::Directory;
+use clap::{Arg, value_parser};
+
+/// The default replica count for clusters of at least this many nodes. More replicas would slow
+/// down every write.
+const LARGE: u8 = 5;
+
+/// Describes how many node failures a cluster tolerates with `replicas` actual replicas per shard,
+/// which is the lower of the configured count and the number of members.
+pub(crate) fn fault_tolerance(replicas: usize) -> String {
+    let failures = replicas.saturating_sub(1) / 2;
+    let plural = |count: usize| if count == 1 { "" } else { "s" };
+    format!(
+        "the cluster tolerates {failures} node failure{} ({replicas} replica{} of each shard)",
+        plural(failures),
+        plural(replicas)
+    )
+}
+
+/// The count that `prepare` and `dev` choose for a cluster of `nodes` nodes.
+pub(crate) fn default_for(nodes: usize) -> u8 {
+    if nodes >= usize::from(LARGE) { LARGE } else { ClusterOptions::DEFAULT_REPLICAS }
+}
+
+/// The count of `--replicas`, or the default for a cluster of `nodes` nodes.
+///
+/// # Errors
+/// If the requested count exceeds the number of nodes.
+pub(crate) fn choose(nodes: usize, requested: Option<u8>) -> Result<u8, Failure> {
+    match requested {
+        None => Ok(default_for(nodes)),
+        Some(count) if usize::from(count) <= nodes => Ok(count),
+        Some(count) => Err(Failure::usage(format!(
+            "--replicas {count} needs {count} nodes, and the cluster has {nodes}; add nodes, or choose a lower count"
+        ))),
+    }
+}
+
+/// The command-line argument for a replica count.
+pub(crate) fn argument() -> Arg {
+    Arg::new("replicas")
+        .value_name("N")
+        .allow_negative_numbers(true)
+        .value_parser(value_parser!(u8).range(1..))
+}
+
+/// The `--replicas N` option.
+pub(crate) fn option() -> Arg {
+    argument()
+        .long("replicas")
+        .help("How many nodes hold each shard [default: 3, or 5 with five or more nodes]")
+}
+
+/// Warns if `cluster.replicas` was edited in the expectation that this changes the cluster.
+pub(crate) fn warn_if_ignored(configured: u8, directory: &Directory) {
+    let (_, current) = directory.shape();
+    if configured != current && configured != directory.founding_replicas() {
+        tracing::warn!(
+            name: "replicas_option_ignored", target: "peers",
+            "`cluster.replicas = {configured}` applies only when a cluster is founded, and the last replica count \
+             known to this node is {current}; to change it, run `quorate members replicas {configured}`"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{choose, fault_tolerance};
+
+    #[test]
+    fn a_minority_of_the_replicas_may_fail() {
+        assert_eq!(fault_tolerance(1), "the cluster tolerates 0 node failures (1 replica of each shard)");
+        assert_eq!(fault_tolerance(4), "the cluster tolerates 1 node failure (4 replicas of each shard)");
+        assert_eq!(fault_tolerance(5), "the cluster tolerates 2 node failures (5 replicas of each shard)");
+    }
+
+    #[test]
+    fn the_default_is_five_from_five_nodes_on() {
+        assert_eq!([1, 4, 5, 16].map(|nodes| choose(nodes, None).expect("a default")), [3, 3, 5, 5]);
+    }
+}

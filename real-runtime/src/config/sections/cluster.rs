@@ -1,0 +1,372 @@
+//! The `[cluster]` section: membership, peer links and replication.
+
+use crate::config::ArchitectureOption;
+use crate::config::Config;
+use crate::config::Discovery;
+use crate::config::DurabilityOption;
+use crate::config::bounds::{complaint, within};
+use crate::config::during_partition::for_all_or_each;
+use crate::config::file::InvalidOption;
+use crate::config::host_names::MemberNames;
+use crate::error::Failure;
+use crate::peer::Secret;
+use crate::peer::handshake::NAME_BYTES_MAX;
+use crate::util::address::Address;
+use broker_core::api::{ClusterSetup, Federation, Forward, GroupLimits, PartitionPolicy, SHARDS_MAX};
+use broker_core::ids::NodeId;
+use broker_core::membership::Member;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// Minimum number of replicas needed to tolerate the crash of one member.
+const FAULT_TOLERANT_REPLICAS_MIN: usize = 3;
+
+/// The `[cluster]` section.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterOptions {
+    /// The cluster's name.
+    pub name: String,
+    /// The ID of this node.
+    pub node: u32,
+    /// How work and state are distributed among the members.
+    #[serde(default)]
+    pub architecture: ArchitectureOption,
+    /// What happens to messages for an unreachable member. Federated architectures only.
+    #[serde(default)]
+    pub forward: Forward,
+    /// Whether this node serves or refuses client requests while it cannot reach all other members.
+    /// Federated architectures only.
+    #[serde(default, deserialize_with = "for_all_or_each")]
+    pub during_partition: PartitionPolicy,
+    /// The listen address for peer connections. If the file gives a host name, only the port is
+    /// valid here and the name is in `names`.
+    pub listen: SocketAddr,
+    /// Whether this node joins an existing cluster, which must be told to admit it, instead of
+    /// founding one.
+    #[serde(default)]
+    pub joins: bool,
+    /// The founding members, including this node. For a joining node: existing members to contact.
+    #[serde(default)]
+    pub members: Vec<MemberOption>,
+    /// The host names given in the file for `listen` and `members`.
+    #[serde(skip)]
+    pub names: MemberNames,
+    /// How a joining node finds members to contact, in addition to those in `members`.
+    #[serde(default)]
+    pub discover: Discovery,
+    /// Whether this member announces its peer address by multicast DNS.
+    #[serde(default)]
+    pub announce: bool,
+    /// The file with the shared secret that authenticates members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_file: Option<PathBuf>,
+    /// The CA that signs the members' certificates. Without it, peer links are not encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<PathBuf>,
+    /// Acknowledges that peer links between hosts are unencrypted, which silences the warning at
+    /// startup.
+    #[serde(default)]
+    pub in_the_clear: bool,
+    /// Number of shards.
+    #[serde(default = "default_shards")]
+    pub shards: u16,
+    /// Number of replicas per shard when the cluster is founded.
+    #[serde(default = "default_replicas")]
+    pub replicas: u8,
+    /// Maximum number of bytes queued for sending to one peer.
+    #[serde(default = "default_queue_bytes_max")]
+    pub queue_bytes_max: u64,
+}
+
+/// An element of `cluster.members`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MemberOption {
+    /// The member's node ID.
+    pub node: u32,
+    /// The member's peer address. If the file gives a host name, only the port is valid here and
+    /// the name is in `ClusterOptions::names`.
+    pub address: SocketAddr,
+}
+
+fn default_shards() -> u16 {
+    16
+}
+
+fn default_replicas() -> u8 {
+    ClusterOptions::DEFAULT_REPLICAS
+}
+
+fn default_queue_bytes_max() -> u64 {
+    64 << 20
+}
+
+impl ClusterOptions {
+    /// The default of `cluster.replicas`.
+    pub(crate) const DEFAULT_REPLICAS: u8 = 3;
+
+    /// Converts these options to the core's cluster settings.
+    pub fn setup(&self) -> ClusterSetup {
+        let founder = |(node, address): (NodeId, Address)| (node, Member::plain(node, address.to_string()));
+        let founders =
+            if self.joins { BTreeMap::new() } else { self.reached_at().into_iter().map(founder).collect() };
+        ClusterSetup {
+            founders,
+            shards: self.shards_held(),
+            replicas: self.replicas,
+            groups: GroupLimits::default(),
+        }
+    }
+
+    /// The effective number of shards for this architecture. 0 if the architecture is not sharded.
+    pub fn shards_held(&self) -> u16 {
+        match self.architecture {
+            ArchitectureOption::Ownership => self.shards,
+            ArchitectureOption::SingleLog => 1,
+            ArchitectureOption::Centralized
+            | ArchitectureOption::Flooding
+            | ArchitectureOption::Routes
+            | ArchitectureOption::Tree => 0,
+        }
+    }
+
+    /// The core's settings for forwarding publishes between nodes. `None` if the architecture is
+    /// not federated.
+    pub fn federation(&self) -> Option<Federation> {
+        self.architecture.federation(self.forward, self.during_partition)
+    }
+
+    /// The cluster name used in the peer handshake. For federated architectures it includes the
+    /// architecture, so that peers configured with a different one are rejected.
+    pub fn known_as(&self) -> String {
+        match self.federation() {
+            Some(_) => format!("{}/{}", self.name, self.architecture.name()),
+            None => self.name.clone(),
+        }
+    }
+
+    /// The peer addresses of the configured members, omitting those that are given by host name.
+    pub fn addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
+        let numbers = self.reached_at().into_iter();
+        numbers.filter_map(|(node, address)| Some((node, address.number()?))).collect()
+    }
+
+    /// The peer addresses of all configured members.
+    pub fn reached_at(&self) -> BTreeMap<NodeId, Address> {
+        self.members.iter().map(|member| (NodeId(member.node), self.address_of(member))).collect()
+    }
+
+    /// The listen address for peer connections.
+    pub fn listens_on(&self) -> Address {
+        self.names.listen.clone().unwrap_or(Address::Number(self.listen))
+    }
+
+    /// The peer address of `member`, with its host name if it has one.
+    fn address_of(&self, member: &MemberOption) -> Address {
+        self.names.members.get(&member.node).cloned().unwrap_or(Address::Number(member.address))
+    }
+
+    /// Reads the cluster secret. Returns `Secret::none()` if no file is configured.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or is too short or too long for a secret.
+    pub fn secret(&self) -> Result<Secret, Failure> {
+        self.secret_file.as_deref().map_or(Ok(Secret::none()), Secret::read)
+    }
+
+    /// Whether peer links between hosts are unencrypted although `in_the_clear` is not set.
+    pub fn is_carelessly_clear(&self) -> bool {
+        self.ca.is_none() && !self.in_the_clear && !self.reached_at().values().all(Address::is_loopback)
+    }
+
+    /// A warning for the operator if the settings are valid but tolerate no node failure.
+    pub fn warning(&self) -> Option<String> {
+        if self.federation().is_some() {
+            return None;
+        }
+        // The configuration of a joining node does not give the size of the cluster.
+        let members = if self.joins { usize::MAX } else { self.members.len() };
+        let replicas = members.min(usize::from(self.replicas));
+        (replicas < FAULT_TOLERANT_REPLICAS_MIN).then(|| {
+            format!(
+                "fewer than {FAULT_TOLERANT_REPLICAS_MIN} replicas of each message ({replicas}): the cluster serves only while all of them are up; \
+                 {FAULT_TOLERANT_REPLICAS_MIN} members and `cluster.replicas = {FAULT_TOLERANT_REPLICAS_MIN}` go on when one crashes"
+            )
+        })
+    }
+}
+
+/// Validates the `[cluster]` section.
+pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
+    let Some(cluster) = &config.cluster else { return Ok(()) };
+    check_name(&cluster.name)?;
+    check_architecture(cluster)?;
+    check_members(cluster)?;
+    within("cluster.shards", u64::from(cluster.shards), 1..=u64::from(SHARDS_MAX))?;
+    within("cluster.replicas", u64::from(cluster.replicas), 1..=u64::from(u8::MAX))?;
+    within("cluster.queue_bytes_max", cluster.queue_bytes_max, 1..=u64::MAX)?;
+    if config.durability == DurabilityOption::Async && cluster.federation().is_none() {
+        return Err(complaint(
+            "durability",
+            "a member of a cluster cannot have `durability = \"async\"`: a power loss would take back what it was counted for in a \
+             quorum; set it to \"sync\""
+                .to_owned(),
+        ));
+    }
+    check_secret(cluster)
+}
+
+fn check_name(name: &str) -> Result<(), InvalidOption> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_plain) {
+        return Ok(());
+    }
+    Err(complaint(
+        "cluster.name",
+        format!(
+            "`cluster.name` cannot be {name:?}; take 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' and '.', the same on all \
+             members"
+        ),
+    ))
+}
+
+fn check_architecture(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
+    if cluster.architecture == ArchitectureOption::Centralized {
+        return Err(complaint(
+            "cluster.architecture",
+            "a centralized node is a member of nothing; leave out the section [cluster]".to_owned(),
+        ));
+    }
+    if cluster.federation().is_none() {
+        return Ok(());
+    }
+    if cluster.joins {
+        return Err(complaint(
+            "cluster.joins",
+            format!(
+                "nobody has to take a node into a cluster that is {}; leave out `cluster.joins`, and list the node in \
+                 `cluster.members` of all members",
+                cluster.architecture.name()
+            ),
+        ));
+    }
+    if cluster.known_as().len() > NAME_BYTES_MAX {
+        return Err(complaint(
+            "cluster.name",
+            format!(
+                "`cluster.name` and `cluster.architecture` have {} letters together, and at most {} are possible; take a shorter name",
+                cluster.known_as().len() - 1,
+                NAME_BYTES_MAX - 1
+            ),
+        ));
+    }
+    Ok(())
+}
+
+fn check_members(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
+    let refuse = |sentence: String| Err(complaint("cluster.members", sentence));
+    let mut nodes = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
+    for member in &cluster.members {
+        let (node, address) = (&member.node, cluster.address_of(member));
+        if *node == 0 {
+            return refuse("no member can have the number 0; count from 1".to_owned());
+        }
+        if !nodes.insert(*node) {
+            return refuse(format!("node {node} is listed twice; give each member its own number"));
+        }
+        if address.port() == 0 || address.number().is_some_and(|number| number.ip().is_unspecified()) {
+            return refuse(format!(
+                "node {node} cannot be reached at {address}; give the address and port it listens on"
+            ));
+        }
+        if addresses.contains(&address) {
+            return refuse(format!("{address} is listed twice; give each member its own address"));
+        }
+        addresses.insert(address);
+    }
+    let node = cluster.node;
+    if !cluster.joins && cluster.discover != Discovery::Listed {
+        let sentence = "`cluster.discover` is for nodes that join: those with which a cluster begins must know each other from the \
+             start; leave it out, and list them in `cluster.members`, or set `cluster.joins = true`";
+        return Err(complaint("cluster.discover", sentence.to_owned()));
+    }
+    if cluster.joins && nodes.is_empty() && cluster.discover == Discovery::Listed {
+        return refuse(
+            "`cluster.members` is empty; list one member or more that a node which joins can ask, or set `cluster.discover`"
+                .to_owned(),
+        );
+    }
+    if cluster.joins && node == 0 {
+        let sentence = "no member can have the number 0; take one that no member ever had".to_owned();
+        return Err(complaint("cluster.node", sentence));
+    }
+    if cluster.joins && nodes.contains(&node) {
+        return Err(complaint(
+            "cluster.joins",
+            format!(
+                "node {node} is among `cluster.members`, which are the members to ask for a node that joins; leave it out there, or \
+                 leave out `cluster.joins` if the cluster begins with this node"
+            ),
+        ));
+    }
+    if !cluster.joins && !nodes.contains(&node) {
+        return Err(complaint(
+            "cluster.node",
+            format!(
+                "node {node} is not among `cluster.members`; list all members there with which the cluster begins, the same on all of \
+                 them, or set `cluster.joins = true` if this node joins a cluster that is there"
+            ),
+        ));
+    }
+    if cluster.listen.port() == 0 {
+        let sentence =
+            "`cluster.listen` cannot have port 0; take the port that `cluster.members` names".to_owned();
+        return Err(complaint("cluster.listen", sentence));
+    }
+    Ok(())
+}
+
+/// Accepts only loopback addresses if there is no secret, because anyone who can reach the peer
+/// port could then act as a member.
+fn check_secret(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
+    if cluster.secret_file.is_some() {
+        return Ok(());
+    }
+    let remedy = "set `cluster.secret_file`, on all members to the same";
+    let listen = cluster.listens_on();
+    if !listen.is_loopback() {
+        return Err(complaint(
+            "cluster.listen",
+            format!(
+                "will not listen for members on {listen}, because without a secret everybody who reaches that address could read and \
+                 write every message; {remedy}"
+            ),
+        ));
+    }
+    if let Discovery::Dns(name) = &cluster.discover
+        && !name.is_loopback()
+    {
+        return Err(complaint(
+            "cluster.discover",
+            format!(
+                "will not take whatever answers at {name} for a member, because without a secret it could be anybody; {remedy}"
+            ),
+        ));
+    }
+    match cluster.reached_at().iter().find(|(_, address)| !address.is_loopback()) {
+        None => Ok(()),
+        Some((node, address)) => Err(complaint(
+            "cluster.members",
+            format!(
+                "will not take whatever answers at {address} for node {node}, because without a secret it could be anybody; {remedy}"
+            ),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,80 @@
+//! The `[monitoring]` section: HTTP endpoints for the dashboard, metrics and health checks.
+
+use crate::config::Config;
+use crate::config::bounds::complaint;
+use crate::config::file::InvalidOption;
+use crate::util::address::Address;
+use serde::{Deserialize, Serialize};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+/// The default port for the dashboard and metrics.
+pub const MONITORING_PORT: u16 = 9883;
+
+/// The `[monitoring]` section.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct MonitoringOptions {
+    /// The plaintext listen addresses (`http://`).
+    pub listen: Vec<Address>,
+    /// The TLS listen addresses (`https://`).
+    pub listen_tls: Vec<Address>,
+    /// The file with the access token that requests must present.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token_file: Option<PathBuf>,
+}
+
+impl Default for MonitoringOptions {
+    fn default() -> Self {
+        MonitoringOptions {
+            listen: vec![SocketAddr::from((Ipv4Addr::LOCALHOST, MONITORING_PORT)).into()],
+            listen_tls: Vec::new(),
+            token_file: None,
+        }
+    }
+}
+
+/// Validates the `[monitoring]` section.
+pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
+    let Some(MonitoringOptions { listen, listen_tls, token_file }) = &config.monitoring else {
+        return Ok(());
+    };
+    if !listen_tls.is_empty() && config.tls.is_none() {
+        let sentence = "`monitoring.listen_tls` needs a certificate; set `tls.certificate` and `tls.key`";
+        return Err(complaint("monitoring.listen_tls", sentence.to_owned()));
+    }
+    let far = listen.iter().chain(listen_tls).find(|address| !address.is_loopback());
+    match far.filter(|_| token_file.is_none()) {
+        None => Ok(()),
+        Some(address) => {
+            let sentence = format!(
+                "will not show on {address} what is going on, because everybody who reaches that address could see clients and \
+                 topics; set `monitoring.token_file`"
+            );
+            let key = if listen.contains(address) { "monitoring.listen" } else { "monitoring.listen_tls" };
+            Err(complaint(key, sentence))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::Config;
+
+    #[test]
+    fn non_loopback_address_requires_a_token() {
+        let refusal = |text: &str| {
+            let config: Config = toml::from_str(text).expect("well-formed");
+            config.check().err().map(|complaint| complaint.sentence)
+        };
+        assert_eq!(refusal("[monitoring]"), None);
+        let far = "[monitoring]\nlisten = [\"0.0.0.0:9883\"]\n";
+        assert!(refusal(far).expect("open to all").contains("monitoring.token_file"));
+        assert_eq!(refusal(&format!("{far}token_file = \"token\"")), None);
+        assert!(
+            refusal("[monitoring]\nlisten_tls = [\"127.0.0.1:1\"]")
+                .expect("no key")
+                .contains("tls.certificate")
+        );
+    }
+}

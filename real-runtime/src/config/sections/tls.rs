@@ -1,0 +1,119 @@
+//! The `[tls]` section: TLS listeners for clients, and certificates.
+
+use crate::config::Config;
+use crate::config::bounds::complaint;
+use crate::config::file::InvalidOption;
+use crate::util::address::Address;
+use serde::{Deserialize, Serialize};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+
+/// The standard port for MQTT over TLS.
+const PORT: u16 = 8883;
+
+/// The `[tls]` section.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TlsOptions {
+    /// The listen addresses for MQTT over TLS.
+    #[serde(default = "default_listen")]
+    pub listen: Vec<Address>,
+    /// The file with this node's certificate, followed by any intermediate certificates.
+    pub certificate: PathBuf,
+    /// The file with the certificate's private key.
+    pub key: PathBuf,
+    /// The CA that signs client certificates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_ca: Option<PathBuf>,
+    /// Maximum total number of connections on the TLS listeners. 0 means no separate limit.
+    #[serde(default)]
+    pub connections_max: u32,
+}
+
+fn default_listen() -> Vec<Address> {
+    let local = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+    local.map(|host| Address::Number(SocketAddr::new(host, PORT))).to_vec()
+}
+
+impl TlsOptions {
+    /// Whether `listen` has its default value.
+    pub(crate) fn listens_by_default(&self) -> bool {
+        self.listen == default_listen()
+    }
+}
+
+impl Config {
+    /// Whether clients can authenticate with a certificate, which then determines their user name.
+    pub fn certifies_users(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
+    }
+
+    /// Whether TLS clients must present a certificate, because neither passwords nor anonymous
+    /// access are enabled.
+    pub fn needs_certificates(&self) -> bool {
+        self.certifies_users() && self.password_file.is_none() && !self.allow_anonymous
+    }
+}
+
+/// Validates the `[tls]` section.
+pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
+    let members_encrypt = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
+    let Some(tls) = &config.tls else {
+        if members_encrypt {
+            let sentence =
+                "`cluster.ca` needs a certificate of this node; set `tls.certificate` and `tls.key`";
+            return Err(complaint("cluster.ca", sentence.to_owned()));
+        }
+        return Ok(());
+    };
+    let refuse = |sentence: String| Err(complaint("tls.listen", sentence));
+    if tls.listen.is_empty() && (config.listens_on().is_empty() || !members_encrypt) {
+        return refuse(
+            "`tls.listen` is empty; give at least one address, like \"127.0.0.1:8883\"".to_owned(),
+        );
+    }
+    if config.password_file.is_some() || config.allow_anonymous || config.certifies_users() {
+        return Ok(());
+    }
+    match tls.listen.iter().find(|address| !address.is_loopback()) {
+        None => Ok(()),
+        Some(address) => refuse(format!(
+            "will not listen on {address}, because TLS hides what is sent, and still lets everybody in; set \
+             `password_file` or `tls.client_ca`, or `allow_anonymous = true` if that is what you want"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Config, check};
+
+    const TLS: &str = "[tls]\ncertificate = \"c\"\nkey = \"k\"\n";
+
+    fn refusal(text: &str) -> Option<String> {
+        let config: Config = toml::from_str(text).unwrap_or_else(|error| panic!("{error}"));
+        check(&config).err().map(|complaint| complaint.sentence)
+    }
+
+    #[test]
+    fn tls_without_authentication_is_loopback_only() {
+        let open = format!("{TLS}listen = [\"0.0.0.0:8883\"]\n");
+        assert_eq!(refusal(TLS), None);
+        let sentence = refusal(&open).expect("everybody could connect");
+        assert!(sentence.contains("0.0.0.0:8883") && sentence.contains("`tls.client_ca`"), "{sentence}");
+        for more in ["password_file = \"p\"\n", "allow_anonymous = true\n"] {
+            assert_eq!(refusal(&[more, &open].concat()), None);
+        }
+        assert_eq!(refusal(&[&open, "client_ca = \"a\"\n"].concat()), None);
+    }
+
+    #[test]
+    fn empty_listen_is_valid_only_for_peer_tls() {
+        assert!(refusal(&format!("{TLS}listen = []\n")).is_some());
+        let cluster = "[cluster]\nname = \"lab\"\nnode = 1\nlisten = \"127.0.0.1:7001\"\nca = \"a\"\n\
+             members = [{ node = 1, address = \"127.0.0.1:7001\" }]\n";
+        assert_eq!(refusal(&format!("{TLS}listen = []\n{cluster}")), None, "for members only");
+        let sentence = refusal(cluster).expect("nothing to encrypt with");
+        assert!(sentence.contains("set `tls.certificate` and `tls.key`"), "{sentence}");
+    }
+}

@@ -1,0 +1,59 @@
+//! The dashboard's static files. They are embedded in the binary and load no external resources.
+
+/// A file's name, media type and content.
+type File = (&'static str, &'static str, &'static str);
+
+const HTML: &str = "text/html; charset=utf-8";
+const STYLE: &str = "text/css; charset=utf-8";
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+macro_rules! files {
+    ($($name:literal: $kind:ident,)*) => { &[$(($name, $kind, include_str!(concat!("assets/", $name))),)*] };
+}
+
+const FILES: &[File] = files! {
+    "index.html": HTML,
+    "api.js": SCRIPT,
+    "app.js": SCRIPT,
+    "charts.js": SCRIPT,
+    "cluster.js": SCRIPT,
+    "dom.js": SCRIPT,
+    "events.js": SCRIPT,
+    "header.js": SCRIPT,
+    "history.js": SCRIPT,
+    "listing.js": SCRIPT,
+    "lists.js": SCRIPT,
+    "load.js": SCRIPT,
+    "numbers.js": SCRIPT,
+    "ring.js": SCRIPT,
+    "shards.js": SCRIPT,
+    "status.js": SCRIPT,
+    "style.css": STYLE,
+    "tabs.js": SCRIPT,
+    "token.js": SCRIPT,
+    "trace.js": SCRIPT,
+};
+
+/// Returns the media type and content for a request path such as `/page/style.css`. `/` maps to
+/// `index.html`.
+pub(crate) fn at(path: &str) -> Option<(&'static str, &'static str)> {
+    let wanted = if path == "/" { "index.html" } else { path.strip_prefix("/page/")? };
+    FILES.iter().find(|(name, ..)| *name == wanted).map(|(_, kind, content)| (*kind, *content))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FILES, at};
+    use std::collections::BTreeSet;
+    use std::path::Path;
+
+    #[test]
+    fn every_file_of_the_page_is_served() {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dashboard/assets");
+        let there =
+            std::fs::read_dir(folder).expect("it is there").map(|file| file.expect("readable").file_name());
+        let there: BTreeSet<String> = there.map(|name| name.into_string().expect("plain")).collect();
+        assert_eq!(FILES.iter().map(|(name, ..)| (*name).to_owned()).collect::<BTreeSet<_>>(), there);
+        assert!(at("/").is_some_and(|(_, page)| page.contains("<html")) && at("/page/../x").is_none());
+    }
+}

@@ -1,0 +1,96 @@
+//! Measures the CPU and memory usage of the broker and the benchmark during the measurement window.
+
+use super::proc_stats::{cpu, resident};
+use crate::error::Failure;
+use rustix::time::{ClockId, clock_gettime};
+use serde::Serialize;
+use std::time::{Duration, Instant};
+
+/// Tracks the resource usage of a set of processes from `start` to `stop`.
+#[derive(Debug)]
+pub(super) struct Meter<'a> {
+    processes: &'a [u32],
+    begun: Instant,
+    cpu: Duration,
+    own: Duration,
+    memory_bytes: u64,
+}
+
+/// The combined resource usage of a broker's processes.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub(super) struct Used {
+    /// CPU usage, where 100 is one core.
+    pub(super) cpu_percent: f64,
+    pub(super) cpu_us_per_message: Option<f64>,
+    /// The highest sampled resident memory.
+    pub(super) memory_bytes: u64,
+}
+
+impl<'a> Meter<'a> {
+    /// Starts measuring.
+    ///
+    /// # Errors
+    /// If one of the processes does not exist.
+    pub(super) fn start(processes: &'a [u32]) -> Result<Self, Failure> {
+        let mut meter =
+            Meter { processes, begun: Instant::now(), cpu: sum(processes)?, own: own(), memory_bytes: 0 };
+        meter.look()?;
+        Ok(meter)
+    }
+
+    /// Samples the resident memory and updates the peak.
+    ///
+    /// # Errors
+    /// If one of the processes has exited.
+    pub(super) fn look(&mut self) -> Result<(), Failure> {
+        let now = self.processes.iter().map(|process| resident(*process)).sum::<Result<u64, Failure>>()?;
+        self.memory_bytes = self.memory_bytes.max(now);
+        Ok(())
+    }
+
+    /// Returns the broker's usage for `messages` deliveries (`None` if no process IDs were given),
+    /// and the CPU usage of this process as a percentage of one core.
+    ///
+    /// # Errors
+    /// If one of the processes has exited.
+    pub(super) fn stop(mut self, messages: u64) -> Result<(Option<Used>, f64), Failure> {
+        self.look()?;
+        let time = self.begun.elapsed().as_secs_f64().max(f64::MIN_POSITIVE);
+        let percent = |cpu: Duration| cpu.as_secs_f64() / time * 100.0;
+        let cpu = sum(self.processes)?.saturating_sub(self.cpu);
+        let used = (!self.processes.is_empty()).then(|| Used {
+            cpu_percent: percent(cpu),
+            cpu_us_per_message: (messages > 0).then(|| cpu.as_secs_f64() * 1e6 / messages as f64),
+            memory_bytes: self.memory_bytes,
+        });
+        Ok((used, percent(own().saturating_sub(self.own))))
+    }
+}
+
+fn sum(processes: &[u32]) -> Result<Duration, Failure> {
+    processes.iter().map(|process| cpu(*process)).sum()
+}
+
+fn own() -> Duration {
+    let cpu = clock_gettime(ClockId::ProcessCPUTime);
+    Duration::from_secs(cpu.tv_sec.unsigned_abs()) + Duration::from_nanos(cpu.tv_nsec.unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Meter;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn running_process_is_measured_and_missing_process_is_reported() {
+        let own = [std::process::id()];
+        let meter = Meter::start(&own).expect("this process is there");
+        let (used, _) = meter.stop(10).expect("it still is");
+        let used = used.expect("a process was named");
+        assert!(used.memory_bytes > 100_000 && used.cpu_us_per_message.is_some());
+        assert!(Meter::start(&[]).expect("nothing to read").stop(0).expect("the same").0.is_none());
+        // Linux never assigns a PID above 2^22.
+        let missing = Meter::start(&[1 << 30]).expect_err("there is none").to_string();
+        assert!(missing.contains("/proc/1073741824/") && missing.contains("name a process"), "{missing}");
+    }
+}

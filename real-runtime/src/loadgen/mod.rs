@@ -1,0 +1,226 @@
+//! `quorate bench`: measures the throughput and latency of an MQTT broker.
+//!
+//! All clients run on one thread of this process, so no clock synchronization is needed. A [plan]
+//! defines the workload. Each [round] runs it against one [target] with a set of clients, the
+//! [`client_tasks`]. [publisher]s send as their credit ([`send_credit`]) allows: on a fixed
+//! [schedule], or as fast as messages are delivered. [subscriber]s read the [stamp] in each
+//! payload, and count lost, duplicate and reordered messages.
+
+mod arrivals;
+mod chart;
+mod client;
+mod client_tasks;
+mod connect_storm;
+mod endpoint;
+mod html_report;
+mod json;
+mod meter;
+mod plan;
+mod proc_stats;
+mod progress;
+mod publisher;
+mod results;
+mod round;
+mod run;
+mod run_stats;
+mod schedule;
+mod schedule_timer;
+mod send_credit;
+mod stamp;
+mod subscriber;
+mod table;
+mod target;
+
+pub use client::BenchClient;
+pub use endpoint::Endpoint;
+pub use proc_stats::{cpu, peak, resident};
+
+pub(crate) use endpoint::Login;
+pub(crate) use plan::{LoadOptions, Plan, Speed, Workload};
+pub(crate) use target::Named;
+
+use crate::error::Failure;
+use crate::os::limits::raise_open_files;
+use meter::Meter;
+use progress::Watcher;
+use results::RunResults;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use target::Target;
+use tokio::runtime::{Builder, LocalOptions};
+use tokio_rustls::TlsConnector;
+
+/// File descriptors that this process needs in addition to its connections.
+const OTHER_FILES: u64 = 32;
+
+/// The benchmark options from the command line.
+pub(crate) struct Order {
+    pub(crate) brokers: Vec<Named>,
+    pub(crate) plans: Vec<Plan>,
+    pub(crate) rounds: u32,
+    pub(crate) tls: Option<TlsConnector>,
+    pub(crate) login: Login,
+    /// The topic prefix.
+    pub(crate) prefix: String,
+    pub(crate) json: bool,
+    /// The output path of the HTML report.
+    pub(crate) html: Option<PathBuf>,
+}
+
+/// The results of one workload, per broker and round.
+#[derive(Debug)]
+struct Comparison {
+    plan: Plan,
+    brokers: Vec<(String, Vec<RunResults>)>,
+}
+
+/// Runs the benchmark and prints the results.
+///
+/// # Errors
+/// Returns a one-sentence message with the cause and a remedy.
+pub(crate) fn run(order: &Order) -> Result<(), Failure> {
+    let files = raise_open_files()
+        .map_err(|error| Failure::run(format!("cannot raise the limit of open files: {error}")))?;
+    check_files(&order.plans, files)?;
+    // Create the report file first, so that a bad path does not waste a long measurement.
+    let open = |path: &PathBuf| File::create(path).map_err(|error| cannot_write(path, &error));
+    let mut file = order.html.as_ref().map(open).transpose()?;
+    let runtime = Builder::new_current_thread()
+        .enable_io()
+        .enable_time()
+        .build_local(LocalOptions::default())
+        .map_err(|error| Failure::run(format!("cannot start: {error}")))?;
+    let comparisons = runtime.block_on(measure(order))?;
+    if let (Some(path), Some(file)) = (&order.html, &mut file) {
+        file.write_all(html_report::html(&comparisons).as_bytes())
+            .map_err(|error| cannot_write(path, &error))?;
+    }
+    let text = match order.json {
+        true => {
+            json::text(&comparisons).map_err(|error| Failure::run(format!("cannot write JSON: {error}")))?
+        }
+        false => table::text(&comparisons),
+    };
+    io::stdout()
+        .write_all(text.as_bytes())
+        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    Failure::run(format!("cannot write {}: {error}; choose another file", path.display()))
+}
+
+fn check_files(plans: &[Plan], files: Option<u64>) -> Result<(), Failure> {
+    let clients = plans.iter().map(Plan::clients).max().unwrap_or(0);
+    let needed = u64::from(clients) + OTHER_FILES;
+    match files {
+        Some(files) if files < needed => Err(Failure::usage(format!(
+            "{clients} clients need {needed} open files, and this process may open {files}; let root raise \
+             the limit with `ulimit -n {needed}`, or take fewer clients"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Runs each workload on all brokers. The brokers alternate within each round, so that background
+/// load on the host affects them equally.
+async fn measure(order: &Order) -> Result<Vec<Comparison>, Failure> {
+    let mut watcher =
+        Watcher::new().map_err(|error| Failure::run(format!("cannot catch signals: {error}")))?;
+    let mut targets = Vec::with_capacity(order.brokers.len());
+    for broker in &order.brokers {
+        Meter::start(&broker.processes)?;
+        let finding = Target::find(broker, order.tls.as_ref(), &order.login);
+        let found = watcher.unless_stopped(finding).await;
+        targets.push(found.ok_or_else(|| Failure::run("stopped before a broker was reached"))??);
+    }
+    let mut comparisons: Vec<Comparison> = Vec::new();
+    'all: for plan in &order.plans {
+        let brokers = targets.iter().map(|target| (target.name.clone(), Vec::new())).collect();
+        comparisons.push(Comparison { plan: plan.clone(), brokers });
+        let comparison = comparisons.last_mut().expect("there is one now");
+        for round in 1..=order.rounds {
+            for (target, (_, figures)) in targets.iter().zip(&mut comparison.brokers) {
+                let name = plan.workload.name();
+                watcher.begin(format!("{}: {name}, round {round} of {}", target.name, order.rounds));
+                let measured = round::measure(target, plan, &order.prefix, &mut watcher).await;
+                watcher.end();
+                figures.extend(measured?);
+                if watcher.has_stopped() {
+                    break 'all;
+                }
+            }
+        }
+    }
+    // After an interruption, keep only the workloads that have results.
+    comparisons.retain(|comparison| comparison.brokers.iter().any(|(_, figures)| !figures.is_empty()));
+    match comparisons.is_empty() {
+        true => Err(Failure::run("stopped before anything was measured; see --warm-up")),
+        false => Ok(comparisons),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::results::tests::figures;
+    use super::{Comparison, LoadOptions, Plan, Speed, Workload, check_files, html_report, json, table};
+    use broker_core::codec::QoS;
+    use std::time::Duration;
+
+    fn plan(publishers: u32) -> Plan {
+        let wishes = LoadOptions {
+            publishers: Some(publishers),
+            subscribers: None,
+            qos: QoS::AtMostOnce,
+            size: 64,
+            speed: Speed::Rate(5),
+            warm_up: Duration::ZERO,
+            time: Duration::from_secs(2),
+        };
+        Plan::new(Workload::Pairs, &wishes).expect("it can be")
+    }
+
+    #[test]
+    fn more_clients_than_open_files_are_refused() {
+        let plans = [plan(1_000)];
+        assert_eq!(check_files(&plans, Some(2_032)), Ok(()));
+        assert_eq!(check_files(&plans, None), Ok(()));
+        let refused = check_files(&plans, Some(2_031)).expect_err("one too few");
+        assert!(refused.to_string().contains("`ulimit -n 2032`"), "{refused}");
+        assert_eq!(refused.status(), 2);
+    }
+
+    #[test]
+    fn results_are_compared_in_text_html_and_json() {
+        let mut slow = figures(&[4_000; 10]);
+        (slow.unsent, slow.lost, slow.own_cpu_percent) = (3, 2, 95.0);
+        let rounds = vec![figures(&[100; 10]), figures(&[300; 10]), figures(&[200; 10])];
+        let brokers = vec![("<ours>".to_owned(), rounds), ("other".to_owned(), vec![slow])];
+        let comparisons = [Comparison { plan: plan(1), brokers }];
+
+        let text = table::text(&comparisons);
+        let line = |begin: &str| {
+            let line = text.lines().find(|line| line.starts_with(begin)).unwrap_or_else(|| panic!("{text}"));
+            line.split_whitespace().collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(line("latency, p50"), "latency, p50 200 µs (100 µs–300 µs) 4.00 ms");
+        assert_eq!(
+            (line("lost"), line("not sent")),
+            ("lost 0 2".to_owned(), "not sent in time 0 3".to_owned())
+        );
+        assert!(text.contains("\nother: the benchmark itself was busy (95 %"), "{text}");
+        assert!(text.contains("does not manage 5 a second") && !text.contains("\n<ours>: "), "{text}");
+
+        let html = html_report::html(&comparisons);
+        assert!(html.contains("&lt;ours&gt;") && !html.contains("<ours>"), "{html}");
+        assert!(!html.contains("<script") && !html.contains("http"), "{html}");
+        // One line per broker in the latency chart, and one per round in the throughput chart.
+        assert_eq!(html.matches("<polyline").count(), 2 + 4);
+
+        let json = json::text(&comparisons).expect("it can be written");
+        let read: serde_json::Value = serde_json::from_str(&json).expect("it is JSON");
+        assert_eq!((&read[0]["workload"], &read[0]["rate"]), (&"pairs".into(), &5.into()));
+        assert_eq!(read[0]["brokers"][0]["rounds"][2]["latency"]["p50_us"], 200);
+    }
+}

@@ -1,0 +1,127 @@
+//! The results of one benchmark run.
+
+use super::meter::Used;
+use super::plan::{Plan, Workload};
+use super::run::Run;
+use super::run_stats::Slice;
+use broker_core::codec::QoS;
+use hdrhistogram::Histogram;
+use serde::Serialize;
+
+/// The results of one run.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct RunResults {
+    /// The length of the measurement window.
+    pub(super) seconds: f64,
+    /// Deliveries per second, counted per subscriber. For the `connect` workload, connections per
+    /// second.
+    pub(super) per_second: f64,
+    /// The time from a message's scheduled send time to its delivery.
+    pub(super) latency: Spread,
+    /// The time from a message's scheduled send time to the broker's acknowledgement.
+    pub(super) acknowledged: Option<Spread>,
+    /// The number of published messages, including the warm-up.
+    pub(super) sent: u64,
+    pub(super) lost: u64,
+    pub(super) doubled: u64,
+    pub(super) reordered: u64,
+    /// The number of scheduled messages that could not be sent in time.
+    pub(super) unsent: u64,
+    /// The number of subscriber reconnections.
+    pub(super) returns: u64,
+    /// The number of failed connections. `failure` holds the first error.
+    pub(super) failed: u64,
+    pub(super) failure: Option<String>,
+    pub(super) broker: Option<Used>,
+    /// The CPU usage of the benchmark itself. 100 is one core, which is its maximum.
+    pub(super) own_cpu_percent: f64,
+    /// Throughput and latency over time.
+    pub(super) slices: Vec<Slice>,
+    /// The histogram of delivery latencies, in microseconds.
+    #[serde(skip)]
+    pub(super) latencies: Histogram<u64>,
+}
+
+/// Latency percentiles, in microseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Spread {
+    pub(super) p50_us: u64,
+    pub(super) p90_us: u64,
+    pub(super) p99_us: u64,
+    pub(super) p999_us: u64,
+    pub(super) max_us: u64,
+}
+
+impl Spread {
+    pub(super) fn of(times: &Histogram<u64>) -> Self {
+        // The histogram returns the upper bound of a bucket, which may exceed the maximum.
+        let at = |quantile| times.value_at_quantile(quantile).min(times.max());
+        Spread { p50_us: at(0.5), p90_us: at(0.9), p99_us: at(0.99), p999_us: at(0.999), max_us: times.max() }
+    }
+}
+
+impl RunResults {
+    /// Collects the results of a finished run.
+    pub(super) fn of(run: &Run, broker: Option<Used>, own_cpu_percent: f64) -> Self {
+        let Plan { workload, qos, .. } = run.plan;
+        let tally = run.tally.borrow();
+        let seconds = (tally.window.end - tally.window.start) as f64 / 1e9;
+        let connects = workload == Workload::Connect;
+        RunResults {
+            seconds,
+            per_second: tally.delivered as f64 / seconds,
+            latency: Spread::of(&tally.latency),
+            acknowledged: (!connects && qos != QoS::AtMostOnce).then(|| Spread::of(&tally.acknowledged)),
+            sent: run.sent(),
+            lost: run.lost(),
+            doubled: tally.doubled,
+            reordered: tally.reordered,
+            unsent: run.all_due().map_or(0, |due| due.saturating_sub(run.sent())),
+            returns: tally.returns,
+            failed: tally.failed,
+            failure: tally.failure.clone(),
+            broker,
+            own_cpu_percent,
+            slices: tally.slices.clone(),
+            latencies: tally.latency.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::{RunResults, Spread};
+    use crate::loadgen::run_stats::{Slice, histogram};
+
+    /// The results of a round with the latencies `us`, in microseconds.
+    pub(in crate::loadgen) fn figures(us: &[u64]) -> RunResults {
+        let mut latencies = histogram();
+        us.iter().for_each(|us| latencies.saturating_record(*us));
+        RunResults {
+            seconds: 2.0,
+            per_second: us.len() as f64 / 2.0,
+            latency: Spread::of(&latencies),
+            acknowledged: None,
+            sent: us.len() as u64,
+            lost: 0,
+            doubled: 0,
+            reordered: 0,
+            unsent: 0,
+            returns: 0,
+            failed: 0,
+            failure: None,
+            broker: None,
+            own_cpu_percent: 10.0,
+            slices: vec![Slice { at_s: 2.0, per_second: 5.0, p50_us: 1, p99_us: 2 }],
+            latencies,
+        }
+    }
+
+    #[test]
+    fn percentiles_match_recorded_latencies() {
+        let times: Vec<u64> = (1..=1_000).collect();
+        let Spread { p50_us, p90_us, p99_us, p999_us, max_us } = figures(&times).latency;
+        assert_eq!([p50_us, p90_us, p99_us, p999_us, max_us], [500, 900, 990, 999, 1_000]);
+        assert_eq!(figures(&[]).latency.max_us, 0);
+    }
+}

@@ -1,0 +1,103 @@
+//! Tests a complete node over the real network, or over madsim's in simulation builds.
+
+use super::{NodeHandles, ShutdownSignal, attend};
+use crate::auth::Anonymous;
+use crate::node::{Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
+use crate::storage::memory::Memory;
+use crate::storage::{DiskQueueLimits, TimedStorage};
+use crate::transport::{Net, Stream, TokioNet};
+use crate::util::clock;
+use crate::util::clock::Clock;
+use crate::util::tasks::run;
+use broker_core::api::{Durability, Setup};
+use broker_core::ids::NodeId;
+use broker_core::limits::Limits;
+use broker_core::wal::{DataId, Wal, WalOptions};
+use std::future::Future as _;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::timeout;
+
+const LONG: Duration = Duration::from_secs(10);
+/// An MQTT 5.0 CONNECT packet with an empty client identifier.
+const CONNECT: &[u8] = b"\x10\x0D\x00\x04MQTT\x05\x02\x00\x00\x00\x00\x00";
+
+fn node<S: Stream>() -> SharedNode<S> {
+    let node = NodeId(1);
+    let options = WalOptions { node, data_id: DataId(1), segment_bytes: 4096 };
+    let (wal, recovered) = Wal::open(Memory::default(), options).expect("a good disk");
+    let clock = Clock::start();
+    let limits = Limits::default();
+    let setup = Setup {
+        node,
+        seed: 1,
+        limits: limits.clone(),
+        durability: Durability::Sync,
+        snapshot_log_bytes: 1 << 20,
+        report_every: None,
+        wall: clock::wall(),
+        cluster: None,
+    };
+    let broker = broker_core::broker::open(setup, recovered, clock.now()).expect("an empty disk");
+    let bounds = DiskQueueLimits { queue_bytes_max: 1 << 20, sync_delay_max: Duration::from_millis(200) };
+    Node::new(NodeParts {
+        broker: Box::new(broker),
+        storage: Box::new(TimedStorage::new(wal, bounds, || Duration::from_millis(1))),
+        authenticator: Authenticator::anonymous(Anonymous::new(Arc::from([]))),
+        clock,
+        bounds: EventLoopLimits {
+            connections_max: limits.connections_max,
+            outbox_bytes_max: limits.outbox_bytes_max,
+            close_timeout: Duration::from_millis(50),
+        },
+    })
+}
+
+/// A shutdown trigger that fires once its client has connected, and keeps that connection open.
+enum Client<S> {
+    Connecting(JoinHandle<S>),
+    Connected(S),
+}
+
+impl<S: Stream> ShutdownSignal for Client<S> {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {
+        let Client::Connecting(task) = self else { return Poll::Pending };
+        *self = Client::Connected(ready!(Pin::new(task).poll(context)).expect("no panic"));
+        Poll::Ready("a client")
+    }
+}
+
+/// Reads one packet with a single-byte Remaining Length.
+async fn packet(stream: &mut impl Stream) -> (u8, Vec<u8>) {
+    let mut header = [0; 2];
+    stream.read_exact(&mut header).await.expect("a packet");
+    let mut body = vec![0; header[1].into()];
+    stream.read_exact(&mut body).await.expect("all of it");
+    (header[0], body)
+}
+
+#[test]
+fn node_accepts_connect_and_sends_disconnect_on_shutdown() {
+    run(async {
+        let listener = TokioNet.bind("127.0.0.1:0".parse().expect("an address")).await.expect("a port");
+        let address = listener.local_addr().expect("bound");
+        let mut client = Client::Connecting(spawn_local(async move {
+            let mut stream = TokioNet.connect(address).await.expect("it listens");
+            stream.write_all(CONNECT).await.expect("room");
+            let (kind, body) = packet(&mut stream).await;
+            assert_eq!((kind, body[1]), (0x20, 0), "CONNACK, welcome");
+            stream
+        }));
+        let post =
+            NodeHandles { node: node(), listeners: vec![listener], peers: None, shutdown_timeout: LONG };
+        timeout(LONG, attend(&TokioNet, post, &mut client)).await.expect("in time").expect("in order");
+        let Client::Connected(mut stream) = client else { panic!("nobody asked it to stop") };
+        let (kind, body) = packet(&mut stream).await;
+        assert_eq!((kind, body[0]), (0xE0, 0x8B), "DISCONNECT, the server shuts down");
+        assert_eq!(stream.read(&mut [0]).await.expect("in order"), 0, "and no more");
+    });
+}

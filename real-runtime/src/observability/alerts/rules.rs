@@ -1,0 +1,272 @@
+//! The alert rules: derives the current alert conditions from a node's state.
+
+use crate::config::AlertOptions;
+use crate::os::host_stats::Machine;
+use broker_core::ids::NodeId;
+use broker_core::message::node_of;
+use broker_core::time::Duration;
+use broker_core::view::NodeView;
+use broker_core::view::health::{GroupHealth, Health};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// An alert condition that currently holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Condition {
+    /// The name of the alert.
+    pub(super) alert: &'static str,
+    /// The affected node, or empty if the condition concerns the whole cluster.
+    pub(super) about: String,
+    /// The problem and its remedy.
+    pub(super) text: String,
+    /// How long the condition must hold before the alert fires.
+    pub(super) patience: Duration,
+    /// Whether all members observe the condition, so that only one of them should report it.
+    pub(super) is_shared: bool,
+}
+
+/// The input of the alert rules.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RuleInput {
+    pub(super) health: Health,
+    /// Messages dropped at full queues in the last minute.
+    pub(super) queue_drops: u64,
+    pub(super) view: NodeView,
+    pub(super) machine: Machine,
+    /// The time until the certificate expires.
+    pub(super) certificate: Option<Duration>,
+    /// Connections refused for bad credentials or missing authorization in the last minute.
+    pub(super) failed_logins: u64,
+}
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// How long an outage must last before its alert fires. A normal restart is shorter.
+const OUTAGE_ALERT_DELAY: Duration = Duration::from_secs(10);
+/// How long replica lag must last before its alert fires, so that message bursts are ignored.
+const LAG_ALERT_DELAY: Duration = Duration::from_secs(30);
+/// Maximum number of characters of a client identifier that an alert shows.
+const CLIENT_CHARACTERS_MAX: usize = 64;
+
+/// Evaluates all rules on node `own`, and returns the conditions that hold for it or for other
+/// nodes.
+pub(super) fn judge(own: NodeId, facts: &RuleInput, options: &AlertOptions) -> Vec<Condition> {
+    let mut wrong = Vec::new();
+    let here = || format!("node {own}");
+    let mut add = |alert, about: String, text: String, patience, is_shared| {
+        wrong.push(Condition { alert, about, text, patience, is_shared });
+    };
+    let health = &facts.health;
+    let broken: BTreeSet<NodeId> = health.problems.iter().map(|problem| problem.node).collect();
+    for node in &broken {
+        let problems: Vec<String> = health.problems_of(*node).map(ToString::to_string).collect();
+        add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, false);
+    }
+    // A node that has not joined yet, or has left, does not report outages.
+    if health.is_member() {
+        for node in health.unreachable().filter(|node| !broken.contains(node) && !broken.contains(&own)) {
+            let text = format!("node {node} cannot be reached; see to its machine and its network");
+            add("node_down", format!("node {node}"), text, OUTAGE_ALERT_DELAY, true);
+        }
+        if let Some(text) = leaderless_groups(health) {
+            add("no_quorum", String::new(), text, OUTAGE_ALERT_DELAY, true);
+        }
+    }
+    if facts.queue_drops > 0 {
+        let queue = health
+            .queue_drops
+            .last_client
+            .as_deref()
+            .map_or_else(|| "a node's clean sessions".to_owned(), queue_owner);
+        let text = format!(
+            "acknowledged messages were dropped at full queues, {} in the last minute, most recently for {queue}; let the subscriber \
+             catch up, or raise `limits.queue_messages_max` and `limits.queue_bytes_max`",
+            facts.queue_drops
+        );
+        add("messages_dropped", here(), text, Duration::ZERO, false);
+    }
+    let shards = &facts.view.shards;
+    let held = || shards.iter().filter_map(|shard| shard.held.as_ref());
+    let mut behind: BTreeMap<NodeId, u64> = BTreeMap::new();
+    for (node, entries) in held().flat_map(|held| &held.behind) {
+        let most = behind.entry(*node).or_default();
+        *most = entries.unwrap_or_default().max(*most);
+    }
+    // One alert per replica. With a single alert, two replicas that alternate as the slowest would
+    // mask each other.
+    for (node, entries) in
+        behind.into_iter().filter(|(_, most)| *most > u64::from(options.replica_behind_max))
+    {
+        let text = format!("node {node} is {entries} entries behind; its disk or its network is too slow");
+        add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, false);
+    }
+    if let Some(queue) = held().filter_map(|held| held.fullest.as_ref()).max_by_key(|queue| queue.percent)
+        && queue.percent > options.queue_percent_max
+    {
+        let percent = queue.percent;
+        let text = match node_of(&queue.client) {
+            Some(node) => format!(
+                "the queue for node {node} is {percent} % full, and what does not fit will be lost; see to that node and its network"
+            ),
+            None => format!(
+                "the queue of client {} is {percent} % full, and what does not fit will be lost; bring the client back, or delete its session",
+                quoted(&queue.client)
+            ),
+        };
+        add("queue_nearly_full", here(), text, Duration::ZERO, false);
+    }
+    if let (Some(free), Some(total @ 1..)) = (facts.machine.disk_free_bytes, facts.machine.disk_total_bytes) {
+        let percent = free.saturating_mul(100) / total;
+        if percent < u64::from(options.disk_free_percent_min) {
+            let text = format!("{percent} % of the disk is free ({} MiB); free some space", free >> 20);
+            add("disk_nearly_full", here(), text, Duration::ZERO, false);
+        }
+    }
+    if let Some(left) = facts.certificate.filter(|left| *left < DAY * u32::from(options.certificate_days_min))
+    {
+        let days = left.as_secs() / DAY.as_secs();
+        let text = match left.is_zero() {
+            true => "the certificate is not valid; make a new one, and send SIGHUP".to_owned(),
+            false => {
+                format!("the certificate is valid for {days} more days; make a new one, and send SIGHUP")
+            }
+        };
+        add("certificate_expires", here(), text, Duration::ZERO, false);
+    }
+    if facts.failed_logins > u64::from(options.failed_logins_a_minute_max) {
+        let text = format!(
+            "{} clients have given a wrong user name or password in the last minute; the log says from where",
+            facts.failed_logins
+        );
+        add("failed_logins", here(), text, Duration::ZERO, false);
+    }
+    wrong
+}
+
+/// Describes the Raft groups without a leader, if there are any.
+fn leaderless_groups(health: &Health) -> Option<String> {
+    let (leaderless, all) = (health.shards_without_leader(), health.shards().count());
+    if leaderless == 0 {
+        let text =
+            "the meta group has no leader, so the membership cannot change; start the nodes that are down";
+        return health.meta().is_some_and(GroupHealth::is_leaderless).then(|| text.to_owned());
+    }
+    Some(match health.shards_without_quorum() == leaderless {
+        true => format!(
+            "{leaderless} of {all} shards have no quorum, and their clients cannot go on; start the nodes that are down"
+        ),
+        false => format!(
+            "{leaderless} of {all} shards have no leader, and their clients cannot go on; `quorate members` shows which nodes and links are missing"
+        ),
+    })
+}
+
+/// The client or node that a queue belongs to.
+fn queue_owner(client: &str) -> String {
+    node_of(client).map_or_else(|| format!("client {}", quoted(client)), |node| format!("node {node}"))
+}
+
+/// Quotes, escapes and truncates a client identifier. Chat services turn special characters into
+/// links and mentions and reject long messages, so only harmless characters stay unescaped.
+fn quoted(client: &str) -> String {
+    let is_plain =
+        |character: &char| character.is_alphanumeric() || matches!(character, ' ' | '-' | '_' | '.' | ':');
+    let mut shown = String::new();
+    for character in client.chars().take(CLIENT_CHARACTERS_MAX) {
+        match is_plain(&character) {
+            true => shown.push(character),
+            false => shown.extend(character.escape_unicode()),
+        }
+    }
+    let rest = if client.chars().nth(CLIENT_CHARACTERS_MAX).is_some() { "..." } else { "" };
+    format!("\"{shown}\"{rest}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AlertOptions, DAY, Duration, Health, Machine, NodeId, NodeView, RuleInput, judge, quoted};
+    use broker_core::ids::ShardId;
+    use broker_core::view::{FullestQueue, ShardStats, ShardView};
+    use serde_json::{Value, json};
+
+    /// The health observed by node 1 of a two-node cluster, with the fields in `changes`
+    /// overridden.
+    fn health(changes: &Value) -> Health {
+        let mut health = json!({ "node": 1, "members": [1, 2], "reachable": [1, 2] });
+        for (name, value) in changes.as_object().expect("an object") {
+            health[name] = value.clone();
+        }
+        serde_json::from_value(health).expect("a health")
+    }
+
+    fn alerts(facts: &RuleInput) -> Vec<&'static str> {
+        judge(NodeId(1), facts, &AlertOptions::default()).iter().map(|condition| condition.alert).collect()
+    }
+
+    #[test]
+    fn each_condition_triggers_only_its_own_alert() {
+        let shard = |leader: Option<u32>, held| ShardView {
+            shard: ShardId(0),
+            leader: leader.map(NodeId),
+            term: 1,
+            held,
+        };
+        let with = |shard| NodeView { shards: vec![shard], ..NodeView::default() };
+        let well = || RuleInput {
+            health: health(&json!({})),
+            view: with(shard(
+                Some(1),
+                Some(ShardStats { behind: [(NodeId(2), Some(10_000))].into(), ..ShardStats::default() }),
+            )),
+            machine: Machine { disk_free_bytes: Some(10), disk_total_bytes: Some(100), ..Machine::default() },
+            certificate: Some(DAY * 14),
+            failed_logins: 30,
+            ..RuleInput::default()
+        };
+        assert_eq!(alerts(&well()), [""; 0]);
+        let behind = ShardStats { behind: [(NodeId(2), Some(10_001))].into(), ..ShardStats::default() };
+        let full = FullestQueue { client: "a".into(), percent: 81 };
+        let full = ShardStats { fullest: Some(full), ..ShardStats::default() };
+        let observing = |changes: Value| RuleInput { health: health(&changes), ..well() };
+        let cases = [
+            ("node_down", observing(json!({ "reachable": [1] }))),
+            ("no_quorum", observing(json!({ "groups": [{ "group": 0, "state": "no_quorum" }] }))),
+            ("no_quorum", observing(json!({ "groups": [{ "group": 0, "state": "no_leader" }] }))),
+            ("no_quorum", observing(json!({ "groups": [{ "group": u16::MAX, "state": "no_quorum" }] }))),
+            ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 2 }] }))),
+            ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 1 }] }))),
+            ("messages_dropped", RuleInput { queue_drops: 1, ..well() }),
+            ("replica_behind", RuleInput { view: with(shard(Some(1), Some(behind))), ..well() }),
+            ("queue_nearly_full", RuleInput { view: with(shard(Some(1), Some(full))), ..well() }),
+            (
+                "disk_nearly_full",
+                RuleInput { machine: Machine { disk_free_bytes: Some(9), ..well().machine }, ..well() },
+            ),
+            (
+                "certificate_expires",
+                RuleInput { certificate: Some(DAY * 14 - Duration::from_secs(1)), ..well() },
+            ),
+            ("failed_logins", RuleInput { failed_logins: 31, ..well() }),
+        ];
+        for (alert, facts) in cases {
+            assert_eq!(alerts(&facts), [alert]);
+        }
+        let joining = observing(json!({ "members": [], "groups": [{ "group": 0, "state": "no_quorum" }] }));
+        assert_eq!(alerts(&joining), [""; 0], "it waits to be taken in");
+    }
+
+    #[test]
+    fn each_replica_that_is_behind_has_its_own_alert() {
+        let behind = [(NodeId(1), Some(0)), (NodeId(2), Some(20_000)), (NodeId(3), Some(30_000))].into();
+        let held = Some(ShardStats { behind, ..ShardStats::default() });
+        let shard = ShardView { shard: ShardId(0), leader: Some(NodeId(1)), term: 1, held };
+        let view = NodeView { shards: vec![shard], ..NodeView::default() };
+        let wrong = judge(NodeId(1), &RuleInput { view, ..RuleInput::default() }, &AlertOptions::default());
+        assert_eq!(wrong.iter().map(|one| &*one.about).collect::<Vec<_>>(), ["node 2", "node 3"]);
+    }
+
+    #[test]
+    fn client_ids_are_escaped_and_truncated_in_alerts() {
+        assert_eq!(quoted("pump-1.a_b 00:1f"), "\"pump-1.a_b 00:1f\"");
+        assert_eq!(quoted("<!all>"), "\"\\u{3c}\\u{21}all\\u{3e}\"");
+        assert_eq!(quoted(&"é".repeat(65)), format!("\"{}\"...", "é".repeat(64)));
+    }
+}

@@ -1,0 +1,110 @@
+//! Evaluates the alert rules periodically and sends the notifications.
+
+use super::Notice;
+use super::rules::{RuleInput, judge};
+use super::tracker::State;
+use super::webhook::Webhook;
+use crate::config::Config;
+use crate::node::SharedNode;
+use crate::os::host_stats::Machine;
+use crate::transport::Stream;
+use crate::transport::tls::Keys;
+use crate::util::clock;
+use broker_core::codec::ReasonCode;
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+use serde_json::json;
+use std::collections::VecDeque;
+use tokio::time::sleep;
+
+/// The evaluation interval. An evaluation visits every queue, so it is not free.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Returns an async function that monitors a node for alerts and never returns.
+///
+/// # Errors
+/// If the configured webhook is unusable.
+pub(crate) fn watch<S: Stream>(
+    config: &Config,
+    keys: Keys,
+) -> Result<impl AsyncFnOnce(SharedNode<S>) + use<S>, String> {
+    let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
+    let sender = match &config.cluster {
+        Some(cluster) => format!("quorate {}, node {own}", cluster.name),
+        None => "quorate".to_owned(),
+    };
+    let (options, data) = (config.alerts.clone(), config.data.clone());
+    let webhook = options.webhook.as_deref().map(|url| Webhook::new(url, sender)).transpose()?;
+    Ok(async move |node: SharedNode<S>| {
+        let (mut refusals, mut drops) = (RecentCount::new(), RecentCount::new());
+        loop {
+            sleep(LOOK_EVERY).await;
+            let mut node = node.borrow_mut();
+            let (view, health) = (node.concerns(), node.health());
+            let now = node.now();
+            let codes = [ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized];
+            let refused = codes.iter().filter_map(|code| view.counters.refused.get(&code.code()));
+            let facts = RuleInput {
+                queue_drops: drops.in_last_minute(health.queue_drops.count, now),
+                machine: Machine::disk_of(&data),
+                certificate: keys.time_left(),
+                failed_logins: refusals.in_last_minute(refused.sum(), now),
+                view,
+                health,
+            };
+            let up = &facts.health.reachable;
+            let times = (now, clock::wall().as_millis());
+            let news = node.ledger().judge(judge(own, &facts, &options), own, up, times);
+            for notice in &news {
+                tell(notice);
+                node.announce(&format!("$SYS/alerts/{}", notice.alert), json!(notice).to_string());
+                webhook.iter().for_each(|webhook| webhook.post(notice));
+            }
+        }
+    })
+}
+
+fn tell(notice: &Notice) {
+    let Notice { alert, text, .. } = notice;
+    match notice.state {
+        State::Active => tracing::warn!(name: "alert", target: "alerts", alert, "{text}"),
+        State::Over => tracing::info!(name: "alert_over", target: "alerts", alert, "{text}"),
+    }
+}
+
+/// Samples of a counter over the last minute.
+#[derive(Debug)]
+struct RecentCount(VecDeque<(Instant, u64)>);
+
+impl RecentCount {
+    /// Counters start at zero, so events before the first sample count too.
+    fn new() -> Self {
+        RecentCount([(Instant::ZERO, 0)].into())
+    }
+
+    fn in_last_minute(&mut self, total: u64, now: Instant) -> u64 {
+        self.0.push_back((now, total));
+        // Keep the newest sample that is at least a minute old, as the baseline.
+        while self.0.get(1).is_some_and(|(at, _)| now.saturating_since(*at) >= MINUTE) {
+            self.0.pop_front();
+        }
+        total - self.0.front().map_or(total, |(_, before)| *before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Instant, RecentCount};
+
+    #[test]
+    fn events_count_for_a_minute_from_the_first_one() {
+        let mut recent = RecentCount::new();
+        let mut at =
+            |seconds: u64, total| recent.in_last_minute(total, Instant::from_millis(seconds * 1_000));
+        assert_eq!(
+            [at(5, 1), at(7, 9), at(45, 10), at(66, 10), at(67, 10), at(105, 10)],
+            [1, 9, 10, 9, 1, 0]
+        );
+    }
+}

@@ -1,0 +1,98 @@
+//! Sends one alert by HTTP, and classifies the outcome. No error shows the URL.
+
+use crate::config::webhook_url::WebhookUrl;
+use crate::transport::tls::{provider, trust};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, RETRY_AFTER};
+use http::{Response, StatusCode};
+use std::time::{Duration, Instant};
+use ureq::tls::{Certificate, TlsConfig};
+use ureq::{Agent, Body, Proxy};
+
+/// How long an attempt may take, including its redirects.
+const ATTEMPT_MAX: Duration = Duration::from_secs(10);
+const REDIRECTS_MAX: usize = 5;
+
+/// Why the webhook has not accepted an alert.
+#[derive(Debug)]
+pub(super) enum PostError {
+    /// The same request would fail again.
+    Permanent(String),
+    /// A later attempt may succeed. `retry_after` is zero unless the server asks for a pause.
+    Temporary { why: String, retry_after: Duration },
+}
+
+/// Posts the JSON text `body`, through the proxy that `proxy_for` selects. Blocks the thread.
+///
+/// Redirects are followed here, because ureq repeats a redirected POST as a GET without the body. The
+/// alert would be lost with the status 200.
+pub(super) fn post(
+    mut url: WebhookUrl,
+    body: &str,
+    proxy_for: impl Fn(&WebhookUrl) -> Result<Option<Proxy>, String>,
+) -> Result<(), PostError> {
+    let deadline = Instant::now() + ATTEMPT_MAX;
+    for _ in 0..=REDIRECTS_MAX {
+        let response = proxy_for(&url)
+            .and_then(|proxy| send(&url, body, proxy, deadline.saturating_duration_since(Instant::now())))
+            .map_err(|why| PostError::Temporary { why, retry_after: Duration::ZERO })?;
+        let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
+        let status = response.status();
+        let why = format!("it answers {status}");
+        match (status.as_u16(), header(LOCATION)) {
+            (200..=299, _) => return Ok(()),
+            (301 | 302 | 307 | 308, Some(location)) => {
+                url = url.redirected(location).map_err(|defect| {
+                    PostError::Permanent(format!("{why}, and the redirect is not followed: {defect}"))
+                })?;
+            }
+            _ if is_temporary(status) => {
+                let seconds = header(RETRY_AFTER).and_then(|seconds| seconds.parse().ok());
+                return Err(PostError::Temporary {
+                    why,
+                    retry_after: Duration::from_secs(seconds.unwrap_or(0)),
+                });
+            }
+            _ => return Err(PostError::Permanent(format!("{why}; check `alerts.webhook`"))),
+        }
+    }
+    Err(PostError::Permanent(format!("it redirects more than {REDIRECTS_MAX} times; check `alerts.webhook`")))
+}
+
+fn is_temporary(status: StatusCode) -> bool {
+    match status {
+        StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_EARLY | StatusCode::TOO_MANY_REQUESTS => true,
+        StatusCode::NOT_IMPLEMENTED | StatusCode::HTTP_VERSION_NOT_SUPPORTED => false,
+        _ => status.is_server_error(),
+    }
+}
+
+/// Sends one request on a new connection, and reads the head of the response.
+fn send(
+    url: &WebhookUrl,
+    body: &str,
+    proxy: Option<Proxy>,
+    timeout: Duration,
+) -> Result<Response<Body>, String> {
+    let needs_tls =
+        url.is_encrypted() || proxy.as_ref().is_some_and(|proxy| proxy.uri().scheme_str() == Some("https"));
+    let roots = if needs_tls { trust::system_roots()? } else { Vec::new() };
+    let roots = roots.iter().map(|root| Certificate::from_der(root).to_owned());
+    let tls = TlsConfig::builder().root_certs(roots.into()).unversioned_rustls_crypto_provider(provider());
+    let route = if proxy.is_some() { " through the proxy" } else { "" };
+    let config = Agent::config_builder()
+        .tls_config(tls.build())
+        .proxy(proxy)
+        .max_redirects(0)
+        .http_status_as_error(false)
+        .timeout_global(Some(timeout))
+        .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")));
+    let mut request = config.build().new_agent().post(url.uri()).header(CONTENT_TYPE, "application/json");
+    if let Some(authorization) = url.authorization() {
+        request = request.header(AUTHORIZATION, authorization);
+    }
+    request.send(body).map_err(|error| match error {
+        // The text of this error contains the URL.
+        ureq::Error::BadUri(_) => "its URL is invalid".to_owned(),
+        error => format!("the request to {}{route} failed: {error}", url.host()),
+    })
+}

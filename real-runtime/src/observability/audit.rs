@@ -1,0 +1,269 @@
+//! The audit log: one JSON line for each client connect, refusal and disconnect, and for each
+//! change to users, access rules or members. It never contains passwords or payloads.
+//!
+//! A dedicated thread writes the file, so a slow disk does not block the node. If the thread falls
+//! behind, lines are dropped and a later line reports their number. The file is recreated if it is
+//! renamed or removed.
+
+use crate::util::escape::escape_json;
+use broker_core::auth::Credentials;
+use broker_core::event::{Event, IncidentKind};
+use broker_core::ids::ConnId;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, BufWriter, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, SystemTime};
+
+/// Capacity of the queue to the writer thread, in lines.
+const WAITING_MAX: usize = 10_000;
+/// Minimum interval between checks for a renamed or removed file.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Handle to the audit log. The default value is disabled and writes nothing.
+#[derive(Debug, Default)]
+pub struct Audit {
+    lines: Option<SyncSender<String>>,
+    writer: Option<JoinHandle<()>>,
+    /// Number of lines dropped since the last one that was queued.
+    left_out: u64,
+    /// Peer address and user name of each connection whose CONNECT is still pending.
+    asking: BTreeMap<ConnId, (String, Option<String>)>,
+}
+
+impl Audit {
+    /// Opens the file at `path` for appending and starts the writer thread.
+    ///
+    /// # Errors
+    /// If the file cannot be opened.
+    pub fn start(path: &Path) -> io::Result<Self> {
+        let writer = Writer::open(path)?;
+        let (lines, waiting) = sync_channel(WAITING_MAX);
+        let writer =
+            thread::Builder::new().name("audit".to_owned()).spawn(move || writer.write_all(&waiting))?;
+        let mut audit = Audit { lines: Some(lines), writer: Some(writer), ..Audit::default() };
+        audit.tell("started", json!({ "version": env!("CARGO_PKG_VERSION"), "process": std::process::id() }));
+        Ok(audit)
+    }
+
+    /// Remembers the address and user name of a connecting client for its `connected` line.
+    pub fn asks(&mut self, conn: ConnId, credentials: &Credentials) {
+        if self.lines.is_some() {
+            let user = credentials.user_name.as_deref().map(str::to_owned);
+            self.asking.insert(conn, (credentials.peer.clone(), user));
+        }
+    }
+
+    /// Discards the pending CONNECT details of a closed connection.
+    pub fn forget(&mut self, conn: ConnId) {
+        self.asking.remove(&conn);
+    }
+
+    /// Writes a `stopped` line, flushes the queue and joins the writer thread.
+    pub fn finish(&mut self) {
+        self.tell("stopped", Value::Null);
+        self.lines = None;
+        if let Some(writer) = self.writer.take() {
+            // If the thread panicked, the panic message has already been printed.
+            let _ = writer.join();
+        }
+    }
+
+    /// Records `event` if it is relevant to the audit log.
+    pub fn note(&mut self, event: &Event) {
+        if self.lines.is_none() {
+            return;
+        }
+        match event {
+            Event::Connected { conn, client_id, session_present, .. } => {
+                let (address, user) = self.asking.remove(conn).unwrap_or_default();
+                let details = json!({
+                    "connection": conn.0, "address": address, "client": &**client_id, "user": user,
+                    "resumed": session_present,
+                });
+                self.tell("connected", details);
+            }
+            // No client was accepted on this connection. It was either a probe by a load balancer
+            // or monitor, or a refused client, which already has a line.
+            Event::Disconnected { client_id: None, .. } => {}
+            Event::Disconnected { conn, client_id, code, why } => {
+                let details =
+                    json!({ "connection": conn.0, "client": client_id.as_deref(), "code": code, "why": why });
+                self.tell("disconnected", details);
+            }
+            Event::ClientTrouble { conn, who, trouble, code, why } => {
+                let event = match trouble {
+                    IncidentKind::Refused => "refused",
+                    IncidentKind::Denied => "denied",
+                    // The `Disconnected` event that follows is recorded instead.
+                    IncidentKind::CutOff => return,
+                };
+                let details = json!({
+                    "connection": conn.0, "address": who.peer, "client": who.client_id.as_deref(),
+                    "user": who.user.as_deref(), "code": code, "why": why,
+                });
+                self.tell(event, details);
+            }
+            _ => {}
+        }
+    }
+
+    /// Queues a line for `event` with the non-null fields of `details`. Drops it if the queue is
+    /// full.
+    pub fn tell(&mut self, event: &str, details: Value) {
+        let Some(lines) = &self.lines else { return };
+        let mut line = Map::new();
+        line.insert("time".to_owned(), Value::from(time(SystemTime::now())));
+        line.insert("event".to_owned(), Value::from(event));
+        if self.left_out > 0 {
+            line.insert("left_out".to_owned(), Value::from(self.left_out));
+        }
+        if let Value::Object(details) = details {
+            line.extend(details.into_iter().filter(|(_, value)| !value.is_null()));
+        }
+        match lines.try_send(Value::Object(line).to_string()) {
+            Ok(()) => self.left_out = 0,
+            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => self.left_out += 1,
+        }
+    }
+}
+
+/// The open audit file, owned by the writer thread.
+struct Writer {
+    path: PathBuf,
+    file: BufWriter<File>,
+    inode: u64,
+}
+
+impl Writer {
+    fn open(path: &Path) -> io::Result<Self> {
+        let file = OpenOptions::new().append(true).create(true).mode(0o640).open(path)?;
+        let inode = file.metadata()?.ino();
+        Ok(Writer { path: path.to_owned(), file: BufWriter::new(file), inode })
+    }
+
+    fn write_all(mut self, lines: &Receiver<String>) {
+        let mut looked = SystemTime::now();
+        let mut works = true;
+        while let Ok(line) = lines.recv() {
+            if looked.elapsed().is_ok_and(|passed| passed >= LOOK_EVERY) {
+                looked = SystemTime::now();
+                self.follow();
+            }
+            let rest = std::iter::from_fn(|| lines.try_recv().ok());
+            let written = std::iter::once(line)
+                .chain(rest.take(WAITING_MAX))
+                .try_for_each(|line| writeln!(self.file, "{}", escape_json(&line)))
+                .and_then(|()| self.file.flush());
+            if let Err(error) = &written
+                && works
+            {
+                tracing::error!(
+                    name: "audit_failed", target: "auth",
+                    %error, file = %self.path.display(), "the audit cannot be written; the broker goes on"
+                );
+            }
+            works = written.is_ok();
+        }
+    }
+
+    /// Reopens the path if the file was renamed or removed, for example by `logrotate`.
+    fn follow(&mut self) {
+        let is_there = fs::metadata(&self.path).is_ok_and(|file| file.ino() == self.inode);
+        if !is_there && let Ok(new) = Writer::open(&self.path) {
+            *self = new;
+        }
+    }
+}
+
+impl fmt::Debug for Writer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Writer").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+/// Formats `at` as an RFC 3339 timestamp in UTC.
+fn time(at: SystemTime) -> String {
+    let passed = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let (days, seconds) = (passed.as_secs() / 86_400, passed.as_secs() % 86_400);
+    let (year, month, day) = date(days);
+    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
+    let millis = passed.subsec_millis();
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
+}
+
+/// Converts days since 1970-01-01 to (year, month, day).
+fn date(days: u64) -> (u64, u64, u64) {
+    // The calculation uses 400-year cycles and years that begin in March, so that a leap day is the
+    // last day of its year.
+    let days = days + 719_468;
+    let (cycle, day) = (days / 146_097, days % 146_097);
+    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    let day = day - (153 * month + 2) / 5 + 1;
+    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
+    (year + cycle * 400 + next, month, day)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Audit, Duration, SystemTime, date, time};
+    use serde_json::{Value, json};
+    use std::fs;
+
+    #[test]
+    fn converts_days_to_dates() {
+        let known =
+            [(0, (1970, 1, 1)), (11_016, (2000, 2, 29)), (11_017, (2000, 3, 1)), (20_807, (2026, 12, 20))];
+        for (days, expected) in known {
+            assert_eq!(date(days), expected);
+        }
+        let at = SystemTime::UNIX_EPOCH + Duration::from_millis(1_797_000_000_123);
+        assert_eq!(time(at), "2026-12-11T14:40:00.123Z");
+    }
+
+    #[test]
+    fn control_characters_are_escaped_without_changing_the_value() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("audit.log");
+        let mut audit = Audit::start(&path).expect("writable");
+        let client = "ü\u{7f}\u{85}\u{9b}2J\\\u{202e}\u{2066}\u{61c}\u{2028}\u{e0041}";
+        audit.tell("connected", json!({ "client": client }));
+        audit.finish();
+        let text = fs::read_to_string(&path).expect("it is there");
+        let line = text.lines().nth(1).expect("the line after `started`");
+        assert!(line.contains(r"ü\u007f\u0085\u009b2J\\\u202e\u2066\u061c\u2028\udb40\udc41"), "{line}");
+        assert_eq!(serde_json::from_str::<Value>(line).expect("an object")["client"], client);
+    }
+
+    #[test]
+    fn renamed_file_is_recreated() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("audit.log");
+        let mut audit = Audit::start(&path).expect("writable");
+        let wait_for = |text: &str| {
+            while !fs::read_to_string(&path).is_ok_and(|said| said.contains(text)) {
+                std::thread::yield_now();
+            }
+        };
+        wait_for("started");
+        fs::rename(&path, folder.path().join("audit.log.1")).expect("it is there");
+        // The writer checks for a renamed file at most once a second.
+        while !path.exists() {
+            audit.tell("changed", json!({ "what": "a name with \n and \" in it", "nothing": null }));
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        audit.tell("changed", json!({ "what": "the last" }));
+        wait_for("the last");
+        for line in fs::read_to_string(&path).expect("it is there").lines() {
+            let line: Value = serde_json::from_str(line).expect("an object");
+            assert!(line["event"] == "changed" && line.get("nothing").is_none());
+        }
+    }
+}

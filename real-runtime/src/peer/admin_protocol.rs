@@ -1,0 +1,182 @@
+//! The admin protocol: requests to a member and its responses, on a connection dialled as
+//! [`super::handshake::OPERATOR`]. Requests and responses alternate, and each is one frame
+//! ([`super::frames`]):
+//!
+//! ```text
+//! version       2 bytes, little-endian
+//! message       in postcard's encoding
+//! ```
+
+use super::frames::put_header;
+use crate::util::address::Address;
+use broker_core::ids::NodeId;
+use broker_core::membership::{Change, Directory, Refusal};
+use bytes::{BufMut as _, Bytes, BytesMut};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The version of the admin protocol.
+const VERSION: u16 = 1;
+
+/// An admin request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AdminRequest {
+    /// Get the cluster directory: the members and the shard placement.
+    Members,
+    /// Change the membership.
+    Change(Change),
+    /// List the members with which the queried node has no link.
+    Links,
+    /// Query the admin API by path, such as `/clients?search=lab`.
+    Look(String),
+    /// Get the secrets and settings for joining. Only an invited node may send this request, and it
+    /// may send no other.
+    Papers,
+}
+
+/// A member's response to an admin request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AdminResponse {
+    /// The cluster's directory, as far as this member knows it.
+    Members(Box<Directory>),
+    /// The outcome of a change: the version of the directory that contains it, or the reason why it
+    /// was refused.
+    Changed(Result<u64, Refusal>),
+    /// The change was not decided in time. It may still be decided later.
+    Undecided,
+    /// The member cannot decode the request or does not support it.
+    NotUnderstood,
+    /// The members with which this one has no link, each with the seconds since the link was lost,
+    /// or `None` if there never was one.
+    Links(BTreeMap<NodeId, Option<u64>>),
+    /// The admin API's JSON response, or an error message.
+    Seen(Result<String, String>),
+    /// The secrets and settings for joining.
+    Papers(JoinBundle),
+}
+
+/// The secrets and settings that a joining node needs beyond its invitation token.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinBundle {
+    /// The contents of the cluster secret file.
+    pub secret: String,
+    /// The contents of the password file, if there is one.
+    pub passwords: Option<String>,
+    /// The access rules and other shared settings, encoded as text.
+    pub rules: String,
+    /// The contents of the dashboard's token file, if the member has one.
+    pub monitoring_token: Option<String>,
+}
+
+impl fmt::Debug for JoinBundle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<hidden>")
+    }
+}
+
+/// Encodes `message` as a length-prefixed frame.
+///
+/// # Panics
+/// If the message exceeds the maximum frame size, which no admin message does.
+pub fn encode<T: Serialize>(message: &T) -> Bytes {
+    let bytes = postcard::to_extend(message, VERSION.to_le_bytes().to_vec());
+    let bytes = bytes.expect("encoding into memory does not fail");
+    let mut out = BytesMut::new();
+    put_header(bytes.len(), &mut out).expect("a directory is some kilobytes");
+    out.put_slice(&bytes);
+    out.freeze()
+}
+
+/// Decodes the message in `frame`. Returns `None` if it has another version, or is not a message.
+pub fn decode<T: DeserializeOwned>(frame: &[u8]) -> Option<T> {
+    let message = frame.strip_prefix(&VERSION.to_le_bytes())?;
+    postcard::take_from_bytes(message).ok().filter(|(_, rest)| rest.is_empty()).map(|(message, _)| message)
+}
+
+/// Whether `change` is valid: a new member needs a well-formed address and a non-zero node ID.
+pub fn is_feasible(change: &Change) -> bool {
+    let can_be = |node: &NodeId, address: &str| node.0 != 0 && address.parse::<Address>().is_ok();
+    match change {
+        Change::Join { node, member } => can_be(node, &member.address) && member.seat == *node,
+        Change::Replace { new, address, .. } => can_be(new, address),
+        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => true,
+    }
+}
+
+/// Whether `change` gives a member a host name rather than an IP address. Members at the first
+/// feature level would not accept such a member.
+pub fn has_name(change: &Change) -> bool {
+    let address = match change {
+        Change::Join { member, .. } => &member.address,
+        Change::Replace { address, .. } => address,
+        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => return false,
+    };
+    matches!(address.parse(), Ok(Address::Name(..)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        AdminRequest, AdminResponse, Bytes, Change, Directory, NodeId, decode, encode, has_name, is_feasible,
+    };
+    use crate::peer::frames::HEADER_BYTES;
+    use broker_core::membership::Member;
+    use std::collections::BTreeMap;
+
+    fn body(frame: &Bytes) -> &[u8] {
+        &frame[HEADER_BYTES..]
+    }
+
+    #[test]
+    fn messages_round_trip_and_other_versions_are_rejected() {
+        let member = Member::plain(NodeId(1), "127.0.0.1:7001");
+        let directory = Directory::found(16, 3, BTreeMap::from([(NodeId(1), member)]));
+        for answer in [
+            AdminResponse::Members(Box::new(directory)),
+            AdminResponse::Changed(Ok(7)),
+            AdminResponse::Undecided,
+        ] {
+            let frame = encode(&answer);
+            assert_eq!(decode(body(&frame)), Some(answer));
+        }
+        let frame = encode(&AdminRequest::Members);
+        assert_eq!(decode(body(&frame)), Some(AdminRequest::Members));
+        let mut other = body(&frame).to_vec();
+        other.push(0);
+        assert_eq!(decode::<AdminRequest>(&other), None, "more than a message");
+        other.pop();
+        other[0] += 1;
+        assert_eq!(decode::<AdminRequest>(&other), None, "another version");
+        assert_eq!(decode::<AdminRequest>(&[]), None);
+    }
+
+    #[test]
+    fn admin_wire_format_is_stable() {
+        super::super::tests::hold("Question", |frame| {
+            Some(encode(&decode::<AdminRequest>(&frame[HEADER_BYTES..])?))
+        });
+        super::super::tests::hold("Answer", |frame| {
+            Some(encode(&decode::<AdminResponse>(&frame[HEADER_BYTES..])?))
+        });
+    }
+
+    #[test]
+    fn join_with_invalid_address_or_node_id_zero_is_rejected() {
+        let join = |node: u32, address: &str| Change::Join {
+            node: NodeId(node),
+            member: Member::plain(NodeId(node), address),
+        };
+        assert!(is_feasible(&join(4, "[::1]:7004")) && !has_name(&join(4, "[::1]:7004")));
+        assert!(is_feasible(&join(4, "broker-4.lab:7001")) && has_name(&join(4, "broker-4.lab:7001")));
+        assert!(!is_feasible(&join(0, "[::1]:7004")) && !is_feasible(&join(4, "somewhere")));
+        let replace = |new, address: &str| Change::Replace {
+            old: NodeId(1),
+            new: NodeId(new),
+            address: address.to_owned(),
+        };
+        assert!(is_feasible(&replace(4, "127.0.0.1:1")));
+        assert!(!is_feasible(&replace(0, "127.0.0.1:1")) && !is_feasible(&replace(4, "")));
+    }
+}

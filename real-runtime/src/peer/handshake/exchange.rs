@@ -1,0 +1,208 @@
+//! One side of a handshake as a sans-IO state machine: bytes in, replies and an outcome out. It has
+//! no timeout; the caller owns the time.
+
+use super::{
+    ANYBODY, DUPLEX_MARKER, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Peer,
+};
+use crate::peer::hello::{BODY_BYTES_MAX, Challenge, HEADER_BYTES, Header, Hello, Message};
+use crate::peer::refusal::Refusal;
+use crate::peer::secret::{PROOF_BYTES, Secret};
+use broker_core::ids::NodeId;
+use bytes::{Buf, BufMut as _};
+
+/// Domain separation labels that start the proof of each role.
+const DIALLER: &[u8] = b"quorate link: dialler";
+pub(super) const DIALLED: &[u8] = b"quorate link: dialled";
+
+/// Upper bound on [`Exchange::bytes_wanted`].
+pub(crate) const READ_BYTES_MAX: usize = BODY_BYTES_MAX;
+
+/// A handshake in progress. Drop it after [`Step::Done`] or [`Step::Failed`].
+#[derive(Debug)]
+pub(crate) struct Exchange {
+    /// This side's nonce.
+    nonce: Nonce,
+    state: State,
+    /// The received part of the next message.
+    input: Vec<u8>,
+}
+
+/// The message that this side expects next. `hello` and `challenge` are the encoded messages, which
+/// the proofs cover.
+#[derive(Debug)]
+enum State {
+    Challenge { wanted: NodeId, hello: Vec<u8> },
+    Welcome { met: HandshakeOutcome },
+    Hello { wall_s: u64 },
+    Proof { met: HandshakeOutcome, secret: Secret, hello: Vec<u8>, challenge: Vec<u8> },
+}
+
+/// The result of [`Exchange::receive`].
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// The next message is not complete yet.
+    Incomplete,
+    /// Send this message and go on reading.
+    Reply(Vec<u8>),
+    /// The other side is authenticated. Send `reply` before any frame.
+    Done { met: HandshakeOutcome, reply: Option<Vec<u8>> },
+    /// The handshake has failed. Send `reply`, then close the connection.
+    Failed { error: HandshakeError, reply: Option<Vec<u8>> },
+}
+
+impl Exchange {
+    /// Starts the dialler's side of a handshake with `wanted`. Also returns the first message to
+    /// send.
+    pub(crate) fn dial(us: &Identity, wanted: NodeId, nonce: Nonce) -> (Self, Vec<u8>) {
+        let cluster = us.cluster.as_bytes().to_vec();
+        let hello =
+            Message::Hello(Hello { cluster, from: us.node, to: wanted, life: us.life, nonce }).encode();
+        let state = State::Challenge { wanted, hello: hello.clone() };
+        (Exchange { nonce, state, input: Vec::new() }, hello)
+    }
+
+    /// Starts the acceptor's side. `wall_s` is the current Unix time in seconds, for checking the
+    /// expiry of invitations.
+    pub(crate) fn answer(nonce: Nonce, wall_s: u64) -> Self {
+        Exchange { nonce, state: State::Hello { wall_s }, input: Vec::new() }
+    }
+
+    /// How many bytes complete the next header or body. Never 0.
+    pub(crate) fn bytes_wanted(&self) -> usize {
+        let body_bytes = Header::decode(&self.input).map_or(0, |header| header.body_bytes);
+        HEADER_BYTES + body_bytes - self.input.len()
+    }
+
+    /// Consumes at most [`Exchange::bytes_wanted`] of `bytes`. `life_least` returns the highest
+    /// boot epoch seen from a member, or `None` for a non-member.
+    pub(crate) fn receive(
+        &mut self,
+        bytes: &mut impl Buf,
+        us: &Identity,
+        life_least: impl Fn(NodeId) -> Option<u64>,
+    ) -> Step {
+        let wanted = self.bytes_wanted();
+        self.input.put(bytes.take(wanted));
+        if self.input.len() < HEADER_BYTES {
+            return Step::Incomplete;
+        }
+        let Some(header) = Header::decode(&self.input) else { return fail(HandshakeError::Nonsense) };
+        if self.input.len() < HEADER_BYTES + header.body_bytes {
+            return Step::Incomplete;
+        }
+        if !header.is_known() {
+            return refuse(self.claimed_peer(), Refusal::UnknownVersion);
+        }
+        let message = Message::decode(&header, &self.input[HEADER_BYTES..]);
+        self.input.clear();
+        match message {
+            Some(message) => self.on_message(message, us, life_least),
+            None => fail(HandshakeError::Nonsense),
+        }
+    }
+
+    fn on_message(
+        &mut self,
+        message: Message,
+        us: &Identity,
+        life_least: impl Fn(NodeId) -> Option<u64>,
+    ) -> Step {
+        match (&self.state, message) {
+            (_, Message::Refused(why)) => fail(HandshakeError::RefusedByThem(why)),
+            (State::Hello { wall_s }, Message::Hello(hello)) => {
+                let is_known = life_least(hello.from).is_some();
+                self.on_hello(hello, us, is_known, *wall_s)
+            }
+            (State::Challenge { wanted, hello }, Message::Challenge(challenge)) => {
+                if !us.secret.verify(&[DIALLED, hello, &unproven(&challenge)], &challenge.proof) {
+                    return refuse(Some(*wanted), Refusal::WrongSecret);
+                }
+                if life_least(*wanted).is_some_and(|least| challenge.life < least) {
+                    return refuse(Some(*wanted), Refusal::OlderLife);
+                }
+                let peer = Peer { node: *wanted, life: challenge.life };
+                let met =
+                    HandshakeOutcome { peer, talks_back: both_support_duplex(&self.nonce, &challenge.nonce) };
+                let proof = us.secret.prove(&[DIALLER, hello, &Message::Challenge(challenge).encode()]);
+                self.state = State::Welcome { met };
+                Step::Reply(Message::Proof(proof).encode())
+            }
+            (State::Proof { met, secret, hello, challenge }, Message::Proof(proof)) => {
+                let Peer { node, life } = met.peer;
+                if !secret.verify(&[DIALLER, hello, challenge], &proof) {
+                    return refuse(Some(node), Refusal::WrongSecret);
+                }
+                // Check the claimed boot epoch only after the node has authenticated.
+                if life_least(node).is_some_and(|least| life < least) {
+                    return refuse(Some(node), Refusal::OlderLife);
+                }
+                Step::Done { met: *met, reply: Some(Message::Welcome.encode()) }
+            }
+            (State::Welcome { met }, Message::Welcome) => Step::Done { met: *met, reply: None },
+            _ => fail(HandshakeError::Nonsense),
+        }
+    }
+
+    /// Handles the dialler's `Hello`. `is_known` is true if the claimed node ID is a member's.
+    fn on_hello(&mut self, hello: Hello, us: &Identity, is_known: bool, wall_s: u64) -> Step {
+        let peer = Peer { node: hello.from, life: hello.life };
+        let is_invited = peer.node == INVITED && !is_known;
+        if let Some(why) = validate_hello(us, &hello, peer.node == OPERATOR || is_invited || is_known) {
+            return refuse(Some(peer.node), why);
+        }
+        if is_invited && peer.life < wall_s {
+            return refuse(Some(peer.node), Refusal::Expired);
+        }
+        let secret = if is_invited { us.secret.invitation(peer.life) } else { us.secret.clone() };
+        let met = HandshakeOutcome { peer, talks_back: both_support_duplex(&self.nonce, &hello.nonce) };
+        // The encoding is canonical, so re-encoding reproduces the received bytes.
+        let hello = Message::Hello(hello).encode();
+        let mut challenge = Challenge { life: us.life, nonce: self.nonce, proof: [0; PROOF_BYTES] };
+        challenge.proof = secret.prove(&[DIALLED, &hello, &unproven(&challenge)]);
+        let challenge = Message::Challenge(challenge).encode();
+        self.state = State::Proof { met, secret, hello, challenge: challenge.clone() };
+        Step::Reply(challenge)
+    }
+
+    /// The node that the other side claims to be, if known.
+    fn claimed_peer(&self) -> Option<NodeId> {
+        match &self.state {
+            State::Hello { .. } => None,
+            State::Challenge { wanted, .. } => Some(*wanted),
+            State::Welcome { met } | State::Proof { met, .. } => Some(met.peer.node),
+        }
+    }
+}
+
+fn fail(error: HandshakeError) -> Step {
+    Step::Failed { error, reply: None }
+}
+
+fn refuse(who: Option<NodeId>, why: Refusal) -> Step {
+    let reply = Some(Message::Refused(Some(why)).encode());
+    Step::Failed { error: HandshakeError::Refused { who, why }, reply }
+}
+
+fn validate_hello(us: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {
+    if hello.cluster != us.cluster.as_bytes() {
+        Some(Refusal::OtherCluster)
+    } else if hello.to != us.node && !(hello.to == ANYBODY && [OPERATOR, INVITED].contains(&hello.from)) {
+        Some(Refusal::OtherNode)
+    } else if hello.from == us.node {
+        Some(Refusal::SameNode)
+    } else if !is_member {
+        Some(Refusal::NotMember)
+    } else {
+        None
+    }
+}
+
+/// Whether both nonces advertise support for sending frames on an accepted connection.
+fn both_support_duplex(one: &Nonce, other: &Nonce) -> bool {
+    one.ends_with(&DUPLEX_MARKER) && other.ends_with(&DUPLEX_MARKER)
+}
+
+/// The part of the challenge that its proof covers: the message with a zeroed proof.
+pub(super) fn unproven(challenge: &Challenge) -> Vec<u8> {
+    Message::Challenge(Challenge { proof: [0; PROOF_BYTES], ..challenge.clone() }).encode()
+}

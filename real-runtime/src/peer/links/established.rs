@@ -1,0 +1,150 @@
+//! A connection with a member after its handshake: framing, keep-alives and timeouts.
+//!
+//! A connection is *unpaired* until the connection in the other direction is established too. It is
+//! read in that time as well, so that its end is noticed and a dead connection is not paired later.
+//! Frames that arrive early are held until the link is up.
+
+use super::api::{Ending, Interest};
+use crate::peer::frames::Splitter;
+use crate::peer::handshake::HandshakeOutcome;
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+use bytes::Bytes;
+
+/// An inbound connection on which nothing arrives for this long is closed.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// How often a keep-alive is sent on an outbound connection.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long an outbound connection may stay unpaired, plus the time that dialling it took. The
+/// member may have paired it with a half-open connection, and its keep-alives would keep that link
+/// up forever. With the dial time added, two members with slow resolvers still overlap.
+const PAIRING_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// An unpaired connection is not read once it holds this many bytes of frames.
+pub(super) const EARLY_BYTES_MAX: usize = 64 << 10;
+
+/// An authenticated connection with a member.
+#[derive(Debug)]
+pub(super) struct Established {
+    pub(super) peer: NodeId,
+    /// Whether both sides can send frames on a connection that they accepted.
+    pub(super) talks_back: bool,
+    /// Whether the member sends its frames on this connection.
+    brings_frames: bool,
+    direction: Direction,
+    splitter: Splitter,
+    /// `Some` while the connection is unpaired.
+    early: Option<EarlyFrames>,
+}
+
+#[derive(Debug)]
+enum Direction {
+    /// Dialled by this node. The deadline `pair_by` applies while the connection is unpaired.
+    Outbound { keep_alive_at: Instant, pair_by: Instant },
+    /// Dialled by the member. `heard_at` is when the keep-alive timeout last restarted.
+    Inbound { heard_at: Instant },
+}
+
+#[derive(Debug, Default)]
+struct EarlyFrames {
+    frames: Vec<Bytes>,
+    /// Bytes received since the start of the first buffered frame, including any partial frame.
+    bytes: usize,
+}
+
+impl Established {
+    /// A connection that `own`, this node, began to dial at `dialled_at`.
+    pub(super) fn outbound(now: Instant, own: NodeId, met: HandshakeOutcome, dialled_at: Instant) -> Self {
+        let pair_by = now + PAIRING_TIMEOUT + now.saturating_since(dialled_at);
+        let direction = Direction::Outbound { keep_alive_at: now + KEEP_ALIVE_INTERVAL, pair_by };
+        Self::new(met, met.talks_back && own < met.peer.node, direction)
+    }
+
+    /// A connection that `own`, this node, has accepted.
+    pub(super) fn inbound(now: Instant, own: NodeId, met: HandshakeOutcome) -> Self {
+        Self::new(met, !met.talks_back || own > met.peer.node, Direction::Inbound { heard_at: now })
+    }
+
+    fn new(met: HandshakeOutcome, brings_frames: bool, direction: Direction) -> Self {
+        Established {
+            peer: met.peer.node,
+            talks_back: met.talks_back,
+            brings_frames,
+            direction,
+            splitter: Splitter::default(),
+            early: Some(EarlyFrames::default()),
+        }
+    }
+
+    pub(super) fn interest(&self) -> Interest {
+        match &self.early {
+            Some(early) if early.bytes >= EARLY_BYTES_MAX => Interest::Paused,
+            None if self.brings_frames => Interest::Frames,
+            _ => Interest::Liveness,
+        }
+    }
+
+    /// Marks the connection as paired. Returns the frames that arrived before.
+    pub(super) fn pair(&mut self, now: Instant) -> Vec<Bytes> {
+        if self.interest() == Interest::Paused {
+            self.restart_silence_timer(now);
+        }
+        self.early.take().map(|early| early.frames).unwrap_or_default()
+    }
+
+    /// Passes the frames that `bytes` complete to `deliver`, or holds them while unpaired.
+    pub(super) fn receive(
+        &mut self,
+        now: Instant,
+        bytes: Bytes,
+        deliver: impl FnMut(Bytes),
+    ) -> Result<(), Ending> {
+        if matches!(self.direction, Direction::Outbound { .. }) && !self.brings_frames {
+            return Err(Ending::Spoke);
+        }
+        self.restart_silence_timer(now);
+        let Some(early) = &mut self.early else {
+            return self.splitter.push(bytes, deliver).map_err(Ending::TooLong);
+        };
+        early.bytes += bytes.len();
+        self.splitter.push(bytes, |frame| early.frames.push(frame)).map_err(Ending::TooLong)?;
+        if early.frames.is_empty() && self.splitter.is_empty() {
+            // Keep-alives are not buffered, so they do not count towards the limit.
+            early.bytes = 0;
+        }
+        Ok(())
+    }
+
+    pub(super) fn restart_silence_timer(&mut self, now: Instant) {
+        if let Direction::Inbound { heard_at } = &mut self.direction {
+            *heard_at = now;
+        }
+    }
+
+    /// When [`Established::on_timer`] is due.
+    pub(super) fn deadline(&self) -> Instant {
+        match self.direction {
+            Direction::Inbound { heard_at } => heard_at + SILENCE_MAX,
+            Direction::Outbound { keep_alive_at, pair_by } if self.early.is_some() => {
+                keep_alive_at.min(pair_by)
+            }
+            Direction::Outbound { keep_alive_at, .. } => keep_alive_at,
+        }
+    }
+
+    /// Handles the deadline, which has passed. `Ok` means that a keep-alive is due.
+    pub(super) fn on_timer(&mut self, now: Instant) -> Result<(), Ending> {
+        match &mut self.direction {
+            Direction::Inbound { .. } => Err(Ending::Silent),
+            Direction::Outbound { pair_by, .. } if self.early.is_some() && *pair_by <= now => {
+                Err(Ending::Unpaired)
+            }
+            Direction::Outbound { keep_alive_at, .. } => {
+                *keep_alive_at = now + KEEP_ALIVE_INTERVAL;
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! An exclusive inter-process lock on a directory.
+
+use rustix::io::Errno;
+use rustix::process::{Pid, test_kill_process};
+use std::fmt;
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io::{self, ErrorKind, Read as _};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+/// Name of the lock file, which contains the PID of the holder.
+pub const NAME: &str = "lock";
+
+/// Keeps other processes from using a directory until this value is dropped.
+#[derive(Debug)]
+pub struct DirLock {
+    folder: PathBuf,
+    /// The lock file. The OS releases the lock when the process exits, even if it crashes. `None`
+    /// while the directory has no lock file.
+    file: Option<File>,
+    is_signed: bool,
+}
+
+/// The reason why a data directory cannot be used.
+#[derive(Debug)]
+pub enum DataDirError {
+    /// Another process is using the directory.
+    InUse {
+        /// The directory.
+        folder: PathBuf,
+        /// The PID of that process, if known.
+        process: Option<u32>,
+    },
+    /// A file system operation on the directory failed.
+    Unusable {
+        /// The directory.
+        folder: PathBuf,
+        /// The failed operation, as a phrase such as "cannot be created".
+        what: &'static str,
+        /// The underlying error.
+        error: io::Error,
+    },
+}
+
+impl DirLock {
+    /// Locks `folder`, which must exist, for this process.
+    ///
+    /// # Errors
+    /// If another process holds the lock, or the lock file cannot be accessed.
+    pub fn take(folder: &Path) -> Result<DirLock, DataDirError> {
+        let mut lock = DirLock::look(folder)?;
+        lock.sign()?;
+        Ok(lock)
+    }
+
+    /// Like [`DirLock::take`], but only locks an existing lock file and writes nothing until
+    /// [`DirLock::sign`] is called.
+    ///
+    /// # Errors
+    /// As [`DirLock::take`].
+    pub fn look(folder: &Path) -> Result<DirLock, DataDirError> {
+        let file = match OpenOptions::new().read(true).write(true).open(folder.join(NAME)) {
+            Ok(file) => Some(locked(folder, file)?),
+            // Every process creates the lock file before using a directory, so this one is unused.
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => return Err(unusable(folder, error)),
+        };
+        Ok(DirLock { folder: folder.to_owned(), file, is_signed: false })
+    }
+
+    /// Returns an unlocked value. [`DirLock::sign`] then fails if any process has ever used the
+    /// directory.
+    #[cfg(not(madsim))]
+    pub(crate) fn not_held(folder: &Path) -> DirLock {
+        DirLock { folder: folder.to_owned(), file: None, is_signed: false }
+    }
+
+    /// Writes this process's PID to the lock file, so that other processes can report who holds the
+    /// lock. Must be called before anything else in the directory is modified.
+    ///
+    /// # Errors
+    /// If another process has used the directory since [`DirLock::look`], or the lock file
+    /// cannot be written.
+    pub fn sign(&mut self) -> Result<(), DataDirError> {
+        if self.is_signed {
+            return Ok(());
+        }
+        let folder = &self.folder;
+        if self.file.is_none() {
+            let mut options = OpenOptions::new();
+            // If another process has created the file in the meantime, anything read from the
+            // directory so far may be stale.
+            options.read(true).write(true).create_new(true).mode(0o600);
+            self.file = match options.open(folder.join(NAME)) {
+                Ok(file) => Some(locked(folder, file)?),
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(in_use(folder, None)),
+                Err(error) => return Err(unusable(folder, error)),
+            };
+        }
+        let file = self.file.as_ref().expect("it was just made");
+        match write_pid(file) {
+            // The PID is only informational, so a full disk is not an error here.
+            Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
+            written => written.map_err(|error| unusable(folder, error))?,
+        }
+        self.is_signed = true;
+        Ok(())
+    }
+}
+
+fn locked(folder: &Path, mut file: File) -> Result<File, DataDirError> {
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::Error(error)) => Err(unusable(folder, error)),
+        Err(TryLockError::WouldBlock) => {
+            let mut holder = String::new();
+            let process = file.read_to_string(&mut holder).ok().and_then(|_| holder.trim().parse().ok());
+            // The file holds the previous holder's PID until the new holder overwrites it.
+            Err(in_use(folder, process.filter(|process| is_there(*process))))
+        }
+    }
+}
+
+/// Overwrites the previous PID in place, which needs no new block on a full disk.
+fn write_pid(file: &File) -> io::Result<()> {
+    let number = format!("{}\n", std::process::id());
+    file.write_all_at(number.as_bytes(), 0)?;
+    file.set_len(number.len() as u64)
+}
+
+fn is_there(process: u32) -> bool {
+    let process = i32::try_from(process).ok().and_then(Pid::from_raw);
+    // Only `ESRCH` means that the process is gone. With `EPERM` it exists but belongs to another
+    // user.
+    process.is_some_and(|process| test_kill_process(process) != Err(Errno::SRCH))
+}
+
+fn in_use(folder: &Path, process: Option<u32>) -> DataDirError {
+    DataDirError::InUse { folder: folder.to_owned(), process }
+}
+
+fn unusable(folder: &Path, error: io::Error) -> DataDirError {
+    DataDirError::Unusable { folder: folder.to_owned(), what: "cannot be locked", error }
+}
+
+impl fmt::Display for DataDirError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            DataDirError::InUse { folder, process } => {
+                write!(f, "data folder {} is in use by ", folder.display())?;
+                match process {
+                    Some(process) => write!(f, "process {process}")?,
+                    None => write!(f, "another process")?,
+                }
+                write!(f, "; stop it first, or choose another folder with --data")
+            }
+            DataDirError::Unusable { folder, what, error } => {
+                write!(f, "data folder {} {what}: {error}; ", folder.display())?;
+                write!(f, "correct its permissions, or choose another folder with --data")
+            }
+        }
+    }
+}
+
+impl std::error::Error for DataDirError {}
+
+#[cfg(test)]
+mod tests {
+    use super::{DirLock, NAME};
+    use std::fs;
+
+    #[test]
+    fn look_writes_nothing_but_excludes_other_processes() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join(NAME);
+        drop(DirLock::look(folder.path()).expect("nobody else knows it"));
+        assert!(!path.exists(), "it was made by a look");
+
+        fs::write(&path, "2147483646\n").expect("writable");
+        let mut looking = DirLock::look(folder.path()).expect("whoever that was has ended");
+        let refused = DirLock::take(folder.path()).expect_err("it is being looked at").to_string();
+        assert!(refused.contains("is in use by another process"), "{refused}");
+        assert_eq!(fs::read_to_string(&path).expect("readable"), "2147483646\n");
+        looking.sign().expect("it is held");
+        let refused = DirLock::take(folder.path()).expect_err("it is held").to_string();
+        assert!(refused.contains(&format!("in use by process {}", std::process::id())), "{refused}");
+    }
+
+    #[test]
+    fn sign_fails_if_another_process_used_the_directory_since_look() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let mut first = DirLock::look(folder.path()).expect("nobody else knows it");
+        drop(DirLock::take(folder.path()).expect("nobody uses it"));
+        let refused = first.sign().expect_err("the folder may have changed").to_string();
+        assert!(refused.contains("is in use by another process"), "{refused}");
+    }
+}

@@ -1,0 +1,137 @@
+//! The runtime's interface to the network. It is small enough that a simulated network can
+//! implement it.
+
+pub mod admission;
+#[cfg(all(not(madsim), any(target_os = "linux", target_os = "android")))]
+pub(crate) mod idle_poller;
+#[cfg(not(madsim))]
+pub mod io_threads;
+#[cfg(not(madsim))]
+pub mod proxy_protocol;
+#[cfg_attr(madsim, path = "madsim.rs")]
+mod tcp;
+#[cfg(not(madsim))]
+pub mod tls;
+#[cfg(not(madsim))]
+pub mod websocket;
+
+pub use tcp::TokioNet;
+
+use crate::util::address::Address;
+use std::fmt;
+use std::future::{Future, ready};
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::timeout;
+
+/// Total connect timeout for a host name with several addresses, divided evenly among them.
+const CONNECT_MAX: Duration = Duration::from_secs(2);
+
+/// A connection that carries bytes in both directions.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + 'static {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + 'static> Stream for T {}
+
+/// A network that creates listeners and outbound connections.
+pub trait Net {
+    /// The connection type.
+    type Stream: Stream;
+    /// The listener type.
+    type Listener: Listener<Stream = Self::Stream> + 'static;
+
+    /// Listens on `address`.
+    fn bind(&self, address: SocketAddr) -> impl Future<Output = io::Result<Self::Listener>>;
+    /// Connects to `address`.
+    fn connect(&self, address: SocketAddr) -> impl Future<Output = io::Result<Self::Stream>>;
+
+    /// Resolves `address` to socket addresses. The result for a host name can change between calls.
+    /// The default implementation fails for host names.
+    fn look_up(&self, address: &Address) -> impl Future<Output = io::Result<Vec<SocketAddr>>> {
+        let numbers = address.number().map(|number| vec![number]);
+        ready(numbers.ok_or_else(|| io::Error::new(io::ErrorKind::Unsupported, "this network has no names")))
+    }
+    /// Connects to `number`, one of the socket addresses that `address` resolves to.
+    fn connect_to(
+        &self,
+        address: &Address,
+        number: SocketAddr,
+    ) -> impl Future<Output = io::Result<Self::Stream>> {
+        let _ = address;
+        self.connect(number)
+    }
+}
+
+/// Tries the socket addresses `numbers`, resolved from `address`, in order and returns the first
+/// connection that succeeds.
+///
+/// # Errors
+/// The error of the last attempt, if all fail.
+pub async fn connect_to_any<N: Net>(
+    net: &N,
+    address: &Address,
+    numbers: &[SocketAddr],
+) -> io::Result<N::Stream> {
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    for number in numbers {
+        let connecting = net.connect_to(address, *number);
+        let connected = match u32::try_from(numbers.len()) {
+            Ok(1) => connecting.await,
+            count => {
+                let patience = CONNECT_MAX / count.unwrap_or(u32::MAX);
+                timeout(patience, connecting).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            }
+        };
+        match connected {
+            Ok(stream) => return Ok(stream),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Accepts connections.
+pub trait Listener {
+    /// The connection type.
+    type Stream;
+
+    /// The bound address, including the port that the operating system chose for port 0.
+    fn local_addr(&self) -> io::Result<SocketAddr>;
+    /// Accepts the next connection and returns it with the peer's address. Cancel safe. An error
+    /// that wraps an [`RejectedConnection`] concerns only one connection, not the listener.
+    fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, SocketAddr)>>;
+    /// Waits until the peer sends data, without consuming it. Returns `false` if the peer closes
+    /// the connection first. The default implementation returns `true` immediately.
+    fn speaks(stream: &Self::Stream) -> impl Future<Output = bool> {
+        let _ = stream;
+        ready(true)
+    }
+    /// The user authenticated by the transport, such as by a TLS client certificate.
+    fn user_of(stream: &Self::Stream) -> Option<&str> {
+        let _ = stream;
+        None
+    }
+    /// Registers `disconnect` to be called if the client's certificate is revoked or its CA is no
+    /// longer trusted while `stream` exists. A listener without TLS never calls it.
+    fn on_revocation(&self, stream: &Self::Stream, disconnect: impl FnOnce() + 'static) {
+        let _ = (stream, disconnect);
+    }
+}
+
+/// Error for a connection that was rejected or failed before it reached the node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RejectedConnection {
+    /// The peer's address.
+    pub peer: SocketAddr,
+    /// The reason, as a log message.
+    pub why: String,
+}
+
+impl fmt::Display for RejectedConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.peer, self.why)
+    }
+}
+
+impl std::error::Error for RejectedConnection {}

@@ -1,0 +1,184 @@
+//! Parses the PROXY protocol, versions 1 and 2, in which a load balancer starts each connection
+//! with the address of the real client.
+//!
+//! ```text
+//! version 1     PROXY TCP4 192.0.2.7 192.0.2.1 51000 1883\r\n      the client's address is the first
+//! version 2     12 bytes   \r\n\r\n\0\r\nQUIT\n
+//!               1 byte     0x20: of the proxy itself (LOCAL)   0x21: for a client (PROXY)
+//!               1 byte     0x11: TCP over IPv4   0x21: TCP over IPv6   others: no usable address
+//!               2 bytes    length of the rest, big-endian
+//!               addresses, then ports: source, destination. Trailing TLVs are skipped
+//! ```
+
+#[cfg(not(madsim))]
+pub(super) mod listener;
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+
+const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
+/// Maximum length of a version 1 header, including CRLF.
+const LINE_BYTES_MAX: usize = 107;
+/// Limit on the variable part of a version 2 header: the addresses plus TLVs, such as a certificate
+/// name.
+const REST_BYTES_MAX: usize = 4 << 10;
+
+/// Reads the PROXY header and no bytes beyond it. Returns the client's address, or `None` if the
+/// header has none or the connection is empty, as with a health check.
+///
+/// # Errors
+/// If the header is missing, malformed or truncated.
+pub(super) async fn client_of(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, String> {
+    let mut start = [0; SIGNATURE.len()];
+    match stream.read(&mut start[..1]).await {
+        // Closed without any data: a TCP health check.
+        Ok(0) => return Ok(None),
+        Ok(_) => stream.read_exact(&mut start[1..]).await.map_err(|error| cut_off(&error))?,
+        Err(error) => return Err(cut_off(&error)),
+    };
+    if start == SIGNATURE {
+        return version_2(stream).await;
+    }
+    match start.strip_prefix(b"PROXY ") {
+        Some(line) => version_1(stream, line.to_vec()).await,
+        None => Err(
+            "it is in `proxy.from`, and does not begin with the address of its client: have it send the PROXY protocol, or \
+             take it out there"
+                .to_owned(),
+        ),
+    }
+}
+
+async fn version_2(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, String> {
+    let mut head = [0; 4];
+    stream.read_exact(&mut head).await.map_err(|error| cut_off(&error))?;
+    let [command, family, high, low] = head;
+    let count = usize::from(u16::from_be_bytes([high, low]));
+    if count > REST_BYTES_MAX {
+        return Err(format!("its PROXY header has {count} bytes, and at most {REST_BYTES_MAX} are read"));
+    }
+    let mut rest = vec![0; count];
+    stream.read_exact(&mut rest).await.map_err(|error| cut_off(&error))?;
+    let short = || "its PROXY header is too short for the addresses in it".to_owned();
+    match (command, family) {
+        (0x20, _) => Ok(None),
+        (0x21, 0x11) => {
+            let (source, ports) = rest.split_at_checked(8).ok_or_else(short)?;
+            let source = source.first_chunk::<4>().ok_or_else(short)?;
+            Ok(Some(SocketAddr::new(Ipv4Addr::from(*source).into(), port(ports).ok_or_else(short)?)))
+        }
+        (0x21, 0x21) => {
+            let (source, ports) = rest.split_at_checked(32).ok_or_else(short)?;
+            let source = source.first_chunk::<16>().ok_or_else(short)?;
+            Ok(Some(SocketAddr::new(Ipv6Addr::from(*source).into(), port(ports).ok_or_else(short)?)))
+        }
+        (0x21, _) => Ok(None),
+        _ => Err(format!("its PROXY header has the unknown version or command {command:#04x}")),
+    }
+}
+
+/// The source port. `None` unless both ports are present.
+fn port(ports: &[u8]) -> Option<u16> {
+    ports.first_chunk::<4>().map(|[high, low, ..]| u16::from_be_bytes([*high, *low]))
+}
+
+/// Reads the rest of a version 1 header. `line` holds the bytes already read after the `PROXY`
+/// keyword.
+async fn version_1(
+    stream: &mut (impl AsyncRead + Unpin),
+    mut line: Vec<u8>,
+) -> Result<Option<SocketAddr>, String> {
+    // Read byte by byte, because the data after the line belongs to the client.
+    while !line.ends_with(b"\r\n") {
+        if line.len() + b"PROXY ".len() >= LINE_BYTES_MAX {
+            return Err("its PROXY header has no end".to_owned());
+        }
+        line.push(stream.read_u8().await.map_err(|error| cut_off(&error))?);
+    }
+    let text = String::from_utf8_lossy(&line);
+    let words: Vec<&str> = text.trim_end().split(' ').collect();
+    let client = match words[..] {
+        ["UNKNOWN", ..] => return Ok(None),
+        ["TCP4" | "TCP6", source, _, port, _] => {
+            source.parse::<IpAddr>().ok().zip(port.parse().ok()).map(SocketAddr::from)
+        }
+        _ => None,
+    };
+    client.map(Some).ok_or_else(|| format!("its PROXY header makes no sense: {:?}", text.trim_end()))
+}
+
+fn cut_off(error: &io::Error) -> String {
+    match error.kind() {
+        ErrorKind::UnexpectedEof => "it hung up in the middle of its PROXY header".to_owned(),
+        _ => format!("the connection broke in its PROXY header: {error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{REST_BYTES_MAX, SIGNATURE, client_of};
+    use tokio::runtime::Builder;
+
+    /// Parses `bytes` and returns the client address and the number of unread bytes.
+    fn read(mut bytes: &[u8]) -> (Result<Option<String>, String>, usize) {
+        let runtime = Builder::new_current_thread().build().expect("a runtime");
+        let client = runtime.block_on(client_of(&mut bytes));
+        (client.map(|client| client.map(|client| client.to_string())), bytes.len())
+    }
+
+    fn version_2(command: u8, family: u8, rest: &[u8]) -> Vec<u8> {
+        let count = u16::try_from(rest.len()).expect("short").to_be_bytes();
+        [&SIGNATURE[..], &[command, family], &count, rest, b"next"].concat()
+    }
+
+    const V4: [u8; 12] = [192, 0, 2, 7, 192, 0, 2, 1, 0xC7, 0x38, 0x07, 0x5B];
+
+    #[test]
+    fn parses_client_address_without_reading_past_the_header() {
+        let told = |client: &str| (Ok(Some(client.to_owned())), 4);
+        assert_eq!(read(b"PROXY TCP4 192.0.2.7 192.0.2.1 51000 1883\r\nnext"), told("192.0.2.7:51000"));
+        assert_eq!(read(b"PROXY TCP6 2001:db8::7 ::1 51000 1883\r\nnext"), told("[2001:db8::7]:51000"));
+        assert_eq!(read(&version_2(0x21, 0x11, &V4)), told("192.0.2.7:51000"));
+        let more = [&V4[..], &[0x04, 0, 3, 1, 2, 3]].concat();
+        assert_eq!(read(&version_2(0x21, 0x11, &more)), told("192.0.2.7:51000"));
+        let mut v6 = [0; 36];
+        (v6[0], v6[1], v6[15], v6[33]) = (0x20, 0x01, 7, 9);
+        assert_eq!(read(&version_2(0x21, 0x21, &v6)), told("[2001::7]:9"));
+    }
+
+    #[test]
+    fn local_and_unknown_headers_have_no_client_address() {
+        assert_eq!(read(&version_2(0x20, 0, &[])), (Ok(None), 4));
+        assert_eq!(read(&version_2(0x20, 0x11, &V4)), (Ok(None), 4));
+        assert_eq!(read(&version_2(0x21, 0x31, &[0; 216])), (Ok(None), 4), "a socket of its machine");
+        assert_eq!(read(b"PROXY UNKNOWN\r\nnext"), (Ok(None), 4));
+        assert_eq!(read(b""), (Ok(None), 0));
+    }
+
+    #[test]
+    fn malformed_headers_are_rejected_after_a_bounded_read() {
+        let long = version_2(0x21, 0x11, &[0; REST_BYTES_MAX + 1]);
+        let endless = [&b"PROXY TCP4 "[..], &[b'1'; 500]].concat();
+        for (bytes, why) in [
+            (&b"\x10\x0c\0\x04MQTT\x04\x02\0\x3c\0\0"[..], "does not begin with the address"),
+            (b"PROXY", "hung up"),
+            (b"PROXY TCP4 1.2.3.4 1.2.3.4 1 1", "hung up"),
+            (b"PROXY TCP4 lab 192.0.2.1 1 1\r\n", "makes no sense: \"TCP4 lab"),
+            (b"PROXY TCP4 1.2.3.4 1.2.3.4 1\r\n", "makes no sense"),
+            (b"PROXY UDP4 1.2.3.4 1.2.3.4 1 1\r\n", "makes no sense"),
+            (&endless, "no end"),
+            (&version_2(0x21, 0x11, &V4[..11]), "too short"),
+            (&version_2(0x21, 0x21, &V4), "too short"),
+            (&version_2(0x22, 0x11, &V4), "command 0x22"),
+            (&version_2(0x11, 0x11, &V4), "command 0x11"),
+            (&SIGNATURE, "hung up"),
+            (&long, "at most 4096"),
+        ] {
+            let (client, left) = read(bytes);
+            let refusal = client.expect_err("nonsense");
+            assert!(refusal.contains(why), "{bytes:?}: {refusal}");
+            assert!(bytes.len() - left <= 107 || refusal.contains("too short"), "{refusal}");
+        }
+    }
+}

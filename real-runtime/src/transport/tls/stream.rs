@@ -1,0 +1,147 @@
+//! The stream type that covers all transports.
+
+use super::peer_certificates::PeerCertificate;
+use crate::transport::Stream;
+use crate::transport::admission::Permit;
+use crate::transport::io_threads::OffloadedSocket;
+use crate::transport::websocket::WebSocketTransport;
+use std::fmt;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_rustls::{client, server};
+
+/// A plaintext, TLS or WebSocket connection.
+#[derive(Debug)]
+pub enum SecureStream<S> {
+    /// Plaintext, with the connection's admission permit.
+    Plain(S, Option<Permit>),
+    /// TLS, accepted by this node.
+    Accepted(Box<Accepted<S>>),
+    /// WebSocket, over plaintext or TLS.
+    Web(Box<WebSocketTransport<SecureStream<S>>>),
+    /// TLS, dialled by this node.
+    Dialled(Box<client::TlsStream<S>>),
+    /// A proxy for a plaintext or TLS socket that is offloaded to an I/O thread.
+    Distant(OffloadedSocket, Option<Permit>),
+}
+
+/// An accepted TLS connection and the peer's identity.
+pub struct Accepted<S> {
+    pub(crate) stream: server::TlsStream<S>,
+    /// The user name from the client's certificate, if it presented one.
+    pub(crate) user: Option<Box<str>>,
+    /// Set if the peer has presented a certificate.
+    pub(crate) peer_certificate: Option<Arc<PeerCertificate>>,
+    pub(crate) seat: Option<Permit>,
+}
+
+impl<S: Stream> SecureStream<S> {
+    /// The user authenticated by the client's certificate.
+    pub fn user(&self) -> Option<&str> {
+        match self {
+            SecureStream::Accepted(accepted) => accepted.user.as_deref(),
+            SecureStream::Web(socket) => socket.below().user(),
+            SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
+        }
+    }
+
+    /// The certificate of the peer of an accepted connection.
+    pub(super) fn peer_certificate(&self) -> Option<&PeerCertificate> {
+        match self {
+            SecureStream::Accepted(accepted) => accepted.peer_certificate.as_deref(),
+            SecureStream::Web(socket) => socket.below().peer_certificate(),
+            SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
+        }
+    }
+}
+
+/// Forwards a call to the underlying stream. Fails if the peer's certificate has been rejected.
+macro_rules! delegate {
+    ($self:expr, $stream:ident => $call:expr) => {
+        match $self.get_mut() {
+            SecureStream::Plain(stream, _) => {
+                let $stream = Pin::new(stream);
+                $call
+            }
+            SecureStream::Accepted(accepted) => {
+                accepted.peer_certificate.as_deref().map_or(Ok(()), PeerCertificate::check)?;
+                let $stream = Pin::new(&mut accepted.stream);
+                $call
+            }
+            SecureStream::Web(socket) => {
+                let $stream = Pin::new(&mut **socket);
+                $call
+            }
+            SecureStream::Dialled(stream) => {
+                let $stream = Pin::new(&mut **stream);
+                $call
+            }
+            SecureStream::Distant(stream, _) => {
+                let $stream = Pin::new(stream);
+                $call
+            }
+        }
+    };
+}
+
+impl<S: Stream> AsyncRead for SecureStream<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if let SecureStream::Accepted(accepted) = &*self
+            && let Some(certificate) = &accepted.peer_certificate
+        {
+            certificate.wake_on_rejection(context.waker());
+        }
+        match ready!(delegate!(self, stream => stream.poll_read(context, buffer))) {
+            // Many devices close the socket without a TLS `close_notify`. That is safe to accept:
+            // MQTT packets and cluster frames are length-prefixed, so truncation is detected.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
+            read => Poll::Ready(read),
+        }
+    }
+}
+
+impl<S: Stream> AsyncWrite for SecureStream<S> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        delegate!(self, stream => stream.poll_write(context, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        delegate!(self, stream => stream.poll_write_vectored(context, slices))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        match self {
+            SecureStream::Plain(stream, _) => stream.is_write_vectored(),
+            SecureStream::Accepted(_)
+            | SecureStream::Web(_)
+            | SecureStream::Dialled(_)
+            | SecureStream::Distant(..) => true,
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        delegate!(self, stream => stream.poll_flush(context))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        delegate!(self, stream => stream.poll_shutdown(context))
+    }
+}
+
+impl<S> fmt::Debug for Accepted<S> {
+    /// Omits the TLS session state.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Accepted").field("user", &self.user).field("seat", &self.seat).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,18 @@
+//! Integration tests that run the `quorate` and `bench` programs.
+
+#![cfg(not(madsim))]
+
+mod addresses;
+mod checking;
+mod encrypted;
+mod events;
+mod invitation;
+mod measuring;
+mod protection;
+mod proxied;
+mod refusals;
+mod scram;
+mod serving;
+mod support;
+mod systemd;
+mod watching;

@@ -1,9 +1,0 @@
-//! Tests the commands that query a node over HTTP, against real nodes and a mock server.
-
-#[path = "../support/mod.rs"]
-mod support;
-
-mod health;
-mod live;
-mod node;
-mod top;

@@ -1,0 +1,7 @@
+//! Interoperability with real MQTT clients and bridges.
+
+mod bridge;
+mod browser;
+mod mosquitto;
+mod others;
+mod paho;

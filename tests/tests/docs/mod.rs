@@ -1,0 +1,4 @@
+//! The commands and claims of the README and the guide.
+
+mod dev;
+mod readme;

@@ -1,0 +1,236 @@
+//! The claims of the README's first screen, each checked with default settings.
+//!
+//! | claim | test |
+//! |---|---|
+//! | MQTT 3.1, 3.1.1 and 5.0, on one machine | [`one_node_speaks_every_version_of_mqtt`] |
+//! | on at least two of three disks | [`any_two_of_three_disks_hold_every_acknowledged_message`] |
+//! | the size of a queue | [`a_queue_keeps_as_many_messages_as_the_readme_says`], [`the_limits_are_the_defaults`] |
+//! | thousands of simulated seeds | `chaos-scenarios/tests/campaign.rs` |
+//! | the version of Rust, `cargo run` | [`cargo_run_needs_the_named_rust_and_starts_quorate`] |
+//! | "Try it", word for word | [`try_it_works_without_any_option`]; on other ports in `dev.rs` |
+//! | nothing is lost when a node is killed | `cluster_kill9.rs`, which also prints the times |
+
+use broker_core::codec::packet::{Connect, Publish};
+use broker_core::codec::{Packet, QoS, Version};
+use broker_core::ids::PacketId;
+use broker_core::limits::Limits;
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use tests::broker::{Broker, quorate_binary};
+use tests::clients::have_mosquitto;
+use tests::cluster::{Cluster, Settings};
+use tests::installed::{runs, skip};
+use tests::link::Link;
+use tests::numbered::{NumberedSubscriber, Publisher};
+use tests::process::Process;
+
+const README: &str = include_str!("../../../README.md");
+
+/// How long a step may take.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Fails unless the README contains `words`, wherever its lines break.
+fn assert_claims(words: &str) {
+    let text = README.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(text.contains(words), "the README does not say {words:?}");
+}
+
+/// `number` with a comma before the last three digits.
+fn with_comma(number: u32) -> String {
+    format!("{},{:03}", number / 1_000, number % 1_000)
+}
+
+#[test]
+fn the_limits_are_the_defaults() {
+    let limits = Limits::default();
+    let [queue, connections, sessions] =
+        [limits.queue_messages_max, limits.connections_max, limits.sessions_max].map(with_comma);
+    assert_claims(&format!("({queue} messages or {} MiB by default)", limits.queue_bytes_max >> 20));
+    assert_claims(&format!(
+        "{connections} connections, {sessions} sessions, {queue} queued messages a session, {} MiB a packet",
+        limits.packet_bytes_max >> 20
+    ));
+}
+
+#[test]
+fn cargo_run_needs_the_named_rust_and_starts_quorate() {
+    assert_claims(&format!("You need Rust {}.", env!("CARGO_PKG_RUST_VERSION")));
+    assert!(include_str!("../../../real-runtime/Cargo.toml").contains("\ndefault-run = \"quorate\"\n"));
+}
+
+#[test]
+fn one_node_speaks_every_version_of_mqtt() {
+    assert_claims("It speaks MQTT 3.1, 3.1.1 and 5.0");
+    if !have_mosquitto() {
+        return;
+    }
+    let data = tempfile::tempdir().expect("there is room for a folder");
+    let broker = Broker::start(data.path());
+    let port = broker.address().port().to_string();
+    for version in ["mqttv31", "mqttv311", "mqttv5"] {
+        let run = |program: &str, arguments: &[&str]| {
+            let mut command = Command::new(program);
+            command.args(["-h", "127.0.0.1", "-p", &port, "-V", version, "-q", "2", "-t", version]);
+            let finished = Process::start(program, command.args(arguments)).finish(LIMIT);
+            assert!(finished.status.success(), "{command:?}: {finished:?}");
+            finished.lines
+        };
+        run("mosquitto_sub", &["-c", "-i", version, "-E"]);
+        run("mosquitto_pub", &["-m", "21.5"]);
+        assert_eq!(run("mosquitto_sub", &["-c", "-i", version, "-C", "1"]), ["21.5"]);
+    }
+}
+
+/// Publishes the numbers below `count` and an end marker, and waits for all acknowledgements.
+fn publish(address: SocketAddr, topic: &'static str, qos: QoS, count: u64) {
+    let (mut publisher, mut numbers) = (Publisher::new(Version::V5, topic, topic, qos), 0..count);
+    publisher.run(address, || numbers.next().is_some(), || {}).expect("every message is acknowledged");
+    assert_eq!(publisher.acknowledged().len() as u64, count);
+}
+
+#[test]
+fn any_two_of_three_disks_hold_every_acknowledged_message() {
+    const COUNT: u64 = 50;
+    assert_claims("with three machines, on at least two of them");
+    let mut cluster = Cluster::found(3, Settings { storage: "", limits: "", ..Settings::default() });
+    for (absent, topics) in [(1, ["1/a", "1/b"]), (2, ["2/a", "2/b"]), (3, ["3/a", "3/b"])] {
+        let mut subscriber = NumberedSubscriber::new(Version::V5, &topics[0][..1]);
+        subscriber.subscribe(cluster.address(absent), &topics).expect("it may subscribe");
+        publish(cluster.address(absent), topics[0], QoS::AtLeastOnce, COUNT);
+        publish(cluster.address(absent), topics[1], QoS::ExactlyOnce, COUNT);
+        cluster.nodes().for_each(|node| cluster.kill_9(node));
+
+        let others: Vec<u8> = cluster.nodes().filter(|node| *node != absent).collect();
+        others.iter().for_each(|node| cluster.start_node(*node));
+        others.iter().for_each(|node| cluster.await_ready(*node));
+        subscriber.run(cluster.address(others[0]), topics.len(), || {}).expect("all messages arrive");
+        for topic in topics {
+            assert_eq!(subscriber.received(topic), Vec::from_iter(0..COUNT), "without node {absent}");
+        }
+        cluster.start_all();
+    }
+}
+
+/// Publishes the numbers below `count` with QoS 1, so many at a time that few syncs are needed.
+fn publish_in_batches(address: SocketAddr, topic: &'static str, count: u64) {
+    let (mut link, _) = Link::open(address, Connect::new(Version::V5, "sensor")).expect("it may connect");
+    for numbers in Vec::from_iter(0..count).chunks(1_000) {
+        let packet = |(number, id): (&u64, u16)| {
+            let publish = Publish::new(topic, number.to_string());
+            Packet::Publish(Publish { qos: QoS::AtLeastOnce, id: PacketId::new(id), ..publish })
+        };
+        link.send(&Vec::from_iter(numbers.iter().zip(1..).map(packet))).expect("the connection stands");
+        for _ in numbers {
+            let answer = link.receive();
+            assert!(matches!(&answer, Ok(Packet::PubAck(ack)) if !ack.reason.is_error()), "{answer:?}");
+        }
+    }
+}
+
+#[test]
+fn a_queue_keeps_as_many_messages_as_the_readme_says() {
+    let data = tempfile::tempdir().expect("there is room for a folder");
+    let broker = Broker::start(data.path());
+    let mut subscriber = NumberedSubscriber::new(Version::V5, "absent");
+    subscriber.subscribe(broker.address(), &["lab/#"]).expect("it may subscribe");
+    // The end marker takes the last place in the queue.
+    let count = u64::from(Limits::default().queue_messages_max) - 1;
+    publish_in_batches(broker.address(), "lab/kept", count);
+    publish(broker.address(), "lab/kept", QoS::AtLeastOnce, 0);
+    publish(broker.address(), "lab/dropped", QoS::AtLeastOnce, 10);
+    broker.kill_9();
+
+    let broker = Broker::start(data.path());
+    subscriber.run(broker.address(), 1, || {}).expect("the queue is delivered");
+    publish(broker.address(), "lab/later", QoS::AtLeastOnce, 0);
+    subscriber.run(broker.address(), 2, || {}).expect("the queue has room again");
+    // Messages whose acknowledgements were cut off by the reconnect come twice.
+    let received = subscriber.received("lab/kept").iter().copied();
+    assert!(received.take(count as usize).eq(0..count), "a message within the limit is missing");
+    assert_eq!(subscriber.received("lab/dropped"), [0_u64; 0]);
+}
+
+/// Runs in a network namespace of its own, where the default ports are free.
+#[test]
+fn try_it_works_without_any_option() {
+    if !have_mosquitto() || !(runs("curl", &["--version"]) || skip("curl is not installed")) {
+        return;
+    }
+    if !runs("unshare", &["-rn", "ip", "link", "set", "lo", "up"]) {
+        // No package changes that, so it is no failure in CI. Written past the test harness.
+        let skipped = "SKIPPED: this system allows no network namespace; dev.rs runs the same on other ports";
+        writeln!(io::stderr(), "{skipped}").expect("standard error is open");
+        return;
+    }
+    let (_, section) = README.split_once("\n## Try it\n").expect("the README has the section");
+    let mut blocks = section.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let output = blocks.next().and_then(|block| block.strip_prefix("$ cargo run --release\n"));
+    let mut commands = blocks.next().expect("the second block has the clients").to_owned();
+
+    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let mut unshare = Command::new("unshare");
+    unshare.args(["-rn", "sh", "-c", "ip link set lo up && exec \"$0\""]).arg(quorate_binary());
+    let mut quorate = Process::start("quorate", unshare.current_dir(folder.path()));
+    let namespace = quorate.pid().to_string();
+    let mut dashboard = None;
+    for shown in output.expect("the first block starts the cluster").lines() {
+        let (start, shown_pid) = shown.split_once(" pid ").unwrap_or((shown, ""));
+        // Nodes come up in any order.
+        let wanted = |line: &str| line.starts_with(start).then(|| line.to_owned());
+        let heard = quorate.lines().iter().find_map(|line| wanted(line));
+        let line = heard.unwrap_or_else(|| quorate.expect(start, LIMIT, wanted));
+        match line.split_once(" pid ") {
+            Some((_, pid)) => {
+                commands = commands.replace(&format!("-9 {shown_pid}\n"), &format!("-9 {pid}\n"));
+            }
+            None => assert_eq!(line, shown),
+        }
+        dashboard = dashboard.or(shown.strip_prefix("dashboard "));
+    }
+    assert_claims("Its data is in `./quorate-dev`");
+    assert!(folder.path().join("quorate-dev").is_dir());
+
+    let run = |command: &str| {
+        let mut nsenter = Command::new("nsenter");
+        nsenter.args([
+            "--preserve-credentials",
+            "--user",
+            "--net",
+            "--target",
+            &namespace,
+            "sh",
+            "-c",
+            command,
+        ]);
+        let finished = Process::start(command, &mut nsenter).finish(LIMIT);
+        assert!(finished.status.success(), "{command}: {finished:?}");
+        finished.lines
+    };
+    let page = run(&format!("curl -sSf --noproxy '*' {}", dashboard.expect("the README names it")));
+    assert!(page.concat().contains("<html"), "{page:?}");
+    for step in commands.split("$ ").skip(1) {
+        let (command, expected) = step.split_once('\n').expect("a command has a line");
+        if let Some(pid) = command.strip_prefix("kill -9 ") {
+            assert!(quorate.said(&format!(" pid {pid}")) > 0, "{pid} is not a node of this cluster");
+        }
+        assert_eq!(run(command), Vec::from_iter(expected.lines()), "{command}");
+    }
+
+    assert_claims("Node 2 comes back by itself. Ctrl-C in the first terminal ends the cluster.");
+    while quorate.said("node 2 mqtt ") < 2 {
+        quorate.expect("node 2 again", LIMIT, |_| Some(()));
+    }
+    let pids: Vec<String> = (quorate.lines().iter())
+        .filter(|line| line.starts_with("node ") && line.contains(" mqtt "))
+        .filter_map(|line| Some(line.split_once(" pid ")?.1.to_owned()))
+        .collect();
+    run(&format!("kill -INT {namespace}"));
+    let finished = quorate.finish(LIMIT);
+    assert!(finished.status.success(), "{finished:?}");
+    for pid in pids {
+        assert!(!Path::new("/proc").join(&pid).exists(), "the node with pid {pid} still runs");
+    }
+}

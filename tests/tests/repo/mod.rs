@@ -1,0 +1,4 @@
+//! Checks of the source tree itself.
+
+mod import_cycles;
+mod tidy;

@@ -1,0 +1,409 @@
+//! The house rules that can be read off the sources: which way imports go, how long a file may be,
+//! what must not be left in code, that what is linked to exists, that the deliberate mistakes can
+//! still be made.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::Peekable;
+use std::path::PathBuf;
+use std::process::Command;
+use tests::installed::{runs, skip};
+use tests::sources::{
+    core_files, files_in, first_words, is_test_module, production_code, read, relative, root, sources,
+};
+
+/// Which crates of the workspace a crate may depend on.
+const CRATES: [(&str, &[&str]); 6] = [
+    ("broker-core", &[]),
+    ("sim/sans-io-sim", &[]),
+    ("sim", &["broker-core", "sans-io-sim"]),
+    ("chaos-scenarios", &["broker-core", "sans-io-sim", "sim", "real-runtime"]),
+    ("real-runtime", &["broker-core", "sans-io-sim"]),
+    ("tests", &["broker-core", "sim", "chaos-scenarios", "real-runtime"]),
+];
+
+/// The floors of broker-core, from the ground up. A module imports from lower floors only, not from
+/// its own.
+const FLOORS: [&[&str]; 12] = [
+    &["base"],
+    &["topic", "wal"],
+    &["membership"],
+    &["auth", "codec", "event"],
+    &["view"],
+    &["api", "message"],
+    &["shard"],
+    &["replication"],
+    &["raft"],
+    &["gateway"],
+    &["architecture"],
+    &["broker"],
+];
+
+/// What broker-core's lib.rs shows under a second name, and where it is.
+const SECOND_NAMES: [(&str, &str); 7] = [
+    ("ids", "base"),
+    ("feature_level", "base"),
+    ("limits", "base"),
+    ("rng", "base"),
+    ("time", "base"),
+    ("Input", "api"),
+    ("Output", "api"),
+];
+
+/// Lines above which a file must be in [`LONG_FILES`].
+const LINES_MAX: usize = 500;
+
+/// Files that are longer, and why.
+const LONG_FILES: [(&str, &str); 3] = [
+    (
+        "real-runtime/src/config/options/list.rs",
+        "one list: the text of every option, in the order of the page",
+    ),
+    (
+        "real-runtime/src/node/tests/mod.rs",
+        "a scripted core, disk and network, and one story for each promise of the loop",
+    ),
+    ("tests/tests/codec/malformed.rs", "a table: one hostile packet a row, to be read as a whole"),
+];
+
+/// Crates that are built in several versions, and whose fault it is; in the order of the alphabet.
+///
+/// `raft` is at its newest release, and consensus is not written anew for a few small crates.
+/// Nothing from the network reaches `protobuf`, and no draw of its `rand` has an effect
+/// (broker-core/src/replication/raft).
+const SEVERAL_VERSIONS: [(&str, &str); 9] = [
+    ("bitflags", "smoltcp, in an example of sans-io-sim"),
+    ("getrandom", "raft, by rand 0.8"),
+    ("protobuf", "one version, built for raft's build script too"),
+    ("rand", "raft"),
+    ("rand_chacha", "raft, by rand 0.8"),
+    ("rand_core", "raft, by rand 0.8"),
+    ("syn", "raft, by getset and thiserror 1"),
+    ("thiserror", "raft"),
+    ("thiserror-impl", "raft, by thiserror 1"),
+];
+
+/// The name of the crate in a folder.
+fn package(folder: &str) -> &str {
+    folder.rsplit('/').next().unwrap_or(folder)
+}
+
+#[test]
+fn crates_depend_one_way() {
+    let names: Vec<&str> = CRATES.iter().map(|(folder, _)| package(folder)).collect();
+    for (name, allowed) in CRATES {
+        let manifest = read(&root().join(name).join("Cargo.toml"));
+        let mut section = "";
+        for line in manifest.lines() {
+            if let Some(header) = line.strip_prefix('[') {
+                section = header;
+            } else if section.contains("dependencies") {
+                let dependency = line.split(['.', ' ', '=']).next().unwrap_or_default();
+                let is_ours = names.contains(&dependency);
+                assert!(!is_ours || allowed.contains(&dependency), "{name} must not depend on {dependency}");
+            }
+        }
+    }
+}
+
+#[test]
+fn modules_of_the_core_import_lower_floors_only() {
+    let source = root().join("broker-core/src");
+    let floor_of: BTreeMap<&str, usize> = FLOORS
+        .iter()
+        .enumerate()
+        .flat_map(|(floor, modules)| modules.iter().map(move |name| (*name, floor)))
+        .collect();
+    let mut seen = BTreeSet::new();
+    for path in core_files() {
+        let relative = path.strip_prefix(&source).expect("it is below").with_extension("");
+        let module = relative.iter().next().expect("a file has a name").to_string_lossy().into_owned();
+        if module == "lib" {
+            continue;
+        }
+        let own =
+            *floor_of.get(module.as_str()).unwrap_or_else(|| panic!("{module} has no floor; give it one"));
+        for import in imports(&production_code(&read(&path))) {
+            let second = SECOND_NAMES.iter().find(|(name, _)| *name == import);
+            let import = second.map_or(import.as_str(), |(_, module)| module);
+            let other = *floor_of
+                .get(import)
+                .unwrap_or_else(|| panic!("{}: what is crate::{import}?", path.display()));
+            assert!(
+                import == module || other < own,
+                "{}: {module} (floor {own}) imports {import} (floor {other})",
+                path.display()
+            );
+        }
+        seen.insert(module);
+    }
+    let expected: BTreeSet<String> = floor_of.keys().map(|name| (*name).to_owned()).collect();
+    assert_eq!(seen, expected, "the table of floors names what is there");
+}
+
+#[test]
+fn files_are_short_or_have_a_reason() {
+    let mut long = BTreeSet::new();
+    for path in sources() {
+        let lines = read(&path).lines().count();
+        if lines > LINES_MAX {
+            let name = relative(&path);
+            assert!(
+                LONG_FILES.iter().any(|(known, _)| *known == name),
+                "{name} has {lines} lines and no reason for it"
+            );
+            long.insert(name);
+        }
+    }
+    for (name, _) in LONG_FILES {
+        assert!(long.contains(name), "{name} is not that long any more");
+    }
+}
+
+#[test]
+fn every_file_says_what_it_is_for() {
+    // A test module is for the module beside it.
+    for path in sources().into_iter().filter(|path| !is_test_module(path)) {
+        assert!(read(&path).starts_with("//! "), "{} does not begin with `//! `", relative(&path));
+    }
+}
+
+#[test]
+fn the_program_can_be_installed_by_its_name() {
+    let own = read(&root().join("real-runtime/quorate/Cargo.toml"));
+    assert!(!own.contains("[workspace]"), "only a workspace member uses the lock file and the patches");
+    assert!(own.contains("version.workspace = true"));
+    assert!(own.contains("path = \"../src/main.rs\""), "it is the same program");
+    let main = read(&root().join("real-runtime/src/main.rs"));
+    let imports: Vec<&str> = main.lines().filter_map(|line| line.strip_prefix("use ")).collect();
+    let is_there = |import: &&str| import.starts_with("std::") || import.starts_with("real_runtime::");
+    assert!(
+        !imports.is_empty() && imports.iter().all(is_there),
+        "list in that package what the program needs"
+    );
+}
+
+#[test]
+fn nothing_is_left_undone() {
+    // Written so that this file does not find itself.
+    let marks = [["TO", "DO"].concat(), ["FIX", "ME"].concat(), ["XX", "X"].concat()];
+    for path in sources() {
+        for (number, line) in read(&path).lines().enumerate() {
+            let mark = marks.iter().find(|mark| line.contains(*mark));
+            assert!(mark.is_none(), "{}:{}: {line}", relative(&path), number + 1);
+        }
+    }
+}
+
+#[test]
+fn the_core_names_the_reason_wherever_it_may_panic() {
+    for path in core_files() {
+        let code = production_code(&read(&path));
+        assert!(!code.contains(".unwrap()"), "{}: use expect, and say why it holds", relative(&path));
+    }
+}
+
+#[test]
+fn links_between_documents_lead_somewhere() {
+    let mut links = 0;
+    for document in documents() {
+        let text = read(&document);
+        for target in text.split("](").skip(1).filter_map(|rest| rest.split([')', ' ']).next()) {
+            if target.contains("://") || target.starts_with("mailto:") {
+                continue;
+            }
+            links += 1;
+            let (file, heading) = target.split_once('#').unwrap_or((target, ""));
+            let path = match file {
+                "" => document.clone(),
+                file => document.parent().expect("a file is in a folder").join(file),
+            };
+            assert!(path.exists(), "{} links to {target}", relative(&document));
+            let is_there =
+                heading.is_empty() || read(&path).lines().filter_map(anchor).any(|name| name == heading);
+            assert!(is_there, "{} links to {target}, and there is no such heading", relative(&document));
+        }
+    }
+    assert!(links > 0, "links are recognised");
+}
+
+#[test]
+fn the_readme_names_every_page() {
+    let readme = read(&root().join("README.md"));
+    for page in files_in(&root().join("docs"), "md") {
+        let page = relative(&page);
+        assert!(readme.contains(&format!("]({page})")), "README.md does not link to {page}");
+    }
+}
+
+/// What `## A heading` is called in a link.
+fn anchor(line: &str) -> Option<String> {
+    let heading = line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')?;
+    let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+    Some(kept.collect::<String>().to_lowercase().replace(' ', "-"))
+}
+
+/// The pages that people read.
+fn documents() -> Vec<PathBuf> {
+    let folders =
+        ["", "docs", "docs/guide", "docs/reference", "docs/internals", "docs/report", "docs/gallery"];
+    let documents: Vec<PathBuf> =
+        folders.iter().flat_map(|folder| files_in(&root().join(folder), "md")).collect();
+    assert!(documents.len() > 20, "the documents are found");
+    documents
+}
+
+#[test]
+fn every_deliberate_mistake_can_be_planted() {
+    if !(runs("patch", &["--version"]) || skip("patch is not installed")) {
+        return;
+    }
+    let mistakes = files_in(&root().join("chaos-scenarios/mistakes"), "patch");
+    assert!(mistakes.len() > 20, "the mistakes are found");
+    let mut refused = Vec::new();
+    for mistake in &mistakes {
+        // As ci/mistakes plants it: no line may differ, and a mistake that is there already is not
+        // taken back.
+        let planted = Command::new("patch")
+            .args(["--dry-run", "--force", "--fuzz=0", "--strip=1", "--input"])
+            .arg(mistake)
+            .current_dir(root())
+            .output()
+            .expect("patch can be started");
+        if !planted.status.success() {
+            let said = [planted.stdout, planted.stderr].concat();
+            refused.push(format!("{}: {}", relative(mistake), String::from_utf8_lossy(&said)));
+        }
+    }
+    assert!(refused.is_empty(), "make the same mistake in the code of today:\n{}", refused.concat());
+}
+
+#[test]
+fn a_crate_has_one_version_or_a_reason() {
+    let tree = cargo_tree(&["--duplicates", "--depth", "0", "--prefix", "none", "--format", "{p}"]);
+    let several: BTreeSet<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+    let several: Vec<&str> = several.into_iter().filter(|name| !name.is_empty()).collect();
+    let known: Vec<&str> = SEVERAL_VERSIONS.iter().map(|(name, _)| *name).collect();
+    assert_eq!(
+        several, known,
+        "a crate in two versions is built twice, and has two sets of mistakes:\n{tree}"
+    );
+}
+
+#[test]
+fn what_is_built_comes_from_crates_io_under_a_licence_of_the_list() {
+    let allowed = allowed_licences();
+    let tree = cargo_tree(&["--prefix", "none", "--format", "{p}|{l}"]);
+    let lines: BTreeSet<&str> =
+        tree.lines().filter(|line| !line.is_empty()).map(|line| line.trim_end_matches(" (*)")).collect();
+    assert!(lines.len() > CRATES.len() + 20, "the dependencies are listed");
+    for line in lines {
+        let (package, licence) = line.split_once('|').expect("the format has one");
+        // Cargo names the source only where it is another than the registry's: for our own crates,
+        // the folder.
+        let package = package.trim_end_matches(" (proc-macro)");
+        let ours = CRATES.iter().any(|(folder, _)| package.split(' ').next() == Some(self::package(folder)));
+        let ours = ours || package.contains("broker-core/protobuf-build");
+        assert!(ours || !package.contains('('), "{package} does not come from crates.io");
+        assert!(is_allowed(licence, &allowed), "{package}: `{licence}` is not in the list of deny.toml");
+    }
+}
+
+/// What is built here, as cargo tells it: Cargo.lock also names crates that no build needs.
+fn cargo_tree(more: &[&str]) -> String {
+    let arguments = [&["tree", "--offline", "--locked"], more].concat();
+    let tree = Command::new(env!("CARGO"))
+        .args(&arguments)
+        .current_dir(root())
+        .output()
+        .expect("cargo can be started");
+    assert!(tree.status.success(), "cargo {arguments:?}: {}", String::from_utf8_lossy(&tree.stderr));
+    String::from_utf8(tree.stdout).expect("names are text")
+}
+
+/// The licences in deny.toml.
+fn allowed_licences() -> BTreeSet<String> {
+    let text = read(&root().join("deny.toml"));
+    let list = text.split_once("\nallow = [").and_then(|(_, rest)| rest.split_once(']'));
+    let (list, _) = list.expect("deny.toml lists licences");
+    list.split('"').skip(1).step_by(2).map(str::to_owned).collect()
+}
+
+/// Whether the SPDX expression `licence` leaves a choice within `allowed`. AND binds closer than
+/// OR.
+fn is_allowed(licence: &str, allowed: &BTreeSet<String>) -> bool {
+    // How crates wrote OR before there were expressions.
+    let spaced = licence.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
+    let mut words = spaced.split_whitespace().peekable();
+    any_allowed(&mut words, allowed) == Some(true) && words.next().is_none()
+}
+
+/// `None` if it is no expression.
+fn any_allowed<'a>(
+    words: &mut Peekable<impl Iterator<Item = &'a str>>,
+    allowed: &BTreeSet<String>,
+) -> Option<bool> {
+    let (mut any, mut all) = (false, true);
+    loop {
+        all &= if words.next_if_eq(&"(").is_some() {
+            let inner = any_allowed(words, allowed)?;
+            words.next_if_eq(&")")?;
+            inner
+        } else {
+            let mut name = vec![words.next_if(is_name)?];
+            while let Some(word) = words.next_if(is_name) {
+                name.push(word);
+            }
+            allowed.contains(&name.join(" "))
+        };
+        match words.next_if(|word| *word != ")") {
+            Some("AND") => {}
+            Some("OR") => (any, all) = (any | all, true),
+            Some(_) => return None,
+            None => return Some(any | all),
+        }
+    }
+}
+
+fn is_name(word: &&str) -> bool {
+    !["AND", "OR", "(", ")"].contains(word)
+}
+
+/// What `crate::` is followed by, in `code`.
+fn imports(code: &str) -> BTreeSet<String> {
+    let word = |text: &str| -> String {
+        text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
+    };
+    let mut found = BTreeSet::new();
+    for rest in code.split("crate::").skip(1) {
+        match rest.strip_prefix('{') {
+            None => found.extend([word(rest)]),
+            Some(list) => found.extend(first_words(list).map(word)),
+        }
+    }
+    found
+}
+
+#[test]
+fn imports_are_recognised() {
+    let code = "use crate::base::ids::X;\nuse crate::{topic::{a, b}, codec};\nfn f() { crate::face::go() }";
+    let found: Vec<String> = imports(code).into_iter().collect();
+    assert_eq!(found, ["base", "codec", "face", "topic"]);
+    let with_test_file = production_code("#[cfg(test)]\nmod tests;\nuse crate::base;");
+    assert_eq!(imports(&with_test_file).into_iter().collect::<Vec<_>>(), ["base"]);
+    assert!(imports(&production_code("//! crate::a\n/// crate::b\n#[cfg(test)]\nuse crate::c;")).is_empty());
+}
+
+#[test]
+fn licences_are_understood() {
+    let allowed = BTreeSet::from(["A", "B", "B WITH C"].map(str::to_owned));
+    for licence in
+        ["A", "A OR X", "X OR A", "X/A", "(X OR A) AND B", "X AND A OR B", "X OR B WITH C", "A OR (X AND Y)"]
+    {
+        assert!(is_allowed(licence, &allowed), "{licence}");
+    }
+    for licence in
+        ["", "X", "A AND X", "(A OR X) AND Y", "X OR Y AND A", "A WITH C", "A B", "(A", "A)", "A OR"]
+    {
+        assert!(!is_allowed(licence, &allowed), "{licence}");
+    }
+}
