@@ -40,6 +40,18 @@ fn runs_in_files_still_fail_and_hold() {
     }
 }
 
+/// Each run was minimized against a seeded bug, so the unmodified broker must pass it.
+#[test]
+fn gallery_runs_replay_without_violations() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let documented = [1, 3].map(|number| format!("../docs/gallery/{number}/run.json"));
+    let test_data = [2, 4, 5, 6].map(|number| format!("tests/data/gallery/{number}.json"));
+    for run in documented.iter().chain(&test_data) {
+        let (code, lines) = chaos(&["replay", &root.join(run).display().to_string()]);
+        assert_eq!(code, Some(0), "{run}: {lines:#?}");
+    }
+}
+
 #[test]
 fn a_campaign_ends_with_its_sum_and_wrong_use_has_its_own_status() {
     let (code, lines) = chaos(&["run", "--scenario", "qos2-replay", "--seeds", "2", "--jobs", "1"]);
