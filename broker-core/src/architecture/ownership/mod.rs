@@ -4,7 +4,7 @@
 //! A session belongs to the shard of its client identifier, and a message to the shard of its
 //! topic, which queues it for subscribers. A logged publish is acknowledged only when a quorum of
 //! that shard's replicas has it on disk. It then survives the loss of any minority, and a crash of
-//! all nodes at once. `docs/protocol` describes the protocol and its rationale.
+//! all nodes at once. `docs/internals` describes the protocol and its rationale.
 //!
 //! A PUBLISH passes through these modules in order: `shard_client/publish` and
 //! `shard_client/requests` on the publisher's gateway (the node that the client is connected to),
