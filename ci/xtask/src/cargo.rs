@@ -1,13 +1,50 @@
 //! Every cargo invocation of the tasks. Package, target and profile names appear only here.
 
+use crate::error::Result;
+use crate::process::CommandExt;
+use std::env;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+
+/// The test target that contains all integration tests of a package, one module each.
+const INTEGRATION: &str = "integration";
+
+/// A cargo command that builds a program.
+pub(crate) struct Build {
+    command: Command,
+    /// Relative to the target directory.
+    program: &'static str,
+}
+
+impl Build {
+    /// Builds the program from the repository, and returns its path.
+    pub(crate) fn run(self) -> Result<PathBuf> {
+        self.run_in(Path::new("."), &target_dir())
+    }
+
+    /// Builds the program from the sources in `tree`, and returns its path. Cargo's output goes to standard error.
+    pub(crate) fn run_in(mut self, tree: &Path, target_dir: &Path) -> Result<PathBuf> {
+        let target_dir = crate::files::absolute(target_dir)?;
+        eprint!("{}", self.command.current_dir(tree).env("CARGO_TARGET_DIR", &target_dir).read()?);
+        Ok(target_dir.join(self.program))
+    }
+
+    pub(crate) fn without_debug_info(mut self) -> Self {
+        without_debug_info(&mut self.command);
+        self
+    }
+}
+
+fn target_dir() -> PathBuf {
+    env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from)
+}
 
 /// Cargo with the space-separated `args`.
 fn cargo(args: &str) -> Command {
     let mut command = Command::new("cargo");
-    command.args(args.split(' '));
+    command.args(args.split_whitespace());
     // `cargo run` sets these for this program. The build script of `ring` runs again if they change.
-    for (name, _) in std::env::vars_os() {
+    for (name, _) in env::vars_os() {
         if name
             .to_str()
             .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
@@ -18,6 +55,102 @@ fn cargo(args: &str) -> Command {
     command
 }
 
+fn build(args: &str, program: &'static str) -> Build {
+    Build { command: cargo(&format!("build --quiet --locked {args}")), program }
+}
+
+fn without_debug_info(command: &mut Command) {
+    command.env("CARGO_PROFILE_TEST_DEBUG", "0");
+}
+
+/// `chaos` as `cargo test` builds it. Naming a test target gives the dependencies the same features, so nothing is rebuilt.
+pub(crate) fn chaos_of_cargo_test() -> Build {
+    build(&format!("--profile test --bin chaos --test {INTEGRATION}"), "debug/chaos")
+}
+
+/// `chaos` with optimisation and assertions, without the dependencies of the tests.
+pub(crate) fn chaos_with_assertions() -> Build {
+    build("--profile test -p chaos-scenarios --bin chaos", "debug/chaos")
+}
+
+/// `chaos` for frequent changes to the runtime: only crates that are built once are optimised.
+pub(crate) fn chaos_with_unoptimised_runtime(madsim: bool) -> Build {
+    let mut build = build("-p chaos-scenarios --bin chaos", "debug/chaos");
+    if madsim {
+        build.command.args(["--config", "ci/madsim.toml"]);
+    }
+    for package in ["\"*\"", "broker-core", "sim"] {
+        build.command.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=2"));
+    }
+    build
+}
+
+pub(crate) fn release_chaos() -> Build {
+    build("--release -p chaos-scenarios --bin chaos", "release/chaos")
+}
+
+pub(crate) fn release_quorate() -> Build {
+    build("--release -p real-runtime --bin quorate", "release/quorate")
+}
+
+/// The fixed workload whose instructions `ci/count` counts.
+pub(crate) fn release_load_example() -> Build {
+    build("--release -p broker-core --example load", "release/examples/load")
+}
+
+/// The `switches` package of this workspace.
+pub(crate) fn switches() -> Result<PathBuf> {
+    build("--manifest-path ci/xtask/Cargo.toml -p switches", "debug/switches")
+        .run_in(Path::new("."), Path::new("target/xtask"))
+}
+
+/// Type-checks the core and prints the diagnostics as JSON.
+pub(crate) fn check_core_as_json() -> Command {
+    cargo("check --quiet --locked -p broker-core --lib --message-format json")
+}
+
+/// Type-checks the library and the programs of the package in the directory `package`.
+pub(crate) fn check(package: &str) -> Command {
+    cargo(&format!("check --quiet --locked --manifest-path {package}/Cargo.toml"))
+}
+
 pub(crate) fn fuzz_tests() -> Command {
-    cargo("test --test integration _fuzz -- --nocapture")
+    cargo(&format!("test --test {INTEGRATION} _fuzz -- --nocapture"))
+}
+
+pub(crate) fn make_fixtures_test() -> Command {
+    ignored_test("fixtures::making::make_fixtures")
+}
+
+pub(crate) fn rolling_upgrade_test() -> Command {
+    ignored_test("upgrade::rolling_upgrades_lose_and_double_nothing")
+}
+
+fn ignored_test(name: &str) -> Command {
+    cargo(&format!("test --test {INTEGRATION} -- --ignored --exact --nocapture {name}"))
+}
+
+/// Runs the tests of `package` that `args` selects. The arguments come from the `Judge:` line of a seeded bug.
+pub(crate) fn selected_tests(package: &str, args: &str) -> Command {
+    cargo(&format!("test --locked -p {package} {args}"))
+}
+
+/// Lists the mutants of the files that match `globs` as JSON.
+pub(crate) fn list_mutants(globs: &[&str], exclude: &str) -> Command {
+    let mut command = cargo("mutants --list --json");
+    command.arg(format!("--exclude={exclude}")).args(globs.iter().map(|glob| format!("--file={glob}")));
+    command
+}
+
+/// Builds the tests of the core and the simulator without debug information, and prints the artifacts as JSON.
+pub(crate) fn build_core_tests_as_json() -> Command {
+    let mut command =
+        cargo("test --locked --no-run -p broker-core -p sim --message-format json-render-diagnostics");
+    without_debug_info(&mut command);
+    command
+}
+
+/// Whether cargo's standard error reports a compile error in the core.
+pub(crate) fn core_failed_to_compile(stderr: &str) -> bool {
+    stderr.contains("could not compile `broker-core`")
 }

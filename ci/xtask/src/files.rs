@@ -47,3 +47,9 @@ pub(crate) fn list(dir: impl AsRef<Path>) -> Result<Vec<PathBuf>> {
 pub(crate) fn absolute(path: impl AsRef<Path>) -> Result<PathBuf> {
     path::absolute(&path).map_err(Error::file(&path))
 }
+
+/// Resolves a path against the root of the repository in a unit test, whose working directory is this package.
+#[cfg(test)]
+pub(crate) fn in_repository(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
+}

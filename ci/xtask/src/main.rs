@@ -3,15 +3,16 @@
 //! The exit code is 0 on success, 1 if a check failed, and 2 for a usage error. If a program that a task depends on
 //! fails, its exit code is passed on.
 
-#[allow(dead_code)]
 mod args;
+mod campaign;
 mod cargo;
-#[allow(dead_code)]
 mod error;
-#[allow(dead_code)]
 mod files;
-#[allow(dead_code)]
+mod markdown;
 mod process;
+mod released;
+mod sandbox;
+mod seeded_bug;
 mod tasks;
 
 use error::{Error, Result};

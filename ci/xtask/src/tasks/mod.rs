@@ -1,6 +1,15 @@
 //! The tasks, one module each. A task runs in the root of the repository.
 
+mod count;
+mod determinism;
+mod fixtures;
 mod fuzz;
+mod gallery;
+mod mistakes;
+mod mistakes_runtime;
+mod mutants;
+mod torture;
+mod upgrade;
 
 use crate::error::Result;
 
@@ -13,4 +22,15 @@ pub(crate) struct Task {
     pub(crate) run: fn(&[String]) -> Result<()>,
 }
 
-pub(crate) const ALL: &[Task] = &[fuzz::TASK];
+pub(crate) const ALL: &[Task] = &[
+    count::TASK,
+    determinism::TASK,
+    fixtures::TASK,
+    fuzz::TASK,
+    gallery::TASK,
+    mistakes::TASK,
+    mistakes_runtime::TASK,
+    mutants::TASK,
+    torture::TASK,
+    upgrade::TASK,
+];

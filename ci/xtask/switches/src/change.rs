@@ -1,20 +1,23 @@
-//! A change as cargo-mutants tells it.
+//! A mutant from the JSON output of cargo-mutants.
 
 use crate::places;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// What became of a change.
+/// How a change can be built.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Fate {
+    /// In the shared build, behind a switch.
     Switched,
+    /// Not at all: it does not compile.
     Refused,
+    /// Only in a build of its own.
     Alone,
 }
 
 impl Fate {
-    /// What scripts are told.
+    /// The name in the output of this program.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Fate::Switched => "switched",
@@ -24,12 +27,12 @@ impl Fate {
     }
 }
 
-/// A change to a file, as cargo-mutants tells it: what it puts in the place of `range`.
+/// A mutant: `replacement` replaces the bytes `range` of `file`.
 pub(crate) struct Change {
     pub(crate) name: String,
     pub(crate) file: String,
     pub(crate) genre: String,
-    /// What the function around it returns; nothing in a constant.
+    /// The return type of the enclosing function. `None` in a constant.
     returns: Option<String>,
     pub(crate) range: Range<usize>,
     pub(crate) replacement: String,
@@ -37,7 +40,7 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// `sources` are the files by their names.
+    /// `sources` has the text of each file by its path.
     pub(crate) fn read(change: &Value, sources: &BTreeMap<String, String>) -> Result<Self, String> {
         let file = text(change, "/file")?;
         let offset = |end: &str| -> Result<usize, String> {
@@ -51,7 +54,6 @@ impl Change {
             Ok(places::offset(&sources[file], number("line")?, number("column")?))
         };
         let genre = text(change, "/genre")?;
-        // Without a function around it, it is in a constant.
         let returns = change.pointer("/function/return_type").and_then(Value::as_str);
         Ok(Change {
             name: text(change, "/name")?.to_owned(),
@@ -64,7 +66,7 @@ impl Change {
         })
     }
 
-    /// What the function that it replaces returns, if that is an `impl Trait`: the trait.
+    /// The trait, if this mutant replaces the body of a function that returns `impl Trait`.
     pub(crate) fn hidden_type(&self) -> Option<&str> {
         self.returns.as_deref().filter(|_| self.genre == "FnValue")?.strip_prefix("-> impl ")
     }

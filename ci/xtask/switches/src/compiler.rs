@@ -1,4 +1,4 @@
-//! What the compiler says of a tree with switches.
+//! Attributes compile errors in a tree with switches to the changes that caused them.
 
 use crate::change::{Fate, text};
 use crate::render::change_at;
@@ -8,12 +8,15 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The changes that the compiler refuses, and what is to become of them.
-pub(crate) fn refused(tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>> {
-    let check = Command::new("cargo")
-        .args(["check", "--quiet", "--locked", "--package=broker-core", "--lib", "--message-format=json"])
-        .current_dir(tree)
-        .output()?;
+/// A command that type-checks the core and prints cargo's JSON diagnostics.
+pub(crate) struct Compiler<'a> {
+    pub(crate) program: &'a str,
+    pub(crate) args: &'a [&'a str],
+}
+
+/// Type-checks `tree`, and returns the numbers of the changes that do not compile, with their new fates.
+pub(crate) fn refused(compiler: &Compiler<'_>, tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>> {
+    let check = Command::new(compiler.program).args(compiler.args).current_dir(tree).output()?;
     let mut refused = Vec::new();
     let mut others = String::new();
     for line in String::from_utf8(check.stdout)?.lines() {
@@ -22,15 +25,15 @@ pub(crate) fn refused(tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>>
             continue;
         }
         let spans =
-            message.pointer("/message/spans").and_then(Value::as_array).ok_or("an error has spans")?;
+            message.pointer("/message/spans").and_then(Value::as_array).ok_or("a diagnostic has no spans")?;
         let mut number = None;
         for span in spans {
             let file = fs::read_to_string(tree.join(text(span, "/file_name")?))?;
-            let start = span.pointer("/byte_start").and_then(Value::as_u64).ok_or("a span has a start")?;
+            let start = span.pointer("/byte_start").and_then(Value::as_u64).ok_or("a span has no start")?;
             number = number.or(change_at(&file, usize::try_from(start)?));
         }
         match number {
-            // "Not in a constant."
+            // A switch cannot be read in a constant expression.
             Some(number) if message.pointer("/message/code/code") == Some(&Value::from("E0015")) => {
                 refused.push((number, Fate::Alone));
             }
@@ -38,10 +41,13 @@ pub(crate) fn refused(tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>>
             None => others += text(&message, "/message/rendered")?,
         }
     }
-    // An error elsewhere may follow from one in a change.
+    // An error outside the changes may be a consequence of one inside.
     if refused.is_empty() && !check.status.success() {
-        let said = String::from_utf8_lossy(&check.stderr);
-        return Err(format!("the core does not compile, and no change is the reason:\n{others}{said}").into());
+        let stderr = String::from_utf8_lossy(&check.stderr);
+        return Err(format!(
+            "the core does not compile, and no switched change is the cause:\n{others}{stderr}"
+        )
+        .into());
     }
     Ok(refused)
 }

@@ -1,37 +1,45 @@
-//! Builds many changes into one copy of the core, each behind a switch, so that a thousand of them
-//! need one build.
+//! Compiles many mutants or seeded bugs into one copy of the core, each behind a run-time switch, so that a thousand of
+//! them need one build. The tasks `mutants` and `mistakes` run this program.
 //!
-//! `switches TREE <changes.json` reads what `cargo mutants --list --json` says, and rewrites the
-//! files in `TREE`, a copy of the workspace. Code that is built from there makes the change whose
-//! number is in the environment as `QUORATE_CHANGE`, and none without it. Standard output has a
-//! line for each change, of three columns with tabs between: its number, what became of it, and its
-//! name. It is `switched`, `refused` by the compiler, or needs a build of its own (`alone`),
-//! because no switch can be asked while a constant is computed.
+//! ```text
+//! switches mutants TREE LIST CHECK...       adds the mutants in LIST, the output of `cargo mutants --list --json`
+//! switches seeded-bugs TREE DIR CHECK...    adds seeded bugs; DIR has a directory of patched files for each
+//! switches mutant TREE LIST NUMBER          applies one mutant, without a switch
+//! ```
 //!
-//! `switches TREE NUMBER <changes.json` makes only the change with this number, and no switch.
+//! `TREE` is a copy of the workspace, and its files are rewritten. `CHECK...` is a command that type-checks the core there
+//! and prints JSON diagnostics. A program built from `TREE` enables the change whose number is in `QUORATE_CHANGE`.
 //!
-//! `switches TREE --mistakes FOLDER` does the same as the first for deliberate mistakes. `FOLDER` has
-//! a folder for each, with the files that it changes, under the same paths as in `TREE`.
+//! Standard output has one line for each change, with three tab-separated columns: its number, its [`change::Fate`] and its
+//! name.
 
 mod change;
 mod compiler;
-mod mistakes;
 mod mutants;
 mod places;
 mod render;
+mod seeded_bugs;
 
+use compiler::Compiler;
 use std::env;
 use std::error::Error;
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let arguments: Vec<String> = env::args().skip(1).collect();
-    match &arguments[..] {
-        [tree] => mutants::build_in(Path::new(tree), None),
-        [tree, number] => mutants::build_in(Path::new(tree), Some(number.parse()?)),
-        [tree, flag, folder] if flag == "--mistakes" => {
-            mistakes::build_in(Path::new(tree), Path::new(folder))
+    let args: Vec<String> = env::args().skip(1).collect();
+    match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["mutants", tree, list, program, ref args @ ..] => {
+            mutants::add_switched(Path::new(tree), Path::new(list), &Compiler { program, args })
         }
-        _ => Err("usage: switches TREE [NUMBER] <changes.json, or switches TREE --mistakes FOLDER".into()),
+        ["seeded-bugs", tree, dir, program, ref args @ ..] => {
+            seeded_bugs::add_switched(Path::new(tree), Path::new(dir), &Compiler { program, args })
+        }
+        ["mutant", tree, list, number] => {
+            mutants::apply_one(Path::new(tree), Path::new(list), number.parse()?)
+        }
+        _ => Err(
+            "usage: switches mutants|seeded-bugs TREE INPUT CHECK..., or switches mutant TREE LIST NUMBER"
+                .into(),
+        ),
     }
 }

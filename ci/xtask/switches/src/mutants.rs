@@ -1,22 +1,20 @@
-//! Switches for the changes that cargo-mutants proposes.
+//! Switches for the mutants that cargo-mutants lists.
 
 use crate::change::{Change, Fate, text};
-use crate::compiler;
+use crate::compiler::{self, Compiler};
 use crate::places::Places;
 use crate::render::{Site, add_switch, render};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs;
-use std::io::{Read, stdin};
 use std::path::Path;
 
-/// Builds the changes on standard input into `tree`, or makes `only` one of them without a switch.
-pub(crate) fn build_in(tree: &Path, only: Option<usize>) -> Result<(), Box<dyn Error>> {
-    let mut list = String::new();
-    stdin().read_to_string(&mut list)?;
-    let list: Vec<Value> = serde_json::from_str(&list)?;
+/// The text of each mutated file, by its path in the tree.
+type Sources = BTreeMap<String, String>;
 
+fn load(tree: &Path, list: &Path) -> Result<(Vec<Change>, Sources), Box<dyn Error>> {
+    let list: Vec<Value> = serde_json::from_str(&fs::read_to_string(list)?)?;
     let mut sources = BTreeMap::new();
     for change in &list {
         let file = text(change, "/file")?;
@@ -24,14 +22,22 @@ pub(crate) fn build_in(tree: &Path, only: Option<usize>) -> Result<(), Box<dyn E
             sources.insert(file.to_owned(), fs::read_to_string(tree.join(file))?);
         }
     }
-    let mut changes =
-        list.iter().map(|change| Change::read(change, &sources)).collect::<Result<Vec<_>, _>>()?;
-    if let Some(number) = only {
-        let change = number.checked_sub(1).and_then(|index| changes.get(index)).ok_or("no such change")?;
-        let mut source = sources.remove(&change.file).expect("the file of each change was read");
-        source.replace_range(change.range.clone(), &change.replacement);
-        return Ok(fs::write(tree.join(&change.file), source)?);
-    }
+    let changes = list.iter().map(|change| Change::read(change, &sources)).collect::<Result<_, _>>()?;
+    Ok((changes, sources))
+}
+
+/// Applies one mutant of `list` to `tree`, without a switch. Numbers start at 1.
+pub(crate) fn apply_one(tree: &Path, list: &Path, number: usize) -> Result<(), Box<dyn Error>> {
+    let (changes, sources) = load(tree, list)?;
+    let change = number.checked_sub(1).and_then(|index| changes.get(index)).ok_or("no such mutant")?;
+    let mut source = sources[&change.file].clone();
+    source.replace_range(change.range.clone(), &change.replacement);
+    Ok(fs::write(tree.join(&change.file), source)?)
+}
+
+/// Adds the mutants of `list` to `tree`, and prints their fates.
+pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &Compiler<'_>) -> Result<(), Box<dyn Error>> {
+    let (mut changes, sources) = load(tree, list)?;
     let mut places = BTreeMap::new();
     for (file, source) in &sources {
         places.insert(file.clone(), Places::of(source)?);
@@ -43,16 +49,14 @@ pub(crate) fn build_in(tree: &Path, only: Option<usize>) -> Result<(), Box<dyn E
             let sites = sites(&mut changes, file, source, &places[file]);
             fs::write(tree.join(file), render(source, sites))?;
         }
-        // Of all that the compiler says at once, each error takes one change out; others may come
-        // to light then.
-        let refused = compiler::refused(tree)?;
+        // Each error removes one mutant. That can reveal further errors, so the check is repeated.
+        let refused = compiler::refused(compiler, tree)?;
         if refused.is_empty() {
             break;
         }
         for (number, fate) in refused {
             let change = &mut changes[number - 1];
-            // What returns a type without a name may only have been refused because of the one that
-            // it got.
+            // In a function that returns `impl Trait`, the error may come from the switch's boxed type.
             change.fate = if change.hidden_type().is_some() { Fate::Alone } else { fate };
         }
     }
@@ -62,7 +66,7 @@ pub(crate) fn build_in(tree: &Path, only: Option<usize>) -> Result<(), Box<dyn E
     Ok(())
 }
 
-/// Where the switches of a file's changes go.
+/// The switches for the mutants of one file.
 fn sites(changes: &mut [Change], file: &str, source: &str, places: &Places) -> Vec<Site> {
     let mut sites = Vec::new();
     for (index, change) in changes.iter_mut().enumerate() {
@@ -85,7 +89,7 @@ fn sites(changes: &mut [Change], file: &str, source: &str, places: &Places) -> V
         };
         match site {
             Some(site) => sites.push(site),
-            // An operator between the parts of a condition with `let`: these know only `&&`.
+            // A `let` chain allows no operator other than `&&`.
             None => change.fate = Fate::Refused,
         }
     }

@@ -1,4 +1,4 @@
-//! Where in a file a switch can go.
+//! Finds the expressions and match arms at which a switch can be inserted.
 
 use std::ops::Range;
 use syn::spanned::Spanned;
@@ -8,16 +8,16 @@ use syn::{Arm, BinOp, Expr};
 /// An arm of a `match`.
 pub(crate) struct ArmPlace {
     whole: Range<usize>,
-    /// Where its pattern ends.
+    /// The offset of the end of its pattern.
     pub(crate) pattern_end: usize,
     /// Its guard, without `if`.
     pub(crate) guard: Option<Range<usize>>,
 }
 
-/// The places of a file, as offsets in bytes.
+/// The possible switch positions of a file, as byte ranges.
 #[derive(Default)]
 pub(crate) struct Places {
-    /// Expressions that can be replaced without regard to what is around them.
+    /// Expressions that can be replaced regardless of their context.
     expressions: Vec<Range<usize>>,
     arms: Vec<ArmPlace>,
 }
@@ -40,8 +40,8 @@ impl Places {
         self.arms.iter().find(|arm| arm.whole.start == range.start)
     }
 
-    /// Operators bind differently once one of them is another, so what they join stays together:
-    /// only the operands are looked into.
+    /// Visits only the operands of a chain of binary operators. Replacing an operator can change the
+    /// precedence, so the chain is replaced as a whole.
     fn visit_operands(&mut self, expression: &Expr) {
         match expression {
             Expr::Binary(binary) => {
@@ -56,8 +56,7 @@ impl Places {
 impl Visit<'_> for Places {
     fn visit_expr(&mut self, expression: &Expr) {
         match expression {
-            // What `let` binds is seen outside of the condition: only the parts of it can be
-            // replaced.
+            // The bindings of a `let` chain must stay in scope, so only its parts can be replaced.
             Expr::Binary(binary) if has_let(expression) => {
                 self.visit_expr(&binary.left);
                 self.visit_expr(&binary.right);
@@ -84,7 +83,7 @@ impl Visit<'_> for Places {
     }
 }
 
-/// Whether it is a condition with `let`.
+/// Whether `expression` is a `let` chain.
 fn has_let(expression: &Expr) -> bool {
     match expression {
         Expr::Let(_) => true,
@@ -105,7 +104,7 @@ pub(crate) fn offset(source: &str, line: usize, column: usize) -> usize {
 mod tests {
     use super::{Places, offset};
 
-    /// What is replaced when the first `what` changes.
+    /// The expression that is replaced when the first occurrence of `what` is mutated.
     fn around<'a>(source: &'a str, what: &str) -> Option<&'a str> {
         let start = source.find(what).expect("it is there");
         let place = Places::of(source).expect("it is Rust").expression(&(start..start + what.len()));
@@ -113,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_operators_join_is_replaced_as_a_whole() {
+    fn an_operator_chain_is_replaced_as_a_whole() {
         let source = "fn f() -> bool { a && (b < c + 1) || !d }";
         assert_eq!(around(source, "&&"), Some("a && (b < c + 1) || !d"));
         assert_eq!(around(source, "<"), Some("b < c + 1"));

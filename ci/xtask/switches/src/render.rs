@@ -7,7 +7,7 @@ use std::path::Path;
 use std::vec::IntoIter;
 use std::{fs, io};
 
-/// What the switches ask; it becomes a part of the core's `lib.rs`.
+/// The module that reads the selected change. It is appended to the core's `lib.rs`.
 const SWITCH: &str = r#"
 mod change {
     use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -29,13 +29,13 @@ mod change {
 }
 "#;
 
-/// Gives the core in `tree` what the switches ask.
+/// Adds [`SWITCH`] to the core in `tree`.
 pub(crate) fn add_switch(tree: &Path) -> io::Result<()> {
     let root = tree.join("broker-core/src/lib.rs");
     fs::write(&root, format!("#![allow(warnings)]\n{}{SWITCH}", fs::read_to_string(&root)?))
 }
 
-/// What is written around a part of a file.
+/// The text that one switch inserts before and after a byte range.
 pub(crate) struct Site {
     range: Range<usize>,
     before: String,
@@ -43,15 +43,15 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Has the function whose body begins at `start` return `value`.
+    /// Makes the function whose body begins at `start` return `value`.
     pub(crate) fn return_early(number: usize, start: usize, value: &str) -> Self {
         let before =
             format!("/*<{number}*/if crate::change::on({number}) {{ return {value}; }}/*{number}>*/\n");
         Site { range: start..start, before, after: "" }
     }
 
-    /// The same for a function that returns an `impl Iterator`, which is `items` without `impl`:
-    /// whatever there is to return gets one type.
+    /// Like [`Site::return_early`], for a function that returns `impl ITEMS`. Both results are boxed,
+    /// so that they have the same type.
     pub(crate) fn return_other(number: usize, body: Range<usize>, value: &str, items: &str) -> Self {
         let boxed = format!("let items: Box<dyn {items} + '_> = Box::new");
         let before = format!(
@@ -60,7 +60,7 @@ impl Site {
         Site { range: body, before, after: " }); items" }
     }
 
-    /// Has an arm match nothing.
+    /// Makes an arm match nothing.
     pub(crate) fn skip_arm(number: usize, arm: &ArmPlace) -> Self {
         let off = format!("/*<{number}*/!crate::change::on({number})/*{number}>*/");
         match &arm.guard {
@@ -85,10 +85,10 @@ impl Site {
     }
 }
 
-/// `source` with its switches. Only one is ever on: inside of what a switch turns on there are no
-/// others.
+/// Inserts the switches into `source`. At most one is on at a time, so the changed branch of a switch
+/// contains no others.
 pub(crate) fn render(source: &str, mut sites: Vec<Site>) -> String {
-    // The outer ones first; what is inserted at a place comes before what begins there.
+    // Outer ranges come first. An insertion precedes a range that starts at the same offset.
     sites.sort_by_key(|site| (site.range.start, !site.range.is_empty(), usize::MAX - site.range.end));
     let mut text = String::new();
     write(source, 0..source.len(), &mut sites.into_iter().peekable(), &mut text);
@@ -120,7 +120,7 @@ mod tests {
     use super::{Site, change_at, render};
 
     #[test]
-    fn switches_are_inside_of_each_other() {
+    fn switches_nest() {
         let source = "f(a + (b - c))";
         let sites = vec![
             Site::instead(2, source, 7..12, &(9..10), "+"),

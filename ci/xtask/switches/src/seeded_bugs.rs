@@ -1,8 +1,8 @@
-//! Switches for deliberate mistakes. A function that a mistake changes begins with its changed body,
-//! behind the switch. A mistake that changes anything but the bodies of functions needs a build of its own.
+//! Switches for seeded bugs. Each changed function starts with its changed body, behind the switch. A bug that changes
+//! anything other than function bodies in the core needs a build of its own.
 
 use crate::change::Fate;
-use crate::compiler;
+use crate::compiler::{self, Compiler};
 use crate::render::{Site, add_switch, render};
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -12,25 +12,29 @@ use std::{fs, io};
 use syn::Block;
 use syn::visit::Visit;
 
-struct Mistake {
+struct SeededBug {
     name: String,
-    /// What it changes. `None` if it needs a build of its own.
+    /// The changed function bodies. `None` if the bug needs a build of its own.
     bodies: Option<Vec<(PathBuf, Body)>>,
 }
 
 /// The changed body of a function.
 #[derive(Debug, PartialEq)]
 struct Body {
-    /// Where the statements of the original begin.
+    /// The offset of the first statement of the original body.
     start: usize,
-    /// With its braces.
+    /// The changed body, including its braces.
     text: String,
 }
 
-/// Builds the mistakes of `folder` into `tree`.
-pub(crate) fn build_in(tree: &Path, folder: &Path) -> Result<(), Box<dyn Error>> {
+/// Adds the seeded bugs in `folder` to `tree`, and prints their fates.
+pub(crate) fn add_switched(
+    tree: &Path,
+    folder: &Path,
+    compiler: &Compiler<'_>,
+) -> Result<(), Box<dyn Error>> {
     let mut sources = BTreeMap::new();
-    let mut mistakes = Vec::new();
+    let mut bugs = Vec::new();
     for one in entries(folder)? {
         let mut bodies = Some(Vec::new());
         for changed in files(&one)? {
@@ -48,31 +52,31 @@ pub(crate) fn build_in(tree: &Path, folder: &Path) -> Result<(), Box<dyn Error>>
                 _ => bodies = None,
             }
         }
-        mistakes.push(Mistake { name: one.strip_prefix(folder)?.display().to_string(), bodies });
+        bugs.push(SeededBug { name: one.strip_prefix(folder)?.display().to_string(), bodies });
     }
     add_switch(tree)?;
     loop {
         for (file, source) in &sources {
-            fs::write(tree.join(file), render(source, sites(&mistakes, file)))?;
+            fs::write(tree.join(file), render(source, sites(&bugs, file)))?;
         }
-        let refused = compiler::refused(tree)?;
+        let refused = compiler::refused(compiler, tree)?;
         if refused.is_empty() {
             break;
         }
-        // Two bodies may not fit into one function, such as two that return an `impl Trait`.
-        refused.into_iter().for_each(|(number, _)| mistakes[number - 1].bodies = None);
+        // Two bodies can conflict in one function, for example if both return an `impl Trait`.
+        refused.into_iter().for_each(|(number, _)| bugs[number - 1].bodies = None);
     }
-    for (number, mistake) in (1..).zip(&mistakes) {
-        let fate = if mistake.bodies.is_some() { Fate::Switched } else { Fate::Alone };
-        println!("{number}\t{}\t{}", fate.word(), mistake.name);
+    for (number, bug) in (1..).zip(&bugs) {
+        let fate = if bug.bodies.is_some() { Fate::Switched } else { Fate::Alone };
+        println!("{number}\t{}\t{}", fate.word(), bug.name);
     }
     Ok(())
 }
 
-fn sites(mistakes: &[Mistake], file: &Path) -> Vec<Site> {
+fn sites(bugs: &[SeededBug], file: &Path) -> Vec<Site> {
     let mut sites = Vec::new();
-    for (number, mistake) in (1..).zip(mistakes) {
-        let here = mistake.bodies.iter().flatten().filter(|(of, _)| of == file);
+    for (number, bug) in (1..).zip(bugs) {
+        let here = bug.bodies.iter().flatten().filter(|(of, _)| of == file);
         sites.extend(here.map(|(_, body)| Site::return_early(number, body.start, &body.text)));
     }
     sites
@@ -102,7 +106,7 @@ impl Bodies {
         Ok(bodies)
     }
 
-    /// The text between them.
+    /// The text outside the blocks.
     fn around<'a>(&self, source: &'a str) -> Vec<&'a str> {
         let starts = [0].into_iter().chain(self.0.iter().map(|body| body.end));
         let ends = self.0.iter().map(|body| body.start).chain([source.len()]);
@@ -116,14 +120,14 @@ impl Visit<'_> for Bodies {
     }
 }
 
-/// What is in a folder, in the order of names.
+/// The entries of a directory, sorted by name.
 fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     paths.sort();
     Ok(paths)
 }
 
-/// The files in a folder and below it.
+/// The files in a directory and its subdirectories.
 fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut all = Vec::new();
     for path in entries(folder)? {
@@ -144,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_function_that_is_changed_anywhere_is_taken_whole() {
+    fn a_changed_function_body_is_copied_whole() {
         let start = SOURCE.find(" if c()").expect("it is there");
         assert_eq!(after("d();", "e();"), Some(vec![Body { start, text: "{ if c() { e(); } }".to_owned() }]));
     }

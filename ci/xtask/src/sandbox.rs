@@ -1,0 +1,203 @@
+//! A copy of the repository in which tasks plant seeded bugs and mutants.
+
+use crate::cargo::{self, Build};
+use crate::error::{Error, Result};
+use crate::files;
+use crate::process::CommandExt;
+use crate::seeded_bug::SeededBug;
+use std::collections::BTreeSet;
+use std::fs;
+use std::iter;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The environment variable that selects a switched change by its number.
+pub(crate) const CHANGE_VARIABLE: &str = "QUORATE_CHANGE";
+
+/// A directory below `target/` with a copy of the sources, its own build directory, and log files.
+pub(crate) struct Sandbox {
+    dir: PathBuf,
+    tree: PathBuf,
+}
+
+/// How a seeded bug or a mutant can be built.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Fate {
+    /// It is in the shared build, and [`CHANGE_VARIABLE`] enables it.
+    Switched,
+    /// It needs a build of its own.
+    Alone,
+    /// It does not compile.
+    Refused,
+}
+
+/// A line of the output of `switches`.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Change {
+    pub(crate) number: String,
+    pub(crate) fate: Fate,
+    pub(crate) name: String,
+}
+
+impl Sandbox {
+    pub(crate) fn open(name: &str) -> Result<Self> {
+        let dir = files::absolute(Path::new("target").join(name))?;
+        let tree = dir.join("tree");
+        files::create_dir(&tree)?;
+        Ok(Sandbox { dir, tree })
+    }
+
+    /// The path of a file that is not part of the copied sources.
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.dir.join(name)
+    }
+
+    /// Makes the copy equal to the files that Git tracks. Equal files are not touched, so cargo rebuilds only what changed.
+    pub(crate) fn reset(&self) -> Result<()> {
+        let listing = Command::new("git").args(["ls-files", "-z"]).read()?;
+        let tracked: BTreeSet<&Path> =
+            listing.split_terminator('\0').map(Path::new).filter(|path| path.is_file()).collect();
+        self.remove_untracked(&self.tree, &tracked)?;
+        for path in tracked {
+            let (original, copy) = (fs::read(path).map_err(Error::file(path))?, self.tree.join(path));
+            if !fs::read(&copy).is_ok_and(|copied| copied == original) {
+                files::copy(path, &copy)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_untracked(&self, dir: &Path, tracked: &BTreeSet<&Path>) -> Result<()> {
+        for path in files::list(dir)? {
+            if path.is_dir() && !path.is_symlink() {
+                self.remove_untracked(&path, tracked)?;
+            } else if !path.strip_prefix(&self.tree).is_ok_and(|relative| tracked.contains(relative)) {
+                fs::remove_file(&path).map_err(Error::file(&path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Resets the copy and applies one seeded bug.
+    pub(crate) fn plant(&self, bug: &SeededBug) -> Result<()> {
+        self.reset()?;
+        copy_patched_files(bug, &self.tree)
+    }
+
+    /// Resets the copy and adds `bugs`, each behind a switch if possible.
+    pub(crate) fn plant_switched(&self, bugs: &[SeededBug]) -> Result<Vec<Change>> {
+        let patched = self.file("changed");
+        files::remove_dir(&patched)?;
+        files::create_dir(&patched)?;
+        bugs.iter().try_for_each(|bug| copy_patched_files(bug, &patched.join(&bug.name)))?;
+        self.switches("seeded-bugs", &patched)
+    }
+
+    /// Resets the copy and adds the mutants in `list`, the JSON output of cargo-mutants, each behind a switch if possible.
+    pub(crate) fn mutate_switched(&self, list: &Path) -> Result<Vec<Change>> {
+        self.switches("mutants", list)
+    }
+
+    /// Resets the copy and applies one of the mutants in `list`.
+    pub(crate) fn mutate(&self, list: &Path, mutant: &Change) -> Result<()> {
+        self.reset()?;
+        Command::new(cargo::switches()?).arg("mutant").args([&self.tree, list]).arg(&mutant.number).run()
+    }
+
+    fn switches(&self, mode: &str, input: &Path) -> Result<Vec<Change>> {
+        self.reset()?;
+        let check = cargo::check_core_as_json();
+        let mut switches = Command::new(cargo::switches()?);
+        switches
+            .arg(mode)
+            .args([&self.tree, input])
+            .args(iter::once(check.get_program()).chain(check.get_args()));
+        let output = self.enter(switches).read()?;
+        let parse = |line| {
+            Change::parse(line).ok_or_else(|| Error::format("switches", format!("unexpected line '{line}'")))
+        };
+        output.lines().map(parse).collect()
+    }
+
+    /// Builds a program from the copy, and returns its path.
+    pub(crate) fn build(&self, build: Build) -> Result<PathBuf> {
+        self.build_into(build, "target")
+    }
+
+    /// Like [`Sandbox::build`], with another build directory: for builds with other compiler flags.
+    pub(crate) fn build_into(&self, build: Build, target_dir: &str) -> Result<PathBuf> {
+        build.run_in(&self.tree, &self.file(target_dir))
+    }
+
+    /// Makes `command` run in the copy, with the sandbox's build directory.
+    pub(crate) fn enter(&self, mut command: Command) -> Command {
+        command.current_dir(&self.tree).env("CARGO_TARGET_DIR", self.file("target"));
+        command
+    }
+
+    /// Runs the judge tests of the planted `bug`, if it has any, and returns the names of those that failed. `switch` is the
+    /// number of its switch.
+    pub(crate) fn run_judge(&self, bug: &SeededBug, switch: Option<&str>) -> Result<Vec<String>> {
+        let Some(judge) = &bug.judge else { return Ok(Vec::new()) };
+        let mut tests = self.enter(cargo::selected_tests(&judge.package, &judge.tests));
+        let output = tests.envs(switch.map(|number| (CHANGE_VARIABLE, number))).capture()?;
+        let log = self.file(&format!("{}.judge", bug.name));
+        files::write(&log, format!("{}{}", output.stderr, output.stdout))?;
+        if !output.stdout.lines().any(|line| line.starts_with("test ") && !line.starts_with("test result:")) {
+            eprintln!("{}: no judge test ran; see {}", bug.name, log.display());
+        }
+        Ok(failed_tests(&output.stdout))
+    }
+}
+
+impl Change {
+    fn parse(line: &str) -> Option<Self> {
+        let (number, rest) = line.split_once('\t')?;
+        let (fate, name) = rest.split_once('\t')?;
+        let fate = match fate {
+            "switched" => Fate::Switched,
+            "alone" => Fate::Alone,
+            "refused" => Fate::Refused,
+            _ => return None,
+        };
+        Some(Change { number: number.to_owned(), fate, name: name.to_owned() })
+    }
+}
+
+/// Copies the files that `bug` changes into `dir`, and patches them there.
+fn copy_patched_files(bug: &SeededBug, dir: &Path) -> Result<()> {
+    bug.files.iter().try_for_each(|file| files::copy(file, &dir.join(file)))?;
+    bug.apply(dir)
+}
+
+/// The names of the failed tests in the output of a test harness that ran to its end.
+fn failed_tests(output: &str) -> Vec<String> {
+    if !output.lines().any(|line| line.starts_with("test result: FAILED")) {
+        return Vec::new();
+    }
+    output
+        .lines()
+        .filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"))
+        .map(str::to_owned)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_are_parsed() {
+        let change =
+            Change { number: "12".into(), fate: Fate::Alone, name: "a.rs:1:2: replace < with >".into() };
+        assert_eq!(Change::parse("12\talone\ta.rs:1:2: replace < with >"), Some(change));
+        assert_eq!(Change::parse("12\tlost\tname"), None);
+    }
+
+    #[test]
+    fn failed_tests_count_only_if_the_harness_finished() {
+        let tests = "test a::b ... ok\ntest a::c ... FAILED\n";
+        assert_eq!(failed_tests(&format!("{tests}\ntest result: FAILED. 1 passed; 1 failed\n")), ["a::c"]);
+        assert!(failed_tests(tests).is_empty());
+    }
+}

@@ -1,0 +1,188 @@
+//! `cargo xtask count`: the cost of a delivered message in the core, counted by valgrind.
+
+use super::Task;
+use crate::error::{Error, Result};
+use crate::process::{self, CommandExt};
+use crate::{args, cargo, files, markdown};
+use std::path::Path;
+use std::process::Command;
+
+pub(super) const TASK: Task = Task { name: "count", help: HELP, run };
+
+const HELP: &str = "\
+Counts the instructions, allocations and I/O per delivered message.
+
+Usage: ci/count [--check]
+
+Runs the core without sockets under valgrind, so every run gives the same numbers.
+
+  --check   count only instructions, and fail if they exceed the figures in
+            docs/reference/performance.md by more than 10 %";
+
+const PAGE: &str = "docs/reference/performance.md";
+
+/// A traffic pattern of the `load` example.
+struct Shape {
+    argument: &'static str,
+    /// Its name in the table of [`PAGE`].
+    label: &'static str,
+    /// The length of the short run. The long run has three times as many rounds.
+    rounds: u32,
+}
+
+const PAIRS: Shape = Shape { argument: "point", label: "50 pairs", rounds: 20 };
+const ONE_BY_ONE: Shape = Shape { argument: "single", label: "one by one", rounds: 20 };
+const FAN_IN: Shape = Shape { argument: "fan-in", label: "fan-in 50:1", rounds: 20 };
+const FAN_OUT: Shape = Shape { argument: "fan-out", label: "fan-out 1:50", rounds: 20 };
+/// Messages that go through the Raft log take valgrind several times as long.
+const DURABLE: Shape = Shape { argument: "kept", label: "50 pairs and a durable session", rounds: 5 };
+
+struct Case {
+    nodes: u8,
+    shape: Shape,
+    qos: u8,
+}
+
+const CASES: [Case; 12] = [
+    Case { nodes: 1, shape: PAIRS, qos: 0 },
+    Case { nodes: 1, shape: PAIRS, qos: 1 },
+    Case { nodes: 1, shape: ONE_BY_ONE, qos: 1 },
+    Case { nodes: 1, shape: FAN_IN, qos: 0 },
+    Case { nodes: 1, shape: FAN_IN, qos: 1 },
+    Case { nodes: 1, shape: FAN_OUT, qos: 0 },
+    Case { nodes: 1, shape: FAN_OUT, qos: 1 },
+    Case { nodes: 3, shape: PAIRS, qos: 0 },
+    Case { nodes: 3, shape: PAIRS, qos: 1 },
+    Case { nodes: 3, shape: ONE_BY_ONE, qos: 1 },
+    Case { nodes: 3, shape: FAN_OUT, qos: 1 },
+    Case { nodes: 3, shape: DURABLE, qos: 1 },
+];
+
+/// Messages, frames, frame bytes, disk writes, written bytes, instructions and allocations.
+type Counters = [f64; 7];
+
+fn run(args: &[String]) -> Result<()> {
+    if let Some(arg) = args.iter().find(|arg| *arg != "--check") {
+        return Err(args::unexpected(arg));
+    }
+    let check = !args.is_empty();
+    if !process::is_installed("valgrind") {
+        return Err(Error::Usage("valgrind is not installed; ci/install installs it".to_owned()));
+    }
+    let load = cargo::release_load_example().run()?;
+    let runs: Vec<(&Case, u32)> =
+        CASES.iter().flat_map(|case| [(case, case.shape.rounds), (case, 3 * case.shape.rounds)]).collect();
+    let totals = process::parallel_map(&runs, |&(case, rounds)| measure(&load, case, rounds, !check))?;
+    let costs: Vec<Counters> = totals.chunks(2).map(|pair| per_message(pair[0], pair[1])).collect();
+    if check {
+        return compare_with_page(&costs);
+    }
+    print_table(&costs);
+    Ok(())
+}
+
+fn measure(load: &Path, case: &Case, rounds: u32, count_allocations: bool) -> Result<Counters> {
+    let workload =
+        [case.shape.argument.to_owned(), case.qos.to_string(), rounds.to_string(), case.nodes.to_string()];
+    let valgrind = |options: [&str; 2], label: &str| -> Result<(String, f64)> {
+        let output = Command::new("valgrind").args(options).arg(load).args(&workload).capture()?.success()?;
+        let count = number_after(label, &output.stderr).ok_or_else(|| {
+            Error::format("valgrind", format!("no number after '{label}' in:\n{}", output.stderr))
+        })?;
+        Ok((output.stdout, count))
+    };
+    let (work, instructions) =
+        valgrind(["--tool=callgrind", "--callgrind-out-file=/dev/null"], "Collected :")?;
+    let allocations = if count_allocations {
+        valgrind(["--tool=memcheck", "--leak-check=no"], "total heap usage:")?.1
+    } else {
+        0.0
+    };
+    let counters: Option<Vec<f64>> =
+        work.split_whitespace().map(number).chain([Some(instructions), Some(allocations)]).collect();
+    counters.and_then(|counters| counters.try_into().ok()).ok_or_else(|| {
+        Error::format(load.display(), format!("expected five numbers, got '{}'", work.trim_end()))
+    })
+}
+
+/// Divides the difference of two runs by the difference in messages, so that start-up and connecting do not count.
+fn per_message(short: Counters, long: Counters) -> Counters {
+    std::array::from_fn(|index| (long[index] - short[index]) / (long[0] - short[0]))
+}
+
+fn print_table(costs: &[Counters]) {
+    println!("a delivered message:                              between nodes       on disks");
+    println!("nodes  shape    QoS  instructions  allocations    frames  bytes    writes  bytes");
+    for (case, [_, frames, sent, writes, written, instructions, allocations]) in CASES.iter().zip(costs) {
+        print!("{:5}  {:<8} {:3}  ", case.nodes, case.shape.argument, case.qos);
+        println!(
+            "{instructions:12.0}  {allocations:11.1}  {frames:8.2}  {sent:5.0}  {writes:8.2}  {written:5.0}"
+        );
+    }
+}
+
+fn compare_with_page(costs: &[Counters]) -> Result<()> {
+    let page = files::read(PAGE)?;
+    let mut within_limit = true;
+    for (case, [.., instructions, _]) in CASES.iter().zip(costs) {
+        let (now, recorded) = (instructions.trunc(), recorded_instructions(&page, case)?);
+        println!(
+            "nodes {}, {}, QoS {}: {now} instructions a message, {recorded} on record",
+            case.nodes, case.shape.argument, case.qos
+        );
+        within_limit &= now * 10.0 <= recorded * 11.0;
+    }
+    if within_limit {
+        return Ok(());
+    }
+    Err(Error::Check(format!(
+        "a message costs over 10 % more than {PAGE} says; find the cause, or update the figure there"
+    )))
+}
+
+fn recorded_instructions(page: &str, case: &Case) -> Result<f64> {
+    let key = [case.nodes.to_string(), format!("{}, QoS {}", case.shape.label, case.qos)];
+    let row = page.lines().map(markdown::cells).find(|cells| cells.starts_with(&key));
+    row.and_then(|cells| number(cells.get(2)?)).ok_or_else(|| {
+        Error::format(PAGE, format!("no row | {} | with a number of instructions", key.join(" | ")))
+    })
+}
+
+fn number_after(label: &str, text: &str) -> Option<f64> {
+    number(text.split_once(label)?.1.split_whitespace().next()?)
+}
+
+/// Parses a number that may have thousands separators.
+fn number(text: &str) -> Option<f64> {
+    text.replace(',', "").parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn valgrind_summaries_are_parsed() {
+        assert_eq!(number_after("Collected :", "==7== Events : Ir\n==7== Collected : 4711\n"), Some(4711.0));
+        assert_eq!(
+            number_after("total heap usage:", "==7== total heap usage: 12,345 allocs, 9 frees"),
+            Some(12345.0)
+        );
+        assert_eq!(number_after("Collected :", "valgrind: no such file"), None);
+    }
+
+    #[test]
+    fn fixed_costs_cancel_out() {
+        let costs =
+            per_message([10.0, 0.0, 0.0, 0.0, 0.0, 1500.0, 25.0], [30.0, 0.0, 0.0, 0.0, 0.0, 2500.0, 35.0]);
+        assert_eq!(costs[5..], [50.0, 0.5]);
+    }
+
+    #[test]
+    fn the_page_has_a_figure_for_each_case() {
+        let page = files::read(files::in_repository(PAGE)).unwrap();
+        for case in &CASES {
+            assert!(recorded_instructions(&page, case).unwrap() > 100.0);
+        }
+    }
+}

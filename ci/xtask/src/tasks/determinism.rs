@@ -1,0 +1,104 @@
+//! `cargo xtask determinism`: compares the simulator traces of two builds.
+
+use super::Task;
+use crate::error::{Error, Result};
+use crate::process::{self, CommandExt};
+use crate::{args, cargo, files};
+use std::num::NonZeroUsize;
+use std::path::Path;
+use std::process::Command;
+
+pub(super) const TASK: Task = Task { name: "determinism", help: HELP, run };
+
+const HELP: &str = "\
+Checks that two builds of the simulator produce the same traces.
+
+Usage: ci/determinism [SEEDS] [--against PATH]
+
+Replays SEEDS (default: 20) seeds, spread over all scenarios, in the build of `cargo test` and
+in a release build. `cargo test` itself compares two runs of one build.
+
+  --against PATH   compare with this chaos binary instead of a release build, for example
+                   with the binary of an earlier commit";
+
+/// Exit codes of `chaos replay` after which there is no trace. A seed that violates an invariant has a trace.
+const USAGE_ERROR: i32 = 2;
+const NOT_DETERMINISTIC: i32 = 5;
+
+fn run(args: &[String]) -> Result<()> {
+    let (mut seeds, mut against) = (None, None);
+    let mut args = args.iter();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
+            "--against" => against = Some(files::absolute(args::value(arg, &mut args)?)?),
+            _ if arg.starts_with('-') || seeds.is_some() => return Err(args::unexpected(arg)),
+            _ => seeds = Some(args::number::<NonZeroUsize>("SEEDS", arg)?.get()),
+        }
+    }
+    if let Some(path) = against.as_ref().filter(|path| !process::is_installed(path)) {
+        return Err(Error::Usage(format!("--against: {} is not an executable file", path.display())));
+    }
+
+    let tested = cargo::chaos_of_cargo_test().run()?;
+    let (other_name, other) = match against {
+        Some(path) => (path.display().to_string(), path),
+        None => ("release".to_owned(), cargo::release_chaos().run()?),
+    };
+    let listing = Command::new(&tested).arg("list").read()?;
+    let scenarios: Vec<&str> = listing.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    if scenarios.is_empty() {
+        return Err(Error::format("chaos list", "no scenarios"));
+    }
+
+    let runs = spread(seeds.unwrap_or(20), &scenarios);
+    let equal = process::parallel_map(&runs, |&(scenario, seed)| {
+        let (ours, theirs) = (trace(&tested, scenario, seed)?, trace(&other, scenario, seed)?);
+        if ours != theirs {
+            eprintln!("{scenario} {seed}: test {ours}, {other_name} {theirs}");
+        }
+        Ok(ours == theirs)
+    })?;
+    let differing = equal.iter().filter(|equal| !**equal).count();
+    if differing > 0 {
+        return Err(Error::Check(format!("the traces of {differing} of {} seeds differ", runs.len())));
+    }
+    println!("{} seeds, the same traces in both builds", runs.len());
+    Ok(())
+}
+
+/// Assigns a scenario to each seed. Few seeds are spread over the whole list, so that they include single-node and
+/// cluster scenarios.
+fn spread<'a>(seeds: usize, scenarios: &[&'a str]) -> Vec<(&'a str, usize)> {
+    let count = scenarios.len();
+    (0..seeds)
+        .map(|seed| (scenarios[if seeds < count { seed * count / seeds } else { seed % count }], seed))
+        .collect()
+}
+
+/// The last line of a replay, which has the hash of its trace.
+fn trace(chaos: &Path, scenario: &str, seed: usize) -> Result<String> {
+    let replay = Command::new(chaos).args(["replay", scenario, &seed.to_string()]).capture()?;
+    if matches!(replay.status.code(), None | Some(USAGE_ERROR | NOT_DETERMINISTIC))
+        || !replay.last_line().starts_with("trace ")
+    {
+        let output = format!("{}{}", replay.stdout, replay.stderr);
+        return Err(Error::Check(format!(
+            "`{} replay {scenario} {seed}` gave no trace ({}):\n{}",
+            chaos.display(),
+            replay.status,
+            output.trim_end()
+        )));
+    }
+    Ok(replay.last_line().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::spread;
+
+    #[test]
+    fn seeds_are_spread_over_all_scenarios() {
+        assert_eq!(spread(2, &["a", "b", "c", "d"]), [("a", 0), ("c", 1)]);
+        assert_eq!(spread(3, &["a", "b"]), [("a", 0), ("b", 1), ("a", 2)]);
+    }
+}

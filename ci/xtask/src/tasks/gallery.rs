@@ -1,0 +1,101 @@
+//! `cargo xtask gallery`: regenerates the minimized example failures in `docs/gallery`.
+
+use super::Task;
+use crate::error::{Error, Result};
+use crate::markdown::{self, Page};
+use crate::process::CommandExt;
+use crate::sandbox::Sandbox;
+use crate::seeded_bug::SeededBug;
+use crate::{args, campaign, cargo, files};
+use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
+
+pub(super) const TASK: Task = Task { name: "gallery", help: HELP, run };
+
+const HELP: &str = "\
+Regenerates the example failures in docs/gallery.
+
+Usage: ci/gallery
+
+Plants each seeded bug of the gallery in a copy of the tree, finds a failing seed, and
+minimizes the failure with `chaos shrink`.";
+
+const DIR: &str = "docs/gallery";
+const PAGE: &str = "docs/gallery/README.md";
+const SECTION: &str = "gallery";
+
+/// The directory and the seeded bug of each entry.
+const ENTRIES: [(&str, &str); 2] =
+    [("1", "02-forget-inbound-ids-on-restart"), ("3", "cluster-10-no-eviction-at-another-node")];
+
+fn run(args: &[String]) -> Result<()> {
+    let [] = args::positional(args)?;
+    let sandbox = Sandbox::open("mistakes")?;
+    for (entry, name) in ENTRIES {
+        let row = regenerate(&sandbox, entry, &SeededBug::load(name)?)?;
+        let mut page = Page::open(PAGE)?;
+        page.put_row(SECTION, &row)?;
+        page.save()?;
+    }
+    Ok(())
+}
+
+/// Rewrites the directory of an entry, and returns its table row.
+fn regenerate(sandbox: &Sandbox, entry: &str, bug: &SeededBug) -> Result<String> {
+    sandbox.plant(bug)?;
+    let chaos = sandbox.build(cargo::chaos_with_assertions())?;
+    let summary = campaign::run(
+        campaign::until_failure(&chaos).args(bug.kind.campaign_options()),
+        &sandbox.file(&bug.name),
+    )?;
+    let failure = summary
+        .failure
+        .ok_or_else(|| Error::Check(format!("none of {} seeds caught {}", summary.seeds, bug.name)))?;
+
+    // The exit code of `chaos shrink` reports the planted failure, so only a new report shows that it succeeded.
+    let out = Path::new(DIR).join(entry);
+    files::remove_dir(&out)?;
+    let start = Instant::now();
+    let shrink = Command::new(&chaos)
+        .args(["shrink", &failure.scenario, &failure.seed.to_string(), "--out"])
+        .arg(&out)
+        .capture()?;
+    let took = format!("{} s", start.elapsed().as_secs_f64().round());
+    let report_path = out.join("report.txt");
+    if !report_path.exists() {
+        return Err(shrink.into_error());
+    }
+    let report = files::read(&report_path)?;
+    let (verdict, reduced) = parse_report(&report)
+        .ok_or_else(|| Error::format(report_path.display(), "no verdict, or no line `reduced: `"))?;
+    println!("{}: {reduced} in {took}", bug.name);
+    let (link, description) =
+        (format!("[{entry}]({entry}/report.txt)"), format!("{} (`{}`)", bug.description, bug.name));
+    Ok(markdown::row(&[&link, verdict, reduced, &took, &description]))
+}
+
+/// The verdict of a report, and its line about the effect of shrinking.
+fn parse_report(report: &str) -> Option<(&str, &str)> {
+    let (_, verdict) = report.lines().next()?.rsplit_once(": ")?;
+    Some((verdict, report.lines().find_map(|line| line.strip_prefix("reduced: "))?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_agrees_with_the_reports() {
+        let page = Page::open(files::in_repository(PAGE)).unwrap();
+        for (entry, _) in ENTRIES {
+            let report = files::read(files::in_repository(&format!("{DIR}/{entry}/report.txt"))).unwrap();
+            let (verdict, reduced) = parse_report(&report).unwrap();
+            assert!(
+                page.section(SECTION)
+                    .unwrap()
+                    .contains(&format!("[{entry}]({entry}/report.txt) | {verdict} | {reduced} |"))
+            );
+        }
+    }
+}
