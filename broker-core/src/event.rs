@@ -8,6 +8,9 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use serde::Serialize;
 
+#[doc(hidden)]
+pub use crate::compat::names::event::*;
+
 /// An event emitted by the core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Event {

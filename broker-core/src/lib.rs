@@ -11,6 +11,8 @@ pub mod auth;
 pub mod base;
 pub mod broker;
 pub mod codec;
+#[doc(hidden)]
+mod compat;
 pub mod event;
 pub mod gateway;
 pub mod membership;
@@ -24,3 +26,6 @@ pub mod wal;
 
 pub use api::{Input, Output};
 pub use base::{feature_level, ids, limits, rng, time};
+
+#[doc(hidden)]
+pub use crate::compat::modules::*;

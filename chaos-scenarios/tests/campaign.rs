@@ -19,7 +19,7 @@ fn two_thousand_seeds_of_one_node() {
 fn five_thousand_seeds_of_clusters() {
     let summary = holds(&campaign::tasks_of_cluster(0, 5_000));
     let struck = |name: &&str| summary.faults.get(name).is_some_and(|times| *times > 0);
-    let never: Vec<&str> = FaultKind::NAMES.into_iter().filter(|name| !struck(name)).collect();
+    let never: Vec<&str> = FaultKind::ALL_NAMES.iter().copied().filter(|name| !struck(name)).collect();
     assert!(never.is_empty(), "no seed had {never:?}");
     let mixed = summary.situations[situations::MIXED];
     assert!(mixed >= 2_000, "only {mixed} seeds had {}", situations::MIXED);

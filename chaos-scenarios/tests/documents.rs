@@ -92,7 +92,7 @@ fn the_page_of_the_simulation_lists_every_fault() {
     let known: BTreeMap<&str, &str> = faults.map(|fault| (fault.kind.name(), fault.kind.about())).collect();
     assert_eq!(
         known.keys().copied().collect::<Vec<_>>(),
-        FaultKind::NAMES,
+        FaultKind::ALL_NAMES,
         "each has a story, and a name in the list"
     );
     let mut table = String::from("| fault | while it lasts |\n|---|---|\n");

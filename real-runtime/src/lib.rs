@@ -8,6 +8,8 @@ mod admin_api;
 #[cfg(not(madsim))]
 mod admin_client;
 pub mod auth;
+#[doc(hidden)]
+mod compat;
 pub mod config;
 #[cfg(not(madsim))]
 mod dashboard;
@@ -26,3 +28,6 @@ pub mod commands;
 mod discovery;
 #[cfg(not(madsim))]
 pub mod loadgen;
+
+#[doc(hidden)]
+pub use crate::compat::modules::*;

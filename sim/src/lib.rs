@@ -8,6 +8,7 @@
 
 mod active;
 mod client;
+mod compat;
 pub mod conductor;
 mod crowd;
 pub mod disk;

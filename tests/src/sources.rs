@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 /// The crates of the workspace.
 pub const CRATES: [&str; 5] = ["broker-core", "sim", "chaos-scenarios", "real-runtime", "tests"];
 
-/// `text` without comments and tests. A test module within a file is the last thing in it.
+/// `text` without comments, tests and re-exports of `compat`. A test module within a file is the last
+/// thing in it.
 pub fn production_code(text: &str) -> String {
     let mut code = Vec::new();
-    let mut lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
+    let mut lines =
+        text.lines().filter(|line| !line.trim_start().starts_with("//") && !is_compat_export(line));
     while let Some(line) = lines.next() {
         if line.trim() != "#[cfg(test)]" {
             code.push(line);
@@ -18,6 +20,11 @@ pub fn production_code(text: &str) -> String {
         }
     }
     code.join("\n")
+}
+
+/// Whether `line` is the glob re-export by which a module offers its former names.
+pub fn is_compat_export(line: &str) -> bool {
+    line.starts_with("pub use crate::compat::") && line.ends_with("::*;")
 }
 
 /// The files of broker-core that are part of the broker.
@@ -32,9 +39,10 @@ pub fn is_test_module(path: &Path) -> bool {
     path.iter().skip_while(|part| *part != "src").any(|part| part == "tests" || part == "tests.rs")
 }
 
-/// All Rust files of the workspace.
+/// All Rust files of the workspace, except generated ones.
 pub fn sources() -> Vec<PathBuf> {
-    let files: Vec<PathBuf> = CRATES.iter().flat_map(|name| rust_files(&root().join(name))).collect();
+    let mut files: Vec<PathBuf> = CRATES.iter().flat_map(|name| rust_files(&root().join(name))).collect();
+    files.retain(|path| !read(path).starts_with("// @generated"));
     assert!(files.len() > 50, "the sources are found");
     files
 }

@@ -14,6 +14,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use std::cell::{Cell, RefCell};
 use std::fmt;
 
+#[doc(hidden)]
+pub use crate::compat::names::base_format::*;
+
 /// The prefix of versioned values of a type that had no version byte at feature level 1. No
 /// unversioned value starts with it: it is an overlong varint, which postcard never writes.
 const MARK: [u8; 2] = [0x80, 0x00];

@@ -15,3 +15,6 @@ pub(crate) mod shared_queue;
 pub mod text;
 pub mod time;
 pub mod timers;
+
+#[doc(hidden)]
+pub use crate::compat::names::base::*;

@@ -8,6 +8,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+#[doc(hidden)]
+pub use crate::compat::names::replication_configuration::*;
+
 /// The membership of a Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {
@@ -94,10 +97,6 @@ pub enum MemberStep {
     /// Removes the node from the group.
     Remove(NodeId),
 }
-
-/// The former name of [`MemberStep`].
-#[deprecated(note = "`MemberStep` says what it is")]
-pub type Step = MemberStep;
 
 /// The format versions of an encoded [`Reconfigure`].
 const VERSIONS: Versions = Versions(&[(UNMARKED, FeatureLevel::FIRST)]);

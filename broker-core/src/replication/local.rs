@@ -13,6 +13,9 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use std::fmt;
 
+#[doc(hidden)]
+pub use crate::compat::names::replication_local::*;
+
 /// The format versions of an [`Entry`]. They are disjoint from the record versions that cluster
 /// members write.
 pub(super) const VERSIONS: Versions =
@@ -119,10 +122,6 @@ pub struct LocalCommit<T> {
     /// The proof of commit that is required to acknowledge the client's packet.
     pub committed: Committed,
 }
-
-/// The former name of [`LocalCommit`].
-#[deprecated(note = "`LocalCommit` says what it is")]
-pub type Commit<T> = LocalCommit<T>;
 
 /// A batch of records to append to the WAL at the end of an event-loop turn.
 #[derive(Debug)]

@@ -7,6 +7,9 @@
 use crate::base::ids::{ConnId, PacketId, Position, ShardId};
 use crate::base::time::Instant;
 
+#[doc(hidden)]
+pub use crate::compat::names::replication_receipt::*;
+
 /// A pending response to a client. It can be consumed only once.
 #[derive(Debug)]
 #[must_use = "a receipt that is dropped is an answer that is never sent"]

@@ -9,6 +9,9 @@ use crate::base::shared_queue::SharedQueue;
 use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use crate::compat::names::shard_hub::*;
+
 /// A message for the clean sessions of a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HubEntry {
@@ -28,10 +31,6 @@ pub struct HubQueue {
     entries: SharedQueue<HubEntry>,
     bytes: u64,
 }
-
-/// The former name of [`HubQueue`].
-#[deprecated(note = "`HubQueue` says what it is")]
-pub type Hub = HubQueue;
 
 impl HubQueue {
     /// The first position that the gateway has not acknowledged.

@@ -27,8 +27,6 @@ mod verdict;
 pub use entry::{
     Attach, DeliveryStep, Detach, Entry, Expected, OldConnection, Op, Publish, QueueLimits, SentUpto,
 };
-#[expect(deprecated, reason = "released programs may use the former name")]
-pub use hub::Hub;
 pub use hub::{HubEntry, HubQueue};
 pub use participant::Participant;
 pub use peer::PeerOp;
@@ -44,3 +42,6 @@ pub use snapshot::SnapshotError;
 pub use snapshot::encoder::ShardSnapshotEncoder;
 pub use state::ShardState;
 pub use verdict::{CachedResponse, Effect, Verdict};
+
+#[doc(hidden)]
+pub use crate::compat::names::shard::*;

@@ -11,6 +11,9 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+#[doc(hidden)]
+pub use crate::compat::names::shard_participant::*;
+
 /// The part of a session's state that one topic shard holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Participant {

@@ -8,49 +8,49 @@ use std::collections::BTreeMap;
 
 /// The index of a node in its tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct NodeIndex(u32);
+pub(crate) struct NodeIndex(u32);
 
 /// The root node, whose children are the first topic levels.
-pub(super) const ROOT: NodeIndex = NodeIndex(0);
+pub(crate) const ROOT: NodeIndex = NodeIndex(0);
 
 /// A node of the trie, representing one topic level.
 #[derive(Clone, Debug)]
-pub(super) struct TreeNode<T> {
+pub(crate) struct TreeNode<T> {
     /// The child nodes by level name. Names are copied, because a slice would keep the whole packet
     /// in memory.
-    pub(super) children: BTreeMap<Box<str>, NodeIndex>,
+    pub(crate) children: BTreeMap<Box<str>, NodeIndex>,
     /// The parent node. The root is its own parent.
-    pub(super) parent: NodeIndex,
+    pub(crate) parent: NodeIndex,
     /// The value stored for the path that ends at this node.
-    pub(super) content: T,
+    pub(crate) content: T,
 }
 
 /// A trie that maps paths of topic levels to values.
 #[derive(Clone, Debug)]
-pub(super) struct LevelTree<T> {
+pub(crate) struct LevelTree<T> {
     nodes: Vec<TreeNode<T>>,
     free: Vec<NodeIndex>,
 }
 
 impl<T: Default> LevelTree<T> {
     /// A tree with only an empty root.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let root = TreeNode { children: BTreeMap::new(), parent: ROOT, content: T::default() };
         LevelTree { nodes: vec![root], free: Vec::new() }
     }
 
     /// The node at index `id`.
-    pub(super) fn node(&self, id: NodeIndex) -> &TreeNode<T> {
+    pub(crate) fn node(&self, id: NodeIndex) -> &TreeNode<T> {
         &self.nodes[id.0 as usize]
     }
 
     /// A mutable reference to the value of the node at index `id`.
-    pub(super) fn content_mut(&mut self, id: NodeIndex) -> &mut T {
+    pub(crate) fn content_mut(&mut self, id: NodeIndex) -> &mut T {
         &mut self.nodes[id.0 as usize].content
     }
 
     /// The node at the end of `path`.
-    pub(super) fn find<'p>(&self, path: impl Iterator<Item = &'p str>) -> Option<NodeIndex> {
+    pub(crate) fn find<'p>(&self, path: impl Iterator<Item = &'p str>) -> Option<NodeIndex> {
         let mut at = ROOT;
         for level in path {
             at = *self.node(at).children.get(level)?;
@@ -59,7 +59,7 @@ impl<T: Default> LevelTree<T> {
     }
 
     /// The node at the end of `path`, creating any missing nodes.
-    pub(super) fn make<'p>(&mut self, path: impl Iterator<Item = &'p str>) -> NodeIndex {
+    pub(crate) fn make<'p>(&mut self, path: impl Iterator<Item = &'p str>) -> NodeIndex {
         let mut at = ROOT;
         for level in path {
             at = match self.node(at).children.get(level) {
@@ -72,7 +72,7 @@ impl<T: Default> LevelTree<T> {
 
     /// Removes `at` and then its ancestors, for as long as the node has no children and its value
     /// satisfies `is_empty`. `names` are the levels of the path to `at`, in reverse order.
-    pub(super) fn prune<'p>(
+    pub(crate) fn prune<'p>(
         &mut self,
         mut at: NodeIndex,
         names: impl Iterator<Item = &'p str>,

@@ -47,6 +47,9 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+#[doc(hidden)]
+pub use crate::compat::names::config::*;
+
 /// The path of the password file in the template's example.
 const PASSWORDS: &str = "./passwords";
 

@@ -18,6 +18,9 @@ use broker_core::wal::WalError;
 use std::fmt;
 use std::task::Context;
 
+#[doc(hidden)]
+pub use crate::compat::names::storage::*;
+
 /// Persists the core's records and snapshots, and reports when they are durable. No method blocks.
 pub trait Storage {
     /// Appends `records` to the log. They are synced immediately if `urgent`, otherwise after a

@@ -117,7 +117,7 @@ fn modules_of_the_core_import_lower_floors_only() {
     for path in core_files() {
         let relative = path.strip_prefix(&source).expect("it is below").with_extension("");
         let module = relative.iter().next().expect("a file has a name").to_string_lossy().into_owned();
-        if module == "lib" {
+        if module == "lib" || module == "compat" {
             continue;
         }
         let own =

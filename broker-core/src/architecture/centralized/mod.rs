@@ -53,10 +53,6 @@ pub struct StandaloneState {
     pub snapshot_bytes: u64,
 }
 
-/// The former name of [`StandaloneState`].
-#[deprecated(note = "`LoneNode` says what it is")]
-pub type Opened = StandaloneState;
-
 /// The routing layer of a standalone node.
 pub struct Centralized {
     /// The highest feature level that this build supports.

@@ -46,8 +46,6 @@ use cluster::meta_group::MetaReplica;
 use health::Statuses;
 use leadership_transfer::LeadershipTransfers;
 use local_replicas::Replicas;
-#[expect(deprecated, reason = "released programs may use the former name")]
-pub use open::OpenError;
 pub use open::{MemberOpenError, MemberSetup};
 pub use peer::frame::told;
 use peer::frame::{Frame, OutgoingFrame};

@@ -55,10 +55,6 @@ pub enum MemberOpenError {
     },
 }
 
-/// The former name of [`MemberOpenError`].
-#[deprecated(note = "`MemberOpenError` says what it is")]
-pub type OpenError = MemberOpenError;
-
 impl fmt::Display for MemberOpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

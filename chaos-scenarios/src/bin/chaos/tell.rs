@@ -83,7 +83,7 @@ fn coverage(coverage: &Coverage) -> String {
         "fault",
         (1..=PHASES.len()).map(|number| format!("{number:>8}")).collect::<String>()
     );
-    for fault in FaultKind::NAMES {
+    for &fault in FaultKind::ALL_NAMES {
         let cells = counts(coverage, fault).map(|count| match count {
             0 => style(format!("{:>8}", "0")).red().bold().to_string(),
             count => format!("{count:>8}"),
@@ -128,7 +128,7 @@ fn page(engine: Engine, summary: &Summary) -> String {
     }
     let _ = writeln!(text, "\n| fault, by what was under way when it began | {} |", PHASES.join(" | "));
     let _ = writeln!(text, "|---|{}", "---:|".repeat(PHASES.len()));
-    for fault in FaultKind::NAMES {
+    for &fault in FaultKind::ALL_NAMES {
         let cells: Vec<String> = counts(&summary.coverage, fault)
             .map(|count| if count == 0 { "**0**".to_owned() } else { count.to_string() })
             .collect();

@@ -8,7 +8,7 @@ use sans_io_sim::Node;
 
 impl FaultKind {
     /// All names, in alphabetical order.
-    pub const NAMES: [&str; 47] = [
+    pub const ALL_NAMES: &[&str] = &[
         "bit rot",
         "block between nodes",
         "bridge",

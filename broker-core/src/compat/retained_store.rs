@@ -1,10 +1,8 @@
-//! The deprecated predecessor of [`RetainedTopics`](super::RetainedTopics), kept for API
-//! compatibility. Unlike its successor, it does not require values to be `Clone`.
+//! The deprecated predecessor of [`RetainedTopics`](crate::topic::RetainedTopics). Unlike its
+//! successor, it does not require values to be `Clone`.
 
-#![expect(deprecated, reason = "it is deprecated itself")]
-
-use super::level_tree::{LevelTree, NodeIndex, ROOT, TreeNode};
-use super::{TopicFilter, TopicName};
+use crate::topic::level_tree::{LevelTree, NodeIndex, ROOT, TreeNode};
+use crate::topic::{TopicFilter, TopicName};
 use std::collections::btree_map;
 
 /// A map from topic names to values that can also be searched by topic filter.
@@ -12,7 +10,7 @@ use std::collections::btree_map;
 /// A search visits the matches and the nodes that it must pass to find them. A literal filter level
 /// is a single lookup, regardless of the number of topics.
 #[derive(Clone, Debug)]
-#[deprecated(note = "`RetainedTopics` can be copied while it changes")]
+#[deprecated(note = "use `RetainedTopics`")]
 pub struct RetainedStore<V> {
     topics: LevelTree<Option<(TopicName, V)>>,
     len: usize,

@@ -1,0 +1,191 @@
+//! Released top-level modules that have been renamed or moved.
+
+pub mod accept {
+    pub use crate::node::accept_loop::accept;
+}
+
+pub mod address {
+    pub use crate::util::address::{
+        Address, Host, HostName, ParseAddressError as NoAddress, ParseHostError as NoHost,
+    };
+}
+
+pub mod admission {
+    pub use crate::transport::admission::{Admission, AdmissionLimits as AdmissionBounds, Permit as Seat};
+}
+
+pub mod alarm {
+    pub use crate::util::deadline_timer::DeadlineTimer as Alarm;
+}
+
+pub mod attend {
+    pub use crate::node::run::{NodeHandles as Post, RunError as Ended, ShutdownSignal as Stop, attend};
+}
+
+pub mod audit {
+    pub use crate::observability::audit::Audit;
+}
+
+pub mod belongs {
+    pub use crate::storage::data_dir_identity::{PendingIdentity as Mark, check, judge};
+}
+
+#[cfg(not(madsim))]
+pub mod certs {
+    pub use crate::commands::certs::{DAYS, DAYS_MAX, Progress as Tell, make, run};
+}
+
+#[cfg(not(madsim))]
+pub mod check {
+    pub use crate::commands::check::run;
+}
+
+#[cfg(not(madsim))]
+pub mod child {
+    pub use crate::os::child::{Child, ChildEvent as News};
+}
+
+#[cfg(not(madsim))]
+pub mod cli {
+    pub use crate::commands::{CertsArgs, DevArgs, MembersArgs, PasswdArgs, Request, ServeArgs, parse};
+}
+
+pub mod clock {
+    pub use crate::util::clock::{Clock, wall};
+}
+
+#[cfg(not(madsim))]
+pub mod dev {
+    pub use crate::commands::dev::run;
+}
+
+pub mod disk {
+    pub use crate::storage::file_disk::FileDisk;
+}
+
+pub mod failure {
+    pub use crate::error::Failure;
+}
+
+pub mod files {
+    pub use crate::os::fd_budget::FdBudget as ClientFiles;
+}
+
+#[cfg(not(madsim))]
+pub mod import_acl {
+    pub use crate::commands::import_acl::{import, run};
+}
+
+#[cfg(not(madsim))]
+pub mod invitation {
+    pub use crate::commands::invitation::{InviteArgs, JoinArgs, invite, join};
+}
+
+#[cfg(not(madsim))]
+pub mod io_threads {
+    pub use crate::transport::io_threads::{IoThreads, OffloadedSocket as Distant};
+}
+
+pub mod lock {
+    pub use crate::storage::dir_lock::{DataDirError as FolderError, DirLock as FolderLock, NAME};
+}
+
+pub mod log {
+    pub use crate::observability::log::{EventLog, Line, Recent, change, recent, start};
+}
+
+#[cfg(not(madsim))]
+pub mod measure {
+    pub use crate::loadgen::{BenchClient, Endpoint as Door, cpu, peak, resident};
+}
+
+#[cfg(not(madsim))]
+pub mod members {
+    pub use crate::commands::members::run;
+}
+
+#[cfg(not(madsim))]
+pub mod memory {
+    pub use crate::commands::serve::memory_monitor::{bound, watch};
+}
+
+pub mod net {
+    pub use crate::transport::{
+        Listener, Net, RejectedConnection as Unserved, Stream, TokioNet, connect_to_any,
+    };
+}
+
+#[cfg(not(madsim))]
+pub mod passwd {
+    pub use crate::commands::passwd::{run, run_for_scram};
+}
+
+pub mod peers {
+    pub use crate::peer::{Refusal, SECRET_BYTES_LEAST, Secret, new_secret};
+
+    pub mod frames {
+        pub use crate::peer::frames::{
+            FRAME_BYTES_MAX, FrameTooLong as TooLong, HEADER_BYTES, KEEP_ALIVE, KEPT_BYTES_MAX, Splitter,
+            put_header, read_frame, take_all,
+        };
+    }
+
+    pub mod handshake {
+        pub use crate::peer::handshake::{
+            ANYBODY, HandshakeError, INVITED, Identity, NAME_BYTES_MAX, Nonce, OPERATOR, Peer, answer, dial,
+            in_time, nonce,
+        };
+    }
+
+    pub mod operator {
+        pub use crate::peer::admin_protocol::{
+            AdminRequest as Question, AdminResponse as Answer, JoinBundle as Papers, decode, encode,
+            has_name, is_feasible,
+        };
+    }
+}
+
+#[cfg(not(madsim))]
+pub mod prepare {
+    pub use crate::commands::prepare::{PrepareArgs, run};
+}
+
+#[cfg(not(madsim))]
+pub mod process {
+    pub use crate::os::limits::{open_files, raise_open_files};
+}
+
+#[cfg(not(madsim))]
+pub mod reload {
+    pub use crate::commands::serve::reload::{
+        AccessFiles, reload_access, reload_certificates, reload_log, reload_passwords,
+        say_nothing_is_reloaded,
+    };
+}
+
+#[cfg(not(madsim))]
+pub mod serve {
+    pub use crate::commands::serve::run;
+}
+
+#[cfg(not(madsim))]
+pub mod signals {
+    pub use crate::os::signals::{ReloadSignal, StopSignals};
+}
+
+#[cfg(not(madsim))]
+pub mod systemd {
+    pub use crate::os::systemd::{Reload, ready, reassure, status, stopping};
+}
+
+pub mod text_file {
+    pub use crate::util::text_file::{is_utf16, read, replace};
+}
+
+#[cfg(not(madsim))]
+pub mod tls {
+    pub use crate::transport::tls::{
+        Accepted, HANDSHAKES_MAX, Handshakes, KeyFiles, Keys, ProxyListener as Door, SecureListener,
+        SecureNet, SecureStream, WebSocketLimits as WebBounds, WebSockets,
+    };
+}
