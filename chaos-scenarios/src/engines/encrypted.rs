@@ -1,7 +1,7 @@
 //! Encrypts what clients and nodes send each other, around the network of an engine.
 
 use broker_core::rng::Rng;
-use real_runtime::commands::CertsArgs;
+use real_runtime::commands::certs::CertsArgs;
 use real_runtime::commands::certs::{DAYS, make};
 use real_runtime::config::Config;
 use real_runtime::transport::Net;

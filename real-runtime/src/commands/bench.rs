@@ -1,6 +1,6 @@
 //! The `bench` subcommand, which benchmarks an MQTT broker.
 
-use super::flag;
+use crate::commands::args::flag;
 use crate::error::Failure;
 use crate::loadgen;
 use crate::loadgen::{LoadOptions, Login, Named, Order, Plan, Speed, Workload};
@@ -129,10 +129,9 @@ pub(super) fn command() -> Command {
         )
 }
 
-/// Runs `bench`. Returns `None` if `matches` is for a different subcommand.
-pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
-    let ("bench", options) = matches.subcommand()? else { return None };
-    Some(order(options, std::env::var_os(PASSWORD)).and_then(|order| loadgen::run(&order)))
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    loadgen::run(&order(matches, std::env::var_os(PASSWORD))?)
 }
 
 /// Builds the benchmark request from the command line. `password` is the value from the
@@ -258,14 +257,14 @@ fn topic(text: &str) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use super::command;
     use super::{Order, OsString, Speed, Workload, order};
-    use crate::commands::command;
     use crate::error::Failure;
     use std::fs;
 
     fn asked(line: &str) -> Result<Order, Failure> {
-        let matches = command().try_get_matches_from(line.split(' ')).expect("a valid line");
-        order(matches.subcommand().expect("a command").1, Some(OsString::from("of the environment")))
+        let matches = command().try_get_matches_from(line.split(' ').skip(1)).expect("a valid line");
+        order(&matches, Some(OsString::from("of the environment")))
     }
 
     fn refused(line: &str) -> String {

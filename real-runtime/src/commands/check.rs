@@ -3,15 +3,35 @@
 //! This module has no checks of its own. It runs the normal startup sequence up to the first write
 //! and prints the result.
 
+use crate::commands::args::value;
+use crate::commands::output::print;
 use crate::commands::serve::{Findings, dry_run};
 use crate::config::replica_count;
 use crate::config::{ClusterOptions, Config, Source, shadowed_rules};
 use crate::error::Failure;
 use crate::util::address::Address;
 use broker_core::membership::Directory;
+use clap::{Arg, ArgMatches, Command, value_parser};
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("check")
+        .about("Check whether a node could start with a configuration, without starting it")
+        .arg(
+            Arg::new("config")
+                .value_name("FILE")
+                .required(true)
+                .value_parser(value_parser!(PathBuf))
+                .help("The configuration file; referenced files are also checked"),
+        )
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    run(&value::<PathBuf>(matches, "config"))
+}
 
 /// Checks the configuration at `path`, and prints what a node would do with it. Changes nothing on
 /// disk, and works while the node runs.
@@ -22,9 +42,7 @@ use std::path::Path;
 pub fn run(path: &Path) -> Result<(), Failure> {
     let config = Source::read(path)?.checked()?;
     let findings = dry_run(&config)?;
-    io::stdout()
-        .write_all(summary(&config, &findings).as_bytes())
-        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+    print(&summary(&config, &findings))
 }
 
 fn summary(config: &Config, findings: &Findings) -> String {

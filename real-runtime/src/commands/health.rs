@@ -1,8 +1,10 @@
 //! `quorate health`: a readiness probe for service managers and container runtimes.
 
 use crate::admin_api::client::{Answer, Client};
+use crate::commands::node_selector::{self, node_args};
 use crate::error::Failure;
 use crate::util::escape::plain;
+use clap::{ArgMatches, Command};
 use hyper::StatusCode;
 use std::io::{self, Write as _};
 use std::time::Duration;
@@ -11,12 +13,25 @@ use tokio::runtime::Builder;
 /// Request timeout. A node that takes longer to respond cannot serve clients either.
 const PATIENCE: Duration = Duration::from_millis(2_500);
 
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("health")
+        .about("Check whether a node can serve clients: exit status 0 if it can, 1 if not")
+        .args(node_args())
+        .after_help("Takes at most 3 seconds, so a container or supervisor can use it as a health check.")
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    run(&node_selector::find(matches).map_err(Failure::run)?)
+}
+
 /// Requests `/ready` through `client`, and prints `ready` if the node can serve clients.
 ///
 /// # Errors
 /// If the node is not ready or does not respond. The exit status is then 1, the only failure status
 /// that Docker defines for health checks.
-pub(crate) fn run(client: &Client) -> Result<(), Failure> {
+fn run(client: &Client) -> Result<(), Failure> {
     let runtime = Builder::new_current_thread()
         .enable_all()
         .build()

@@ -7,16 +7,34 @@
 //! No line is skipped. A line that cannot be converted with the same meaning fails the import,
 //! because a missing denial would grant access.
 
+use crate::commands::args::value;
+use crate::commands::output::print;
 use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
 use crate::error::Failure;
 use crate::util::text_file;
+use clap::{Arg, ArgMatches, Command, value_parser};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Maximum size of the ACL file in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("import-acl").about("Convert a mosquitto `acl_file` and print it as [[acl]] rules").arg(
+        Arg::new("file")
+            .value_name("FILE")
+            .required(true)
+            .value_parser(value_parser!(PathBuf))
+            .help("The mosquitto ACL file"),
+    )
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    run(&value::<PathBuf>(matches, "file"))
+}
 
 /// Converts the ACL file at `path` and prints the rules. Comments in the output point out
 /// differences from mosquitto.
@@ -28,9 +46,7 @@ pub fn run(path: &Path) -> Result<(), Failure> {
         Failure::run(format!("cannot read {}: {error}; give the `acl_file` of mosquitto", path.display()))
     })?;
     let imported = import(&text).map_err(|why| Failure::run(format!("{}:{why}", path.display())))?;
-    io::stdout()
-        .write_all(imported.as_bytes())
-        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+    print(&imported)
 }
 
 /// Converts the contents of an ACL file to `[[acl]]` rules in TOML.

@@ -1,13 +1,66 @@
 //! `quorate passwd`: sets a user's password, or removes the user.
 
 use crate::auth::{PasswordFileError, Passwords};
-use crate::commands::PasswdArgs;
+use crate::commands::args::{flag, value};
 use crate::error::Failure;
+use clap::{Arg, ArgMatches, Command, value_parser};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Stdin, Write as _};
+use std::path::PathBuf;
 
 /// Maximum length of an MQTT password, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 65_535;
+
+/// Arguments of `quorate passwd`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PasswdArgs {
+    /// The password file.
+    pub file: PathBuf,
+    /// The user name.
+    pub user: String,
+    /// Whether to read the password from the first line of standard input.
+    pub stdin: bool,
+    /// Whether to remove the user.
+    pub delete: bool,
+}
+
+impl PasswdArgs {
+    /// Reads the arguments from the matches of [`command`].
+    pub(crate) fn from_matches(matches: &ArgMatches) -> Self {
+        PasswdArgs {
+            file: value(matches, "file"),
+            user: value(matches, "user"),
+            stdin: matches.get_flag("stdin"),
+            delete: matches.get_flag("delete"),
+        }
+    }
+}
+
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("passwd")
+        .about("Add a user to a password file, change a password, or remove a user")
+        .arg(
+            Arg::new("file")
+                .value_name("FILE")
+                .required(true)
+                .value_parser(value_parser!(PathBuf))
+                .help("The password file; created if it does not exist"),
+        )
+        .arg(Arg::new("user").value_name("USER").required(true).help("The user's name"))
+        .arg(flag("stdin", "Read the password from the first line of standard input"))
+        .arg(flag(
+            "scram",
+            "Also allow login with SCRAM-SHA-256, which authenticates without sending the password",
+        ))
+        .arg(flag("delete", "Remove the user").conflicts_with_all(["stdin", "scram"]))
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    let args = PasswdArgs::from_matches(matches);
+    if matches.get_flag("scram") { run_for_scram(&args) } else { run(&args) }
+}
 
 /// Sets the user's password, or removes the user if `args.delete` is set.
 ///

@@ -8,19 +8,21 @@
 //! ```
 
 use crate::auth::Passwords;
-use crate::commands::CertsArgs;
+use crate::commands::args::{replicas_option, value};
 use crate::commands::certs;
+use crate::commands::certs::CertsArgs;
+use crate::commands::output::print_line;
 use crate::config::replica_count;
 use crate::config::{ClusterOptions, MONITORING_PORT, Source};
 use crate::error::Failure;
 use crate::peer::new_secret;
 use crate::util::address::Host;
 use crate::util::text_file;
+use clap::{Arg, ArgMatches, Command, value_parser};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::DirBuilder;
-use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
@@ -70,6 +72,52 @@ pub struct PrepareArgs {
     pub rules: Option<PathBuf>,
 }
 
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("prepare")
+        .about("Create a directory for each node of an encrypted cluster, to copy to its host")
+        .arg(
+            Arg::new("folder")
+                .value_name("DIR")
+                .required(true)
+                .value_parser(value_parser!(PathBuf))
+                .help("The output directory for all nodes"),
+        )
+        .arg(
+            Arg::new("addresses")
+                .value_name("ADDRESS")
+                .required(true)
+                .num_args(1..)
+                .value_parser(value_parser!(Host))
+                .help("The IP address or name at which devices and other nodes reach each host"),
+        )
+        .arg(
+            Arg::new("passwords")
+                .long("passwords")
+                .value_name("FILE")
+                .default_value("passwords")
+                .value_parser(value_parser!(PathBuf))
+                .help("The password file, from `quorate passwd`"),
+        )
+        .arg(Arg::new("rules").long("acl").value_name("FILE").value_parser(value_parser!(PathBuf)).help(
+            "A file of [[acl]] rules, such as the output of `quorate import-acl`. By default \
+             each user may access the topics under its own name",
+        ))
+        .arg(replicas_option())
+        .after_help("Example:\n  quorate prepare lab 192.168.1.5 192.168.1.6 192.168.1.7")
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    let args = PrepareArgs {
+        folder: value(matches, "folder"),
+        addresses: matches.get_many("addresses").into_iter().flatten().cloned().collect(),
+        passwords: value(matches, "passwords"),
+        rules: matches.get_one::<PathBuf>("rules").cloned(),
+    };
+    run_with_replicas(&args, matches.get_one::<u8>("replicas").copied())
+}
+
 /// Generates the node directories. The replica count is 5 for five or more nodes, and 3 otherwise.
 ///
 /// # Errors
@@ -80,7 +128,7 @@ pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
 }
 
 /// Like [`run`], with the replica count of `--replicas`, if that is given.
-pub(crate) fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Failure> {
+fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Failure> {
     let folder = &args.folder;
     if args.addresses.len() < NODES_MIN {
         return Err(Failure::usage(format!(
@@ -149,14 +197,9 @@ pub(crate) fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Res
             text_file::replace(&path, &text, 0o600)
                 .map_err(|error| Failure::run(format!("cannot write {}: {error}", path.display())))?;
         }
-        say(&format!("{}: all that {address} needs", own.display()))?;
+        print_line(&format!("{}: all that {address} needs", own.display()))?;
     }
-    say(&replica_count::fault_tolerance(usize::from(replicas)))
-}
-
-fn say(line: &str) -> Result<(), Failure> {
-    writeln!(io::stdout(), "{line}")
-        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+    print_line(&replica_count::fault_tolerance(usize::from(replicas)))
 }
 
 fn read(path: &Path, remedy: &str) -> Result<String, Failure> {

@@ -1,10 +1,9 @@
-//! The replica count as operators see it: its default, its command-line arguments, and the number
-//! of node failures that it tolerates.
+//! The replica count as operators see it: its default, and the number of node failures that it
+//! tolerates.
 
 use crate::config::ClusterOptions;
 use crate::error::Failure;
 use broker_core::membership::Directory;
-use clap::{Arg, value_parser};
 
 /// The default replica count for clusters of at least this many nodes. More replicas would slow
 /// down every write.
@@ -39,21 +38,6 @@ pub(crate) fn choose(nodes: usize, requested: Option<u8>) -> Result<u8, Failure>
             "--replicas {count} needs {count} nodes, and the cluster has {nodes}; add nodes, or choose a lower count"
         ))),
     }
-}
-
-/// The command-line argument for a replica count.
-pub(crate) fn argument() -> Arg {
-    Arg::new("replicas")
-        .value_name("N")
-        .allow_negative_numbers(true)
-        .value_parser(value_parser!(u8).range(1..))
-}
-
-/// The `--replicas N` option.
-pub(crate) fn option() -> Arg {
-    argument()
-        .long("replicas")
-        .help("How many nodes hold each shard [default: 3, or 5 with five or more nodes]")
 }
 
 /// Warns if `cluster.replicas` was edited in the expectation that this changes the cluster.

@@ -6,10 +6,12 @@
 
 mod revoke;
 
-use crate::commands::CertsArgs;
+use crate::commands::args::{flag, value};
+use crate::commands::output::print_line;
 use crate::error::Failure;
 use crate::transport::tls::crl::FILE_BYTES_MAX;
 use crate::util::text_file;
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _, SerialNumber, date_time_ymd,
@@ -17,10 +19,10 @@ use rcgen::{
 use revoke::RevokedKeys;
 use std::fmt::Display;
 use std::fs::{self, DirBuilder};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
@@ -40,20 +42,92 @@ const CERTIFICATE_MODE: u32 = 0o644;
 /// Private keys are readable by their owner only.
 const KEY_MODE: u32 = 0o600;
 
+/// Arguments of `quorate certs`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertsArgs {
+    /// The directory that holds the CA and all certificates.
+    pub folder: PathBuf,
+    /// One entry per certificate: its name, optionally followed by comma-separated host names and
+    /// IP addresses.
+    pub names: Vec<String>,
+    /// Validity of the certificates, in days.
+    pub days: u16,
+}
+
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("certs")
+        .about("Create a private CA and certificates for brokers and devices")
+        .arg(
+            Arg::new("folder")
+                .value_name("DIR")
+                .required(true)
+                .value_parser(value_parser!(PathBuf))
+                .help("The certificate directory; the CA is created on first use"),
+        )
+        .arg(
+            Arg::new("names")
+                .value_name("NAME[,NAME|ADDRESS...]")
+                .action(ArgAction::Append)
+                .num_args(0..)
+                .help(
+                    "A broker, with every name and address that clients use for it, or a device. The \
+                         files are named after the first name. If they exist, the certificate is renewed \
+                         with the same key and keeps its old names",
+                ),
+        )
+        .arg(
+            Arg::new("days")
+                .long("days")
+                .value_name("N")
+                .value_parser(value_parser!(u16).range(1..=DAYS_MAX))
+                .help("Certificate validity in days; iPhones require 825 or fewer [default: 3650]"),
+        )
+        .arg(
+            flag(
+                "revoke",
+                "Revoke the certificates and keys of these names. The revocation list is kept in ca.crt",
+            )
+            .requires("names"),
+        )
+        .arg(
+            flag("new-key", "Revoke the certificates of these names, and issue new ones with new keys")
+                .requires("names"),
+        )
+        .after_help(
+            "Examples:\n  quorate certs certs broker,lab-server.local,192.168.1.5 sensor-7 sensor-8\n  \
+                 quorate certs certs --revoke sensor-7\n  quorate certs certs --new-key sensor-8",
+        )
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    let args = CertsArgs {
+        folder: value(matches, "folder"),
+        names: matches.get_many::<String>("names").into_iter().flatten().cloned().collect(),
+        days: matches.get_one::<u16>("days").copied().unwrap_or(DAYS),
+    };
+    match (matches.get_flag("new-key"), matches.get_flag("revoke")) {
+        (true, _) => replace_keys(&args),
+        (false, true) => revoke(&args),
+        (false, false) => run(&args),
+    }
+}
+
 /// Issues the certificates requested in `args`, creating the CA first if necessary.
 ///
 /// # Errors
 /// If a name is not valid in a certificate, or a file cannot be read or written. Names are
 /// validated before anything is written.
 pub fn run(args: &CertsArgs) -> Result<(), Failure> {
-    make(args, &print)
+    make(args, &print_line)
 }
 
 /// `quorate certs --revoke`: revokes the certificates and keys of `args.names`.
 ///
 /// # Errors
 /// If a certificate was not issued by the CA in the directory. Nothing is revoked in that case.
-pub(crate) fn revoke(args: &CertsArgs) -> Result<(), Failure> {
+fn revoke(args: &CertsArgs) -> Result<(), Failure> {
     let folder = &args.folder;
     if let Some(several) = args.names.iter().find(|names| names.contains(',')) {
         return Err(Failure::usage(format!(
@@ -70,7 +144,7 @@ pub(crate) fn revoke(args: &CertsArgs) -> Result<(), Failure> {
 ///
 /// # Errors
 /// As [`revoke()`] and [`run`].
-pub(crate) fn replace_keys(args: &CertsArgs) -> Result<(), Failure> {
+fn replace_keys(args: &CertsArgs) -> Result<(), Failure> {
     let mut issued = Vec::new();
     for names in parse_names(args)? {
         issued.extend(read(&args.folder, names.first, "crt")?.map(|_| names.first));
@@ -78,7 +152,7 @@ pub(crate) fn replace_keys(args: &CertsArgs) -> Result<(), Failure> {
     if !issued.is_empty() {
         revoke_names(&args.folder, &issued)?;
     }
-    issue(args, true, &print)
+    issue(args, true, &print_line)
 }
 
 fn revoke_names(folder: &Path, names: &[&str]) -> Result<(), Failure> {
@@ -90,16 +164,11 @@ fn revoke_names(folder: &Path, names: &[&str]) -> Result<(), Failure> {
         )));
     };
     revoke::revoke(folder, &load_authority(folder, &certificate, &key)?, names)?;
-    print(&format!(
+    print_line(&format!(
         "{}.crt: revokes {}; copy this file to every node, and send SIGHUP",
         folder.join(AUTHORITY).display(),
         names.join(", ")
     ))
-}
-
-fn print(line: &str) -> Result<(), Failure> {
-    writeln!(io::stdout(), "{line}")
-        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
 }
 
 fn parse_names(args: &CertsArgs) -> Result<Vec<Names<'_>>, Failure> {

@@ -1,7 +1,7 @@
 //! Finds the monitoring addresses of `quorate dev`, for commands that are given no address.
 
+use super::args::DevArgs;
 use super::layout::{DASHBOARD_PORT_OFFSET, written};
-use crate::commands::DevArgs;
 use crate::util::address::Address;
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -1,8 +1,8 @@
 //! Joins newly added nodes to the cluster, and sets the cluster's replica count.
 
 use super::layout::DevNode;
-use super::say;
 use crate::commands::members::client_of;
+use crate::commands::output::print_line;
 use crate::config::replica_count;
 use crate::error::Failure;
 use broker_core::ids::NodeId;
@@ -29,21 +29,22 @@ async fn try_reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) -> Result<(), 
             continue;
         }
         let member = Member::plain(node, address.to_string());
-        version = client.decide(&Change::Join { node, member }, say).await?;
-        say(&format!("node {node} joins"))?;
+        version = client.decide(&Change::Join { node, member }, print_line).await?;
+        print_line(&format!("node {node} joins"))?;
         joined.push(node);
     }
     let count = replicas.unwrap_or_else(|| count_after_growth(&known, joined.len()));
     if count != known.shape().1 {
-        version = client.decide(&Change::Replicas(count), say).await?;
+        version = client.decide(&Change::Replicas(count), print_line).await?;
     }
     let directory = client.settled(version, |_| Ok(())).await?;
     let replicas = directory.replicas();
-    let held =
-        |node: &NodeId| say(&format!("node {node} holds {} of {replicas} replicas", directory.held(*node)));
+    let held = |node: &NodeId| {
+        print_line(&format!("node {node} holds {} of {replicas} replicas", directory.held(*node)))
+    };
     joined.iter().try_for_each(held)?;
     let smallest_group = directory.assignments().values().map(|held| held.replicas.len()).min();
-    say(&replica_count::fault_tolerance(smallest_group.unwrap_or_default()))
+    print_line(&replica_count::fault_tolerance(smallest_group.unwrap_or_default()))
 }
 
 /// The replica count after `joined` more nodes have joined. A cluster that has the default for its

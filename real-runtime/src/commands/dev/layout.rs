@@ -11,8 +11,8 @@
 //! The nodes of the first start are the cluster's founders. If a later start requests more nodes,
 //! the additional nodes join the existing cluster.
 
+use super::args::DevArgs;
 use super::previous_run;
-use crate::commands::DevArgs;
 use crate::config::replica_count;
 use crate::config::{ArchitectureOption, Config, Source};
 use crate::error::Failure;

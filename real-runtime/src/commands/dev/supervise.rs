@@ -1,7 +1,7 @@
 //! Keeps the nodes running, reports their state, and stops them.
 
 use super::layout::DevNode;
-use super::say;
+use crate::commands::output::print_line;
 use crate::error::Failure;
 use crate::node::run::ShutdownSignal as _;
 use crate::os::child::{Child, ChildEvent};
@@ -136,14 +136,14 @@ impl Supervisor {
         let is_alone = supervised.node.is_alone;
         if let Some(address) = line.strip_prefix("listening mqtt ") {
             supervised.has_served = true;
-            say(&format!("node {} mqtt {address} pid {pid}", supervised.node.number))?;
+            print_line(&format!("node {} mqtt {address} pid {pid}", supervised.node.number))?;
             if is_alone {
                 self.is_ready(index)?;
             }
         } else if line == "cluster ready" {
             self.is_ready(index)?;
         } else if line.starts_with("dashboard ") && is_alone {
-            say(line)?;
+            print_line(line)?;
         } else if line.starts_with("dashboard ")
             && matches!(self.joining, Joining::Waiting)
             && (self.dashboard.is_none() || supervised.node.number == 1)
@@ -163,8 +163,8 @@ impl Supervisor {
             self.joining = self.when_founded.take().map_or(Joining::Done, Joining::Asking);
         }
         if self.nodes.iter().all(|supervised| supervised.ready) {
-            say("cluster ready")?;
-            self.dashboard.take().map_or(Ok(()), |line| say(&line))?;
+            print_line("cluster ready")?;
+            self.dashboard.take().map_or(Ok(()), |line| print_line(&line))?;
         }
         Ok(())
     }
@@ -182,9 +182,9 @@ impl Supervisor {
         }
         if self.restart {
             supervised.state = ChildState::Waiting(Box::pin(sleep(RESTART_AFTER)));
-            return say(&format!("node {what}; it is started again in {} s", RESTART_AFTER.as_secs()));
+            return print_line(&format!("node {what}; it is started again in {} s", RESTART_AFTER.as_secs()));
         }
-        say(&format!("node {what}"))?;
+        print_line(&format!("node {what}"))?;
         match self.nodes.iter().all(|supervised| matches!(supervised.state, ChildState::Gone)) {
             true => Err(Failure::run("all nodes have ended; start them again, or leave out --no-restart")),
             false => Ok(()),

@@ -1,5 +1,6 @@
-//! Adds a node to a cluster with a token. `quorate invite` creates the token on the host that has
-//! the CA key, and `quorate join` redeems it on the new host.
+//! The data that `quorate invite`, `quorate join` and the members exchange to add a node to a
+//! cluster. `invite` creates a token on the host that has the CA key, and `join` redeems the token
+//! on the new host.
 //!
 //! ```text
 //!   quorate invite                      quorate join                            a member
@@ -14,94 +15,6 @@
 //! The token does not contain the cluster secret. Members derive the token's key from the secret
 //! and the token's expiry time, so they need not store invitations.
 
-mod invite;
-mod join;
-pub(crate) mod revocations;
-pub(crate) mod settings;
-
-pub use invite::{InviteArgs, invite};
-pub(crate) use join::join_in_place_of;
-pub use join::{JoinArgs, join};
-
-use crate::commands::prepare::Ports;
-use crate::util::address::{Address, Host};
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use serde::{Deserialize, Serialize};
-use std::time::SystemTime;
-
-/// The prefix of every token, including the format version.
-const MARK: &str = "quorate1-";
-
-/// The contents of an invitation token.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Token {
-    /// Expiry time, in seconds since the Unix epoch.
-    until_s: u64,
-    /// Derived from the cluster secret. Proves to members that the issuer of the token knows the
-    /// secret.
-    key: Vec<u8>,
-    /// The value of `cluster.name`.
-    cluster: String,
-    shards: u16,
-    replicas: u8,
-    /// The node IDs and addresses of members to contact.
-    members: Vec<(u32, Address)>,
-    /// The ports for the new node, copied from an existing member's configuration.
-    ports: Ports,
-    /// The new host, as named in its certificate.
-    host: String,
-    /// The CA certificate in PEM. The next two fields hold the new host's certificate and key.
-    authority: String,
-    certificate: String,
-    certificate_key: String,
-}
-
-impl Token {
-    fn encode(&self) -> String {
-        let bytes = postcard::to_allocvec(self).expect("encoding into memory does not fail");
-        format!("{MARK}{}", BASE64_URL_SAFE_NO_PAD.encode(bytes))
-    }
-
-    fn decode(text: &str) -> Option<Self> {
-        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(MARK)?).ok()?;
-        postcard::take_from_bytes(&bytes).ok().filter(|(_, rest)| rest.is_empty()).map(|(token, _)| token)
-    }
-
-    fn host(&self) -> Option<Host> {
-        self.host.parse().ok()
-    }
-}
-
-/// The current time in seconds since the Unix epoch.
-fn now_s() -> u64 {
-    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Ports, Token};
-
-    #[test]
-    fn token_round_trips_and_damaged_tokens_are_rejected() {
-        let token = Token {
-            until_s: 7,
-            key: vec![1; 32],
-            cluster: "lab".to_owned(),
-            shards: 16,
-            replicas: 3,
-            members: vec![(1, "broker-1.lab:7001".parse().expect("an address"))],
-            ports: Ports { clients: 8883, members: 7001, monitoring: 9883 },
-            host: "192.0.2.8".to_owned(),
-            authority: "a".repeat(600),
-            certificate: "c".repeat(700),
-            certificate_key: "k".repeat(240),
-        };
-        let text = token.encode();
-        assert!(text.len() < 4_000, "a terminal takes no longer line");
-        assert!(Token::decode(&format!(" {text}\n")).is_some_and(|decoded| decoded == token));
-        for wrong in ["", "quorate1-", &text[1..], &text[..text.len() - 4], &format!("{text}AAAA")] {
-            assert!(Token::decode(wrong).is_none(), "{wrong}");
-        }
-    }
-}
+pub(super) mod revocations;
+pub(super) mod settings;
+pub(super) mod token;

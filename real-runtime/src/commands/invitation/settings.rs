@@ -65,7 +65,7 @@ pub(crate) struct Settings {
     files: BTreeMap<String, String>,
     /// Set if the sender runs an older version and sent only its access rules.
     #[serde(skip)]
-    pub(super) is_partial: bool,
+    pub(crate) is_partial: bool,
 }
 
 impl Settings {
@@ -110,7 +110,7 @@ impl Settings {
     ///
     /// # Errors
     /// If the text is malformed.
-    pub(super) fn decode(text: &str, authority: &str) -> Result<Self, String> {
+    pub(crate) fn decode(text: &str, authority: &str) -> Result<Self, String> {
         let Some(json) = text.lines().next().and_then(|line| line.strip_prefix(MARK)) else {
             let options = text.parse().map_err(|error: toml::de::Error| error.message().to_owned())?;
             let files =
@@ -122,7 +122,7 @@ impl Settings {
 
     /// Applies the settings to `config`, and returns the names and contents of the files that it
     /// now refers to. Options whose file has the same contents as `cluster.ca` share that file.
-    pub(super) fn apply(&self, config: &mut Table) -> BTreeMap<String, &str> {
+    pub(crate) fn apply(&self, config: &mut Table) -> BTreeMap<String, &str> {
         let keys: Vec<String> = config
             .iter()
             .flat_map(|(name, value)| match value.as_table() {

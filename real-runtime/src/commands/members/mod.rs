@@ -1,11 +1,16 @@
 //! `quorate members`: lists the members of a cluster and their replicas, and changes the
 //! membership.
 
+mod args;
 mod health;
 mod table;
 
+pub use args::MembersArgs;
+pub(super) use args::command;
+
 pub(crate) use crate::admin_client::{OperatorClient, request_from_any_node};
-use crate::commands::MembersArgs;
+use crate::commands::output::print_line;
+use crate::commands::runtime;
 use crate::config::replica_count;
 use crate::config::{Config, Source};
 use crate::error::Failure;
@@ -14,13 +19,17 @@ use crate::transport::{Net, TokioNet};
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory, MemberState};
+use clap::ArgMatches;
 use health::Survey;
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
 use std::path::Path;
 use table::table;
-use tokio::runtime::Builder;
 use tokio::task::LocalSet;
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    run(&MembersArgs::from_matches(matches))
+}
 
 /// Lists the members, or makes the membership change in `args`.
 ///
@@ -31,10 +40,7 @@ pub fn run(args: &MembersArgs) -> Result<(), Failure> {
         return Err(Failure::usage("whose members? Give the configuration of any member with --config FILE"));
     };
     let client = client_of(path)?;
-    let runtime = Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
+    let runtime = runtime::current_thread()?;
     let done = LocalSet::new().block_on(&runtime, operate(client, args));
     // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
@@ -89,24 +95,26 @@ async fn operate<N: Net + Clone + 'static>(
             // Avoid the departing node, which may be the last to learn of the change.
             client.avoid(*old);
         }
-        version = client.decide(change, say).await?;
-        say(&done(change))?;
+        version = client.decide(change, print_line).await?;
+        print_line(&done(change))?;
     }
     if args.wait {
-        let after = client.settled(version, say).await?;
+        let after = client.settled(version, print_line).await?;
         let (moved, replicas) = (after.moved_since(&before), after.replicas());
-        return say(&format!("everything is where it should be: {moved} of {replicas} replicas have moved"));
+        return print_line(&format!(
+            "everything is where it should be: {moved} of {replicas} replicas have moved"
+        ));
     }
     let now = client.directory_since(version).await?;
     if args.change.is_some() {
-        return say(&progress(&now));
+        return print_line(&progress(&now));
     }
     let survey = Survey::of(&client, &now).await;
-    say(&table(&now, &survey))?;
-    survey.tolerance().iter().try_for_each(|line| say(line))?;
+    print_line(&table(&now, &survey))?;
+    survey.tolerance().iter().try_for_each(|line| print_line(line))?;
     let complaints = survey.complaints();
-    complaints.iter().try_for_each(|line| say(line))?;
-    if complaints.is_empty() || !now.is_at_rest() { say(&progress(&now)) } else { Ok(()) }
+    complaints.iter().try_for_each(|line| print_line(line))?;
+    if complaints.is_empty() || !now.is_at_rest() { print_line(&progress(&now)) } else { Ok(()) }
 }
 
 /// The members at `address`, except leaving ones. An address in `configured` takes precedence,
@@ -170,11 +178,4 @@ pub(crate) fn progress(directory: &Directory) -> String {
         1 => "1 replica is still to move".to_owned(),
         moves => format!("{moves} replicas are still to move"),
     }
-}
-
-fn say(text: &str) -> Result<(), Failure> {
-    let mut stdout = io::stdout().lock();
-    writeln!(stdout, "{text}")
-        .and_then(|()| stdout.flush())
-        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
 }

@@ -1,6 +1,7 @@
 //! `quorate serve`: opens the data directory and the listeners, and runs the node until a signal
 //! arrives.
 
+mod args;
 mod dry_run;
 mod join_bundle;
 mod listen;
@@ -12,10 +13,13 @@ pub mod reload;
 mod startup;
 mod writable;
 
-pub(crate) use dry_run::{Findings, dry_run};
+pub use args::ServeArgs;
+pub(super) use args::command;
+pub(super) use dry_run::{Findings, dry_run};
 
 use crate::admin_api;
-use crate::commands::ServeArgs;
+use crate::commands::output::print_line;
+use crate::commands::runtime::{signals_failure, start_failure};
 use crate::commands::serve::reload::{
     AccessFiles, reload_access, reload_certificates, reload_log, say_nothing_is_reloaded,
 };
@@ -38,10 +42,10 @@ use crate::transport::tls::{HANDSHAKES_MAX, Keys};
 use crate::transport::{Net, Stream, TokioNet};
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
+use clap::ArgMatches;
 use listen::BoundListeners;
 use open::{Opened, open, random_u64};
 use startup::{Mode, Prepared};
-use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
@@ -56,6 +60,11 @@ const SERVING: &str = "serving clients";
 /// Number of blocking threads for DNS lookups, in addition to those for password checks. Each
 /// member needs at most one lookup at a time.
 const LOOKUPS_MAX: usize = 64;
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    run(&ServeArgs::from_matches(matches))
+}
 
 /// Serves until SIGINT or SIGTERM arrives or, with `--until-stdin-ends`, until standard input is
 /// closed.
@@ -165,7 +174,7 @@ fn runtime(config: &Config) -> Result<LocalRuntime, Failure> {
         .enable_time()
         .max_blocking_threads(usize::from(config.auth.checks_at_once_max) + LOOKUPS_MAX)
         .build_local(LocalOptions::default())
-        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))
+        .map_err(|error| start_failure(&error))
 }
 
 /// The secret of the cluster, if this node is a member of one.
@@ -249,7 +258,7 @@ where
         spawn_local(announce_ready(node.clone()));
     }
     lines.extend(shown);
-    say(&lines).map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))?;
+    lines.iter().try_for_each(|line| print_line(line))?;
     systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
     spawn_local(systemd::reassure());
     let spare_cores = thread::available_parallelism().map_or(0, |cores| cores.get() - 1);
@@ -321,7 +330,7 @@ fn membership(cluster: &ClusterOptions, secret: Secret, life: u64) -> Result<Mem
 async fn announce_ready<S: Stream>(node: SharedNode<S>) {
     Node::leaders_known(&node).await;
     systemd::status(SERVING);
-    if let Err(error) = say(&["cluster ready".to_owned()]) {
+    if let Err(error) = print_line("cluster ready") {
         tracing::warn!(
             name: "ready_not_printed", target: "node",
             %error, "cannot write \"cluster ready\" to standard output"
@@ -347,14 +356,4 @@ fn disk_failure(config: &Config, error: &StorageError) -> Failure {
         "the data folder {} can no longer be written, so nothing more is acknowledged: {error}",
         config.data.display()
     ))
-}
-
-fn signals_failure(error: &io::Error) -> Failure {
-    Failure::run(format!("cannot catch signals: {error}; see to the limits of this process"))
-}
-
-/// Prints `lines` to standard output and flushes it.
-fn say(lines: &[String]) -> io::Result<()> {
-    let mut stdout = io::stdout().lock();
-    lines.iter().try_for_each(|line| writeln!(stdout, "{line}")).and_then(|()| stdout.flush())
 }

@@ -16,9 +16,12 @@ mod text;
 mod value;
 
 use crate::admin_api::client::Client;
+use crate::commands::args::flag;
+use crate::commands::node_selector::{self, node_args};
 use crate::error::Failure;
 use crate::node::run::ShutdownSignal as _;
 use crate::os::signals::StopSignals;
+use clap::{ArgMatches, Command};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyEventKind};
 use screen::Theme;
@@ -41,12 +44,26 @@ enum News {
     Stop,
 }
 
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("top")
+        .about("Show a cluster's nodes, clients, sessions and alerts, refreshed every second")
+        .args(node_args())
+        .arg(flag("once", "Print the status once as text and exit; the default without a terminal"))
+        .after_help("Any node reports on the whole cluster. NO_COLOR=1 disables colours.")
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    run(node_selector::find(matches).map_err(Failure::usage)?, matches.get_flag("once"))
+}
+
 /// Shows the cluster that `client` connects to: interactively until the user quits, or once as
 /// plain text if `is_once` is set or stdout is not a terminal.
 ///
 /// # Errors
 /// If the terminal cannot be used. In text mode, also if the node does not respond.
-pub(crate) fn run(client: Client, is_once: bool) -> Result<(), Failure> {
+fn run(client: Client, is_once: bool) -> Result<(), Failure> {
     if is_once || !io::stdout().is_terminal() {
         return print(&client);
     }

@@ -1,6 +1,6 @@
 use super::{IoThread, IoThreads, Move, OffloadPool as _, PIPE_BYTES_MAX, SecureStream, Way, settle};
-use crate::commands::CertsArgs;
 use crate::commands::certs;
+use crate::commands::certs::CertsArgs;
 use crate::config::Config;
 use crate::node::{IdleSockets as _, ParkOutcome};
 use crate::transport::tls::{Keys, SecureNet, trust};

@@ -1,18 +1,22 @@
 //! `quorate invite`: prints a token with which a new host can join the cluster.
 
-use super::{Token, now_s};
-use crate::commands::CertsArgs;
+use crate::commands::args::value;
 use crate::commands::certs;
+use crate::commands::certs::CertsArgs;
+use crate::commands::invitation::token::{Token, now_s};
+use crate::commands::output::print_line;
 use crate::commands::prepare::{PORTS, Ports};
 use crate::config::{ClusterOptions, Config, Source};
 use crate::error::Failure;
 use crate::peer::Secret;
 use crate::util::address::{Address, Host};
 use crate::util::text_file;
+use clap::{Arg, ArgMatches, Command, value_parser};
 use std::fs;
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+/// Maximum validity of an invitation token: one week.
+const INVITATION_HOURS_MAX: i64 = 168;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Arguments of `quorate invite`.
@@ -26,11 +30,48 @@ pub struct InviteArgs {
     pub hours: u16,
 }
 
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("invite")
+        .about("Print a token for a new host to join a cluster created by `quorate prepare`")
+        .arg(
+            Arg::new("folder")
+                .value_name("DIR")
+                .required(true)
+                .value_parser(value_parser!(PathBuf))
+                .help("The directory created by `quorate prepare`, which contains the CA key"),
+        )
+        .arg(
+            Arg::new("host")
+                .value_name("ADDRESS")
+                .required(true)
+                .value_parser(value_parser!(Host))
+                .help("The IP address or name of the new host"),
+        )
+        .arg(
+            Arg::new("hours")
+                .long("hours")
+                .value_name("N")
+                .value_parser(value_parser!(u16).range(1..=INVITATION_HOURS_MAX))
+                .help("Token validity in hours [default: 1]"),
+        )
+        .after_help("Example:\n  quorate invite lab 192.168.1.8")
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    run(&InviteArgs {
+        folder: value(matches, "folder"),
+        host: value(matches, "host"),
+        hours: matches.get_one::<u16>("hours").copied().unwrap_or(1),
+    })
+}
+
 /// Issues a certificate for the new host and prints the token.
 ///
 /// # Errors
 /// If the directory lacks the CA key or a member's configuration.
-pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
+pub fn run(args: &InviteArgs) -> Result<(), Failure> {
     let (folder, host) = (&args.folder, args.host.to_string());
     let certs = folder.join("certs");
     if !certs.join("ca.key").is_file() {
@@ -76,8 +117,7 @@ pub fn invite(args: &InviteArgs) -> Result<(), Failure> {
         certificate: read(&format!("{name}.crt"))?,
         certificate_key: read(&format!("{name}.key"))?,
     };
-    writeln!(io::stdout(), "{}", token.encode())
-        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+    print_line(&token.encode())
 }
 
 /// The ports of an existing member, which the new member will use too.

@@ -1,14 +1,11 @@
-//! Subcommands that query a running node over HTTP: `health` and `top`.
+//! Selects the node that `quorate health` and `quorate top` query over HTTP.
 
 use crate::admin_api::client::Client;
-use crate::commands::DevArgs;
 use crate::commands::dev;
-use crate::commands::health;
-use crate::commands::top;
+use crate::commands::dev::DevArgs;
 use crate::config::{MONITORING_PORT, MonitoringOptions, Source};
-use crate::error::Failure;
 use crate::util::address::Address;
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::{Arg, ArgMatches, value_parser};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -18,44 +15,8 @@ use std::time::Duration;
 /// means that a busy process is listening.
 const PROBE_MAX: Duration = Duration::from_millis(100);
 
-pub(super) fn commands() -> [Command; 2] {
-    [
-        Command::new("top")
-            .about("Show a cluster's nodes, clients, sessions and alerts, refreshed every second")
-            .args(node_args())
-            .arg(
-                Arg::new("once")
-                    .long("once")
-                    .action(ArgAction::SetTrue)
-                    .help("Print the status once as text and exit; the default without a terminal"),
-            )
-            .after_help("Any node reports on the whole cluster. NO_COLOR=1 disables colours."),
-        Command::new("health")
-            .about("Check whether a node can serve clients: exit status 0 if it can, 1 if not")
-            .args(node_args())
-            .after_help(
-                "Takes at most 3 seconds, so a container or supervisor can use it as a health check.",
-            ),
-    ]
-}
-
-/// Runs `health` or `top`. Returns `None` if `matches` is for a different subcommand.
-pub(super) fn carry_out(matches: &ArgMatches) -> Option<Result<(), Failure>> {
-    match matches.subcommand()? {
-        ("health", options) => {
-            Some(find(options).map_err(Failure::run).and_then(|client| health::run(&client)))
-        }
-        ("top", options) => Some(
-            find(options)
-                .map_err(Failure::usage)
-                .and_then(|client| top::run(client, options.get_flag("once"))),
-        ),
-        _ => None,
-    }
-}
-
 /// The options that select the node to query.
-fn node_args() -> [Arg; 3] {
+pub(super) fn node_args() -> [Arg; 3] {
     [
         Arg::new("config")
             .long("config")
@@ -76,7 +37,7 @@ fn node_args() -> [Arg; 3] {
 
 /// Creates a client for the node selected by `options`. Without options, it uses the default
 /// address or, if nothing listens there, a node of `quorate dev`.
-fn find(options: &ArgMatches) -> Result<Client, String> {
+pub(super) fn find(options: &ArgMatches) -> Result<Client, String> {
     if node_args().iter().any(|arg| options.contains_id(arg.get_id().as_str())) {
         return client(options);
     }
@@ -147,14 +108,17 @@ fn address_of(listen: &[Address]) -> Result<Address, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Client, Ipv4Addr, client, first_listening};
-    use crate::commands::command;
+    use super::{Client, Ipv4Addr, client, first_listening, node_args};
+    use clap::Command;
     use std::fs;
     use std::net::{TcpListener, TcpStream};
 
     fn asked(line: &str) -> Result<Client, String> {
-        let matches = command().try_get_matches_from(line.split(' ')).expect("a valid line");
-        client(matches.subcommand().expect("a command").1)
+        let matches = Command::new("quorate")
+            .args(node_args())
+            .try_get_matches_from(line.split(' '))
+            .expect("a valid line");
+        client(&matches)
     }
 
     #[test]
@@ -170,14 +134,14 @@ mod tests {
 
     #[test]
     fn local_node_is_queried_unless_another_is_given() {
-        assert_eq!(asked("quorate health").expect("the default").address(), "127.0.0.1:9883");
-        assert_eq!(asked("quorate health --url http://lab:1").expect("a URL").address(), "lab:1");
-        assert!(asked("quorate health --token-file /nowhere/token").is_err());
+        assert_eq!(asked("quorate").expect("the default").address(), "127.0.0.1:9883");
+        assert_eq!(asked("quorate --url http://lab:1").expect("a URL").address(), "lab:1");
+        assert!(asked("quorate --token-file /nowhere/token").is_err());
         let folder = tempfile::tempdir().expect("there is room for a folder");
         let path = folder.path().join("q.toml");
         let configured = |text: &str| {
             fs::write(&path, text).expect("the folder is writable");
-            asked(&format!("quorate top --config {}", path.display())).map(|client| client.address())
+            asked(&format!("quorate --config {}", path.display())).map(|client| client.address())
         };
         for (listen, address) in [
             ("'192.0.2.1:5', '0.0.0.0:6'", "127.0.0.1:6"),

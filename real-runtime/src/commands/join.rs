@@ -1,12 +1,15 @@
 //! `quorate join`: creates the directory of a new member, adds the member to the cluster, and runs
 //! it.
 
-use super::settings::Settings;
-use super::{Token, now_s};
-use crate::commands::ServeArgs;
+use crate::commands::args::value;
+use crate::commands::invitation::settings::Settings;
+use crate::commands::invitation::token::{Token, now_s};
 use crate::commands::members::{client_for, members_at, request_from_any_node};
+use crate::commands::output::print_line;
 use crate::commands::prepare::{TOKEN, monitoring, node_text};
+use crate::commands::runtime;
 use crate::commands::serve;
+use crate::commands::serve::ServeArgs;
 use crate::config::{Config, Source};
 use crate::error::Failure;
 use crate::peer::Secret;
@@ -18,12 +21,13 @@ use crate::util::address::Host;
 use crate::util::text_file;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory, Member};
+use clap::{Arg, ArgMatches, Command, value_parser};
 use std::env;
 use std::fs::{self, DirBuilder};
 use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 use toml::Table;
 
@@ -42,17 +46,50 @@ pub struct JoinArgs {
     pub folder: PathBuf,
 }
 
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("join")
+        .about("Join a cluster with a token from `quorate invite`, and serve MQTT")
+        .arg(
+            Arg::new("token")
+                .value_name("TOKEN")
+                .required(true)
+                .help("The token; `-` reads it from standard input, which hides it from other users"),
+        )
+        .arg(
+            Arg::new("folder")
+                .long("folder")
+                .value_name("DIR")
+                .value_parser(value_parser!(PathBuf))
+                .default_value("quorate-node")
+                .help("The directory for the new node"),
+        )
+        .arg(
+            Arg::new("replace")
+                .long("replace")
+                .value_name("NODE")
+                .value_parser(value_parser!(u32).range(1..))
+                .help("Replace this member, for example after a disk failure"),
+        )
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    let args = JoinArgs { token: value(matches, "token"), folder: value(matches, "folder") };
+    run_replacing(matches.get_one::<u32>("replace").copied(), &args)
+}
+
 /// Joins the cluster, and then serves until shutdown.
 ///
 /// # Errors
 /// If the token is invalid or expired, no member responds, the directory already contains a node,
 /// the cluster already has a member at this address, or the node cannot start.
-pub fn join(args: &JoinArgs) -> Result<(), Failure> {
-    join_in_place_of(None, args)
+pub fn run(args: &JoinArgs) -> Result<(), Failure> {
+    run_replacing(None, args)
 }
 
-/// Like [`join`], but the new member replaces the member `old`, if given.
-pub(crate) fn join_in_place_of(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
+/// Like [`run`], but the new member replaces the member `old`, if given.
+fn run_replacing(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
     let text = match args.token.as_str() {
         "-" => io::read_to_string(io::stdin().lock())
             .map_err(|error| Failure::run(format!("cannot read the token from standard input: {error}")))?,
@@ -73,20 +110,15 @@ pub(crate) fn join_in_place_of(old: Option<u32>, args: &JoinArgs) -> Result<(), 
     {
         write(file, text)?;
     }
-    let runtime = Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
+    let runtime = runtime::current_thread()?;
     let node = join_cluster(&runtime, &token, &host, old.map(NodeId));
     // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
     let node = node?;
     let folder = args.folder.display();
-    writeln!(
-        io::stdout(),
+    print_line(&format!(
         "node {node} joins; from now on start it in {folder} with `quorate serve --config {CONFIGURATION}`"
-    )
-    .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))?;
+    ))?;
     serve::run(&ServeArgs { config: Some(PathBuf::from(CONFIGURATION)), ..ServeArgs::default() })
 }
 

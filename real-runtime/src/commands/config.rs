@@ -1,0 +1,20 @@
+//! `quorate config`: prints every option with its default and its description.
+
+use crate::commands::args::flag;
+use crate::commands::output::print;
+use crate::config::{markdown, template_in};
+use crate::error::Failure;
+use clap::{ArgMatches, Command};
+use std::path::Path;
+
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    Command::new("config")
+        .about("Print a configuration file with every option, its default and its description")
+        .arg(flag("markdown", "Print a Markdown reference page instead"))
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    print(&if matches.get_flag("markdown") { markdown() } else { template_in(Path::new(".")) })
+}

@@ -1,0 +1,84 @@
+//! The invitation token and its text encoding.
+
+use crate::commands::prepare::Ports;
+use crate::util::address::{Address, Host};
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use serde::{Deserialize, Serialize};
+use std::time::SystemTime;
+
+/// The prefix of every token, including the format version.
+const MARK: &str = "quorate1-";
+
+/// The contents of an invitation token.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Token {
+    /// Expiry time, in seconds since the Unix epoch.
+    pub(crate) until_s: u64,
+    /// Derived from the cluster secret. Proves to members that the issuer of the token knows the
+    /// secret.
+    pub(crate) key: Vec<u8>,
+    /// The value of `cluster.name`.
+    pub(crate) cluster: String,
+    pub(crate) shards: u16,
+    pub(crate) replicas: u8,
+    /// The node IDs and addresses of members to contact.
+    pub(crate) members: Vec<(u32, Address)>,
+    /// The ports for the new node, copied from an existing member's configuration.
+    pub(crate) ports: Ports,
+    /// The new host, as named in its certificate.
+    pub(crate) host: String,
+    /// The CA certificate in PEM. The next two fields hold the new host's certificate and key.
+    pub(crate) authority: String,
+    pub(crate) certificate: String,
+    pub(crate) certificate_key: String,
+}
+
+impl Token {
+    pub(crate) fn encode(&self) -> String {
+        let bytes = postcard::to_allocvec(self).expect("encoding into memory does not fail");
+        format!("{MARK}{}", BASE64_URL_SAFE_NO_PAD.encode(bytes))
+    }
+
+    pub(crate) fn decode(text: &str) -> Option<Self> {
+        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(MARK)?).ok()?;
+        postcard::take_from_bytes(&bytes).ok().filter(|(_, rest)| rest.is_empty()).map(|(token, _)| token)
+    }
+
+    pub(crate) fn host(&self) -> Option<Host> {
+        self.host.parse().ok()
+    }
+}
+
+/// The current time in seconds since the Unix epoch.
+pub(crate) fn now_s() -> u64 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Ports, Token};
+
+    #[test]
+    fn token_round_trips_and_damaged_tokens_are_rejected() {
+        let token = Token {
+            until_s: 7,
+            key: vec![1; 32],
+            cluster: "lab".to_owned(),
+            shards: 16,
+            replicas: 3,
+            members: vec![(1, "broker-1.lab:7001".parse().expect("an address"))],
+            ports: Ports { clients: 8883, members: 7001, monitoring: 9883 },
+            host: "192.0.2.8".to_owned(),
+            authority: "a".repeat(600),
+            certificate: "c".repeat(700),
+            certificate_key: "k".repeat(240),
+        };
+        let text = token.encode();
+        assert!(text.len() < 4_000, "a terminal takes no longer line");
+        assert!(Token::decode(&format!(" {text}\n")).is_some_and(|decoded| decoded == token));
+        for wrong in ["", "quorate1-", &text[1..], &text[..text.len() - 4], &format!("{text}AAAA")] {
+            assert!(Token::decode(wrong).is_none(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! Creates the tokio runtime for a subcommand.
+
+use crate::error::Failure;
+use std::io;
+use tokio::runtime::{Builder, Runtime};
+
+/// A single-threaded runtime with I/O and timers.
+pub(super) fn current_thread() -> Result<Runtime, Failure> {
+    Builder::new_current_thread().enable_all().build().map_err(|error| start_failure(&error))
+}
+
+/// The error for a runtime that cannot be created.
+pub(super) fn start_failure(error: &io::Error) -> Failure {
+    Failure::run(format!("cannot start the async runtime: {error}; check the resource limits (ulimit -a)"))
+}
+
+/// The error for signal handlers that cannot be installed.
+pub(super) fn signals_failure(error: &io::Error) -> Failure {
+    Failure::run(format!("cannot install signal handlers: {error}; check the resource limits (ulimit -a)"))
+}

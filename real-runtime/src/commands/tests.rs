@@ -1,0 +1,118 @@
+use super::dev::DevArgs;
+use super::members::MembersArgs;
+use super::passwd::PasswdArgs;
+use super::serve::ServeArgs;
+use super::{command, dispatch};
+use broker_core::ids::NodeId;
+use broker_core::membership::{Change, Member, Weight};
+use clap::ArgMatches;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The matches of the subcommand in `line`.
+fn parse(line: &str) -> ArgMatches {
+    let mut matches = command().try_get_matches_from(line.split(' ')).expect("valid command line");
+    matches.remove_subcommand().expect("the line has a subcommand").1
+}
+
+fn dev(line: &str) -> DevArgs {
+    DevArgs::from_matches(&parse(line))
+}
+
+fn serve(line: &str) -> ServeArgs {
+    ServeArgs::from_matches(&parse(line))
+}
+
+fn members(line: &str) -> MembersArgs {
+    MembersArgs::from_matches(&parse(line))
+}
+
+fn passwd(line: &str) -> PasswdArgs {
+    PasswdArgs::from_matches(&parse(line))
+}
+
+#[test]
+fn the_command_line_is_well_defined() {
+    command().debug_assert();
+}
+
+#[test]
+fn dev_and_serve_have_defaults() {
+    assert_eq!(dev("quorate dev"), DevArgs::default());
+    assert_eq!(serve("quorate serve"), ServeArgs::default());
+}
+
+#[test]
+fn dev_takes_its_options() {
+    let expected =
+        DevArgs { nodes: 5, port: 2000, data: PathBuf::from("d"), restart: false, ..DevArgs::default() };
+    assert_eq!(dev("quorate dev --nodes 5 --port 2000 --data d --no-restart"), expected);
+    for wrong in ["--nodes 0", "--nodes 17", "--port 0", "--port 65001"] {
+        let line = format!("quorate dev {wrong}");
+        assert!(command().try_get_matches_from(line.split(' ')).is_err(), "{line}");
+    }
+}
+
+#[test]
+fn serve_takes_its_options() {
+    let expected = ServeArgs {
+        config: Some(PathBuf::from("q.toml")),
+        listen: vec!["127.0.0.1:1".parse().expect("v4"), "[::1]:2".parse().expect("v6")],
+        listen_names: vec!["localhost:3".parse().expect("a name")],
+        data: Some(PathBuf::from("d")),
+        until_stdin_ends: true,
+    };
+    let line = "quorate serve --config q.toml --listen 127.0.0.1:1 --listen localhost:3 --listen [::1]:2 --data d --until-stdin-ends";
+    assert_eq!(serve(line), expected);
+}
+
+#[test]
+fn members_accepts_options_before_and_after_the_subcommand() {
+    let args = |change| MembersArgs { config: Some("q".into()), change, wait: false };
+    assert_eq!(members("quorate members --config q"), args(None));
+    for (line, change) in [
+        ("drain 2", Change::Drain(NodeId(2))),
+        ("serve 2", Change::Serve(NodeId(2))),
+        ("leave 2", Change::Leave(NodeId(2))),
+        ("join 4 [::1]:7", Change::Join { node: NodeId(4), member: Member::plain(NodeId(4), "[::1]:7") }),
+        ("join 4 b.lab:7", Change::Join { node: NodeId(4), member: Member::plain(NodeId(4), "b.lab:7") }),
+    ] {
+        assert_eq!(members(&format!("quorate members --config q {line}")), args(Some(change.clone())));
+        assert_eq!(members(&format!("quorate members {line} --config q")), args(Some(change)));
+    }
+    let member =
+        Member { weight: Weight(2), domain: "d".to_owned(), ..Member::plain(NodeId(4), "1.2.3.4:5") };
+    let join = Change::Join { node: NodeId(4), member };
+    assert_eq!(
+        members("quorate members join 4 1.2.3.4:5 --wait --weight 2 --domain d"),
+        MembersArgs { config: None, change: Some(join), wait: true }
+    );
+    let replace = Change::Replace { old: NodeId(1), new: NodeId(9), address: "1.2.3.4:5".to_owned() };
+    assert_eq!(members("quorate members replace 1 9 1.2.3.4:5 --config q"), args(Some(replace)));
+    for wrong in ["drain 0", "drain", "join 4", "join 4 here", "join 4 1.2.3.4:5 --weight 0", "move 1"] {
+        let line = format!("quorate members {wrong}");
+        assert!(command().try_get_matches_from(line.split(' ')).is_err(), "{line}");
+    }
+}
+
+#[test]
+fn passwd_takes_a_file_and_a_user() {
+    let expected = PasswdArgs { file: PathBuf::from("f"), user: "u".to_owned(), stdin: false, delete: true };
+    assert_eq!(passwd("quorate passwd f u --delete"), expected);
+    assert!(command().try_get_matches_from(["quorate", "passwd", "f", "u", "--delete", "--stdin"]).is_err());
+}
+
+#[test]
+fn every_command_has_a_man_page() {
+    let write =
+        |dir: &Path| dispatch(&command().get_matches_from([Path::new("quorate"), Path::new("man"), dir]));
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let pages = dir.path().join("man1");
+    write(&pages).expect("writable");
+    let page = |name: &str| fs::read_to_string(pages.join(name)).expect("the page exists");
+    assert!(page("quorate.1").contains("quorate\\-serve(1)"));
+    assert!(page("quorate-serve.1").contains("\\-\\-config"));
+    assert!(page("quorate-members-join.1").contains("Its share of the replicas"));
+    let error = write(&pages.join("quorate.1")).expect_err("the path is a file").to_string();
+    assert!(error.contains("choose another directory"), "{error}");
+}
