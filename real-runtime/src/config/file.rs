@@ -127,11 +127,11 @@ impl Source {
         let what = if section.is_empty() { format!("`{name}`") } else { format!("`{section}.{name}`") };
         let remedy = suggestion(section, name).map_or_else(
             || "remove it".to_owned(),
-            |better| {
-                let shown = match better.section {
-                    same if same == section => format!("`{}`", better.name),
-                    "" => format!("`{}` at the top of the file", better.name),
-                    other => format!("`{}` in the section [{other}]", better.name),
+            |(other_section, other_name)| {
+                let shown = match other_section {
+                    same if same == section => format!("`{other_name}`"),
+                    "" => format!("`{other_name}` at the top of the file"),
+                    other => format!("`{other_name}` in the section [{other}]"),
                 };
                 format!("did you mean {shown}?")
             },
@@ -199,15 +199,13 @@ fn span_of(table: &DeTable<'_>, key: &str) -> Option<Range<usize>> {
     }
 }
 
-/// The option whose name is closest to `name`, if it is close enough. Ties go to options in the
-/// same section.
-fn suggestion(section: &str, name: &str) -> Option<&'static options::OptionDoc> {
-    let distance = |option: &options::OptionDoc| {
-        let elsewhere = usize::from(option.section != section);
-        (strsim::damerau_levenshtein(option.name, name), elsewhere)
-    };
-    let nearest = options::OPTIONS.iter().min_by_key(|option| distance(option))?;
-    (distance(nearest).0 <= TYPO_DISTANCE_MAX.min(name.len() / 2)).then_some(nearest)
+/// The section and name of the option that is closest to `name`, if it is close enough. Ties go to
+/// options in the same section.
+fn suggestion(section: &str, name: &str) -> Option<(&'static str, &'static str)> {
+    let distance = |other_name| strsim::damerau_levenshtein(other_name, name);
+    let nearest = options::all()
+        .min_by_key(|&(other_section, other_name)| (distance(other_name), other_section != section))?;
+    (distance(nearest.1) <= TYPO_DISTANCE_MAX.min(name.len() / 2)).then_some(nearest)
 }
 
 #[cfg(test)]

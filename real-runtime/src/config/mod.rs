@@ -1,8 +1,9 @@
 //! The TOML configuration file. Every option is documented, and unknown options are rejected.
 //!
-//! [`Config`] has a field for every option. [`options`] documents the options, and is the single
-//! source for `quorate config` and `docs/reference/configuration.md`. [`file`] reads the file; its errors
-//! give file, line, key and remedy. [`check`] rejects contradictory or unsafe values.
+//! [`Config`] has a field for every option. Each option is declared once, with its description and
+//! its default; `quorate config` and `docs/reference/configuration.md` are generated from these
+//! declarations. [`Source`] reads the file, and its errors give file, line, key and remedy.
+//! [`Config::check`] rejects contradictory or unsafe values.
 
 mod acl;
 mod architecture;
@@ -18,6 +19,7 @@ mod options;
 mod paths;
 #[cfg(not(madsim))]
 pub(crate) mod replica_count;
+mod schema;
 mod sections;
 pub(crate) mod webhook_url;
 
@@ -31,11 +33,14 @@ pub use file::{InvalidOption, Source};
 pub use host_names::MemberNames;
 pub use options::{markdown, template};
 pub use sections::alerts::AlertOptions;
+pub use sections::auth::AuthOptions;
 pub use sections::cluster::{ClusterOptions, MemberOption};
 pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
 pub use sections::monitoring::{MONITORING_PORT, MonitoringOptions};
+pub use sections::net::NetOptions;
 pub use sections::protection::ProtectionOptions;
 pub use sections::proxy::{Network, ParseNetworkError, ProxyOptions};
+pub use sections::storage::StorageOptions;
 pub use sections::tls::TlsOptions;
 pub use sections::websocket::WebSocketOptions;
 
@@ -43,6 +48,7 @@ use crate::util::address::Address;
 use broker_core::api::Durability;
 use broker_core::auth::ClientIds;
 use broker_core::limits::Limits;
+use schema::section;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -64,66 +70,101 @@ pub fn template_in(folder: &Path) -> String {
     }
 }
 
-/// The complete configuration of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// The MQTT listen addresses that are given as IP addresses.
-    pub listen: Vec<SocketAddr>,
-    /// The MQTT listen addresses that are given as host names. In the file they are part of
-    /// `listen`.
-    #[serde(skip)]
-    pub listen_names: Vec<Address>,
-    /// The data directory, which holds the write-ahead log and its snapshots.
-    pub data: PathBuf,
-    /// Whether acknowledgements wait for fsync.
-    pub durability: DurabilityOption,
-    /// Interval in seconds at which the node publishes its counters under `$SYS`. 0 disables this.
-    pub sys_interval_s: u32,
-    /// Whether clients without a user name may connect, including from other hosts.
-    pub allow_anonymous: bool,
-    /// The file with user names and password hashes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub password_file: Option<PathBuf>,
-    /// Whether the user name replaces the client identifier.
-    pub user_name_as_client_id: bool,
-    /// The allowed prefixes of client identifiers. If empty, any identifier is accepted.
-    pub client_id_prefixes: Vec<String>,
-    /// Whether clients may subscribe to filters wider than their read permissions. They then
-    /// receive only the permitted messages.
-    pub wide_subscriptions: bool,
-    /// The path of the audit log.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub audit_file: Option<PathBuf>,
-    /// The access rules for publishing and subscribing. The first matching rule wins.
-    pub acl: Vec<AclRule>,
-    /// TLS for clients. Without it, their connections are not encrypted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tls: Option<TlsOptions>,
-    /// Listeners for MQTT over WebSocket.
-    pub websocket: WebSocketOptions,
-    /// The HTTP endpoints for the dashboard, metrics and health checks. Disabled if `None`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub monitoring: Option<MonitoringOptions>,
-    /// Alert thresholds and the webhook.
-    pub alerts: AlertOptions,
-    /// Log level and format.
-    pub log: LogOptions,
-    /// Limits on concurrent password checks.
-    pub auth: AuthOptions,
-    /// Socket timeouts and I/O threads.
-    pub net: NetOptions,
-    /// Settings of the write-ahead log.
-    pub storage: StorageOptions,
-    /// Protocol and resource limits of the broker.
-    pub limits: Limits,
-    /// Memory, connection and rate limits that protect the node from overload.
-    pub protection: ProtectionOptions,
-    /// Load balancers in front of this node.
-    pub proxy: ProxyOptions,
-    /// The cluster that this node belongs to. `None` for a standalone node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cluster: Option<ClusterOptions>,
+section! {
+    name = "";
+
+    /// The complete configuration of a node.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct Config {
+        /// The MQTT listen addresses, IPv4 and IPv6, each "ADDRESS:PORT", "\[ADDRESS\]:PORT" or
+        /// "NAME:PORT". A name resolves to its addresses that are local to this host. `0.0.0.0` is
+        /// every IPv4 address, and `[::]` every IPv6 address; for both, list both. If the host does
+        /// not have an address yet, Quorate waits for it. Without `password_file` or
+        /// `allow_anonymous` only loopback addresses are accepted.
+        ///
+        /// This field holds the IP addresses. Host names are in `listen_names`.
+        pub listen: Vec<SocketAddr> = vec![
+            SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1883),
+            SocketAddr::new(IpAddr::V6(Ipv6Addr::LOCALHOST), 1883),
+        ],
+        /// The directory for the write-ahead log and its snapshots, relative to the working
+        /// directory, or to this file's directory if the data or the other files are there. It is
+        /// created if it does not exist. Only one process at a time can use it.
+        pub data: PathBuf = PathBuf::from("./quorate-data"),
+        /// When a message is acknowledged. "sync": after it is on disk (fdatasync). "async":
+        /// without waiting for the disk; the message is written in the background, and a crash may
+        /// lose recently acknowledged messages.
+        pub durability: DurabilityOption = DurabilityOption::Sync,
+        /// The interval at which the node publishes its counters, in seconds: retained under
+        /// `$SYS/brokers/NODE/`, and under `$SYS/broker/` for mosquitto monitoring tools. 0
+        /// disables publishing. The values expire after three intervals without an update.
+        pub sys_interval_s: u32 = 10,
+        /// Whether clients may connect without a user name. Without a `password_file` any client
+        /// may connect, but only on loopback addresses unless this option is true.
+        pub allow_anonymous: bool = false,
+        /// The file of users and password hashes (Argon2id), created by `quorate passwd FILE USER`.
+        /// A `mosquitto_passwd` file also works. Quorate reads it at startup and on SIGHUP. If a
+        /// reload fails, nothing changes and the reason is logged. Existing connections stay open,
+        /// except those of removed users.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"./passwords\""]
+        pub password_file: Option<PathBuf> = None,
+        /// Whether the user name replaces the client identifier, so that each user has exactly one
+        /// session. Requires `password_file`. A client without a user name is refused with 0x85
+        /// (v3.1.1: 0x02).
+        pub user_name_as_client_id: bool = false,
+        /// If not empty, client identifiers must begin with one of these prefixes. `%u` expands to
+        /// the user name and requires `password_file`. Other identifiers are refused with 0x85
+        /// (v3.1.1: 0x02). With `%u:` only alice can use `alice:1`, because user names cannot
+        /// contain a colon.
+        pub client_id_prefixes: Vec<String> = Vec::new(),
+        /// The audit log: one line of JSON for each client connect, refusal and disconnect, and for
+        /// each change to users, rules and members. It contains no passwords or payloads. If
+        /// `logrotate` renames the file, Quorate creates a new one.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"./audit.log\""]
+        pub audit_file: Option<PathBuf> = None,
+        /// Whether clients may subscribe to filters wider than their `[[acl]]` rules allow. If
+        /// true, they receive only the messages they may read, as in mosquitto. Otherwise such a
+        /// SUBSCRIBE is refused with 0x87 (v3.1.1: 0x80).
+        pub wide_subscriptions: bool = false,
+    }
+    other_fields {
+        /// The MQTT listen addresses that are given as host names. In the file they are part of
+        /// `listen`.
+        #[serde(skip)]
+        pub listen_names: Vec<Address> = Vec::new(),
+        /// The access rules for publishing and subscribing. The first matching rule wins.
+        pub acl: Vec<AclRule> = Vec::new(),
+        /// TLS for clients. Without it, their connections are not encrypted.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub tls: Option<TlsOptions> = None,
+        /// Listeners for MQTT over WebSocket.
+        pub websocket: WebSocketOptions = WebSocketOptions::default(),
+        /// The HTTP endpoints for the dashboard, metrics and health checks. Disabled if `None`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub monitoring: Option<MonitoringOptions> = None,
+        /// Alert thresholds and the webhook.
+        pub alerts: AlertOptions = AlertOptions::default(),
+        /// Log level and format.
+        pub log: LogOptions = LogOptions::default(),
+        /// Limits on concurrent password checks.
+        pub auth: AuthOptions = AuthOptions::default(),
+        /// Socket timeouts and I/O threads.
+        pub net: NetOptions = NetOptions::default(),
+        /// Settings of the write-ahead log.
+        pub storage: StorageOptions = StorageOptions::default(),
+        /// Protocol and resource limits of the broker.
+        pub limits: Limits = Limits::default(),
+        /// Memory, connection and rate limits that protect the node from overload.
+        pub protection: ProtectionOptions = ProtectionOptions::default(),
+        /// Load balancers in front of this node.
+        pub proxy: ProxyOptions = ProxyOptions::default(),
+        /// The cluster that this node belongs to. `None` for a standalone node.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cluster: Option<ClusterOptions> = None,
+    }
 }
 
 /// The value of `durability`.
@@ -135,44 +176,6 @@ pub enum DurabilityOption {
     Sync,
     /// A message is acknowledged immediately and written in the background.
     Async,
-}
-
-/// The `[auth]` section.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct AuthOptions {
-    /// Maximum number of concurrent password checks.
-    pub checks_at_once_max: u16,
-    /// Maximum number of queued password checks.
-    pub checks_waiting_max: u32,
-}
-
-/// The `[net]` section.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct NetOptions {
-    /// Time limit for flushing the remaining output of a closing connection.
-    pub close_timeout_ms: u32,
-    /// Time limit for flushing the remaining output to all clients at shutdown.
-    pub shutdown_timeout_ms: u32,
-    /// Maximum number of additional threads for client socket I/O.
-    pub io_threads_max: u16,
-}
-
-/// The `[storage]` section.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct StorageOptions {
-    /// Size of one WAL segment file.
-    pub segment_bytes: u64,
-    /// Number of WAL bytes after which a snapshot is due. A very large previous snapshot raises
-    /// this threshold.
-    pub snapshot_log_bytes: u64,
-    /// Maximum time that a write may stay unsynced if no acknowledgement depends on it.
-    pub sync_delay_max_ms: u32,
-    /// Maximum number of bytes queued for the disk. Above this, the node stops reading from
-    /// clients.
-    pub queue_bytes_max: u64,
 }
 
 impl Config {
@@ -213,63 +216,6 @@ impl From<DurabilityOption> for Durability {
         match option {
             DurabilityOption::Sync => Durability::Sync,
             DurabilityOption::Async => Durability::Async,
-        }
-    }
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Config {
-            listen: vec![
-                SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1883),
-                SocketAddr::new(IpAddr::V6(Ipv6Addr::LOCALHOST), 1883),
-            ],
-            listen_names: Vec::new(),
-            data: PathBuf::from("./quorate-data"),
-            durability: DurabilityOption::Sync,
-            sys_interval_s: 10,
-            allow_anonymous: false,
-            password_file: None,
-            user_name_as_client_id: false,
-            client_id_prefixes: Vec::new(),
-            wide_subscriptions: false,
-            acl: Vec::new(),
-            tls: None,
-            websocket: WebSocketOptions::default(),
-            monitoring: None,
-            alerts: AlertOptions::default(),
-            log: LogOptions::default(),
-            audit_file: None,
-            auth: AuthOptions::default(),
-            net: NetOptions::default(),
-            storage: StorageOptions::default(),
-            limits: Limits::default(),
-            protection: ProtectionOptions::default(),
-            proxy: ProxyOptions::default(),
-            cluster: None,
-        }
-    }
-}
-
-impl Default for AuthOptions {
-    fn default() -> Self {
-        AuthOptions { checks_at_once_max: 2, checks_waiting_max: 1_000 }
-    }
-}
-
-impl Default for NetOptions {
-    fn default() -> Self {
-        NetOptions { close_timeout_ms: 5_000, shutdown_timeout_ms: 10_000, io_threads_max: 3 }
-    }
-}
-
-impl Default for StorageOptions {
-    fn default() -> Self {
-        StorageOptions {
-            segment_bytes: 16 << 20,
-            snapshot_log_bytes: 256 << 20,
-            sync_delay_max_ms: 200,
-            queue_bytes_max: 64 << 20,
         }
     }
 }

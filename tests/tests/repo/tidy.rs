@@ -53,11 +53,7 @@ const SECOND_NAMES: [(&str, &str); 7] = [
 const LINES_MAX: usize = 500;
 
 /// Files that are longer, and why.
-const LONG_FILES: [(&str, &str); 3] = [
-    (
-        "real-runtime/src/config/options/list.rs",
-        "one list: the text of every option, in the order of the page",
-    ),
+const LONG_FILES: [(&str, &str); 2] = [
     (
         "real-runtime/src/node/tests/mod.rs",
         "a scripted core, disk and network, and one story for each promise of the loop",

@@ -7,6 +7,7 @@ mod shadowing;
 #[cfg(not(madsim))]
 pub(crate) use shadowing::shadowed_rules;
 
+use crate::config::schema::section;
 use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::topic::TopicFilter;
 use bytestring::ByteString;
@@ -36,20 +37,47 @@ pub struct AclRule {
 /// contain U+0000. \[MQTT-1.5.4-2\]
 pub(crate) const ANONYMOUS: &str = "\0anonymous";
 
-/// The serialized form of an [`AclRule`]. It is a separate type because adding an `anonymous` field
-/// to the public `AclRule` would break code that constructs it.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct AclTable {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    anonymous: Option<bool>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    user: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    client: Option<String>,
-    access: AclAccess,
-    action: AclAction,
-    filter: String,
+section! {
+    name = "acl";
+
+    /// Access rules for publishing and subscribing. Each `[[acl]]` table is one rule; the first
+    /// matching rule decides, and if no rule matches, access is denied. Without any rules
+    /// everything is allowed. A will counts as a publish. The rules are reloaded on SIGHUP and also
+    /// apply to connected clients.
+    ///
+    /// This is the serialized form of an [`AclRule`]. It is a separate type because adding an
+    /// `anonymous` field to the public `AclRule` would break code that constructs it.
+    #[derive(Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub(super) struct AclTable {
+        /// The user names that the rule applies to; `*` matches any text. If omitted, all clients
+        /// match.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "\"sensor-*\""]
+        user: Option<String>,
+        /// true: the rule applies only to clients without a user name. false: only to clients with
+        /// a user name. If omitted, both. A name not authenticated by a password or certificate
+        /// counts as no name.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "false"]
+        anonymous: Option<bool>,
+        /// The client identifiers that the rule applies to; `*` matches any text. If omitted, all
+        /// clients match.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "\"*\""]
+        client: Option<String>,
+        /// "allow" or "deny".
+        #[example = "\"allow\""]
+        access: AclAccess,
+        /// "publish", "subscribe" or "all".
+        #[example = "\"publish\""]
+        action: AclAction,
+        /// The topics that the rule applies to. `%c` expands to the client identifier and `%u` to
+        /// the user name. The rule is skipped if the client has not supplied the required value. A
+        /// client whose name contains `+`, `#` or `/` is refused.
+        #[example = "\"sensors/%u/#\""]
+        filter: String,
+    }
 }
 
 impl TryFrom<AclTable> for AclRule {

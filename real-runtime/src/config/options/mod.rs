@@ -1,40 +1,67 @@
-//! Generates the output of `quorate config` and `docs/reference/configuration.md` from the option list.
-
-mod list;
-
-pub(super) use list::{OPTIONS, OptionDoc};
+//! Lists the options of all sections, and generates the output of `quorate config` and
+//! `docs/reference/configuration.md` from them.
 
 use super::Config;
-use list::SECTIONS;
-use std::fmt::Write as _;
+use super::acl::AclTable;
+use super::schema::{OptionDoc, Section, ShownValue, description};
+use super::sections::{
+    alerts, auth, cluster, limits, log, monitoring, net, protection, proxy, storage, tls, websocket,
+};
+use toml::Table;
+
+/// All sections, in the order of the documentation.
+const SECTIONS: &[Section] = &[
+    Section {
+        doc: &["Every option with its default. An omitted option has the value shown here."],
+        ..Config::SECTION
+    },
+    tls::TlsOptions::SECTION,
+    websocket::WebSocketOptions::SECTION,
+    monitoring::MonitoringOptions::SECTION,
+    alerts::AlertOptions::SECTION,
+    log::LogOptions::SECTION,
+    auth::AuthOptions::SECTION,
+    net::NetOptions::SECTION,
+    storage::StorageOptions::SECTION,
+    limits::SECTION,
+    protection::ProtectionOptions::SECTION,
+    proxy::ProxyOptions::SECTION,
+    cluster::ClusterOptions::SECTION,
+    AclTable::SECTION,
+];
+
+/// Every option, as the name of its section and its own name.
+pub(super) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
+    SECTIONS.iter().flat_map(|section| section.options.iter().map(|option| (section.name, option.name)))
+}
 
 /// The valid keys in `section`. For the top level (`""`), this includes the section names.
 pub(super) fn names(section: &str) -> Vec<&'static str> {
-    let options = OPTIONS.iter().filter(|option| option.section == section).map(|option| option.name);
+    let options = all().filter(|(other, _)| *other == section).map(|(_, name)| name);
     let sections =
-        SECTIONS.iter().map(|(name, _)| *name).filter(|name| section.is_empty() && !name.is_empty());
+        SECTIONS.iter().map(|other| other.name).filter(|name| section.is_empty() && !name.is_empty());
     options.chain(sections).collect()
 }
 
 /// The documented default configuration, as printed by `quorate config`.
 pub fn template() -> String {
+    let (present, defaults) = (to_table(&Config::default()), defaults());
     let mut out = String::from("# Quorate's configuration.\n");
-    for (section, text) in SECTIONS {
+    for section in SECTIONS {
         out.push('\n');
-        comment(&mut out, text);
-        match *section {
-            "" => {}
-            "acl" => out.push_str("# [[acl]]\n"),
-            "cluster" | "monitoring" | "tls" => {
-                writeln!(out, "# [{section}]").expect("a String takes everything");
-            }
-            section => writeln!(out, "[{section}]").expect("a String takes everything"),
+        comment(&mut out, &description(section.doc));
+        // A section that is absent by default is commented out, and so is an example.
+        let is_present =
+            section.name.is_empty() || present.get(section.name).is_some_and(toml::Value::is_table);
+        if !section.name.is_empty() {
+            out += &format!("{}{}\n", if is_present { "" } else { "# " }, header(section));
         }
-        for option in OPTIONS.iter().filter(|option| option.section == *section) {
+        for option in section.options {
             out.push('\n');
-            comment(&mut out, option.text);
-            let mark = if option.example.is_some() { "# " } else { "" };
-            writeln!(out, "{mark}{} = {}", option.name, value(option)).expect("a String takes everything");
+            comment(&mut out, &description(option.doc));
+            let is_set = is_present && !matches!(option.shown, ShownValue::Example(_));
+            let value = shown_value(&defaults, section, option);
+            out += &format!("{}{} = {value}\n", if is_set { "" } else { "# " }, option.name);
         }
     }
     out
@@ -42,42 +69,65 @@ pub fn template() -> String {
 
 /// The contents of `docs/reference/configuration.md`.
 pub fn markdown() -> String {
+    let defaults = defaults();
     let mut out = String::from(
         "# Configuration\n\n\
          `quorate serve --config FILE` reads a [TOML](https://toml.io) file. Every option has a default, so a file holds \
          only what\nis to differ, and no file is needed at all. `quorate config` prints this page as a file to start \
          from. An unknown option\nis refused, with the nearest known one. `--listen` and `--data` override the file.\n",
     );
-    for (section, text) in SECTIONS {
-        let title = match *section {
+    for section in SECTIONS {
+        let title = match section.name {
             "" => "Top of the file".to_owned(),
-            "acl" => "`[[acl]]`".to_owned(),
-            section => format!("`[{section}]`"),
+            _ => format!("`{}`", header(section)),
         };
-        write!(out, "\n## {title}\n\n{text}\n\n| option | default | meaning |\n|---|---|---|\n")
-            .expect("a String takes everything");
-        for option in OPTIONS.iter().filter(|option| option.section == *section) {
-            let value = match option.example {
-                Some(example) if !option.is_default => format!("not set, e.g. `{example}`"),
-                _ => format!("`{}`", value(option)),
-            };
-            writeln!(out, "| `{}` | {value} | {} |", option.name, option.text)
-                .expect("a String takes everything");
+        let intro = description(section.doc);
+        out += &format!("\n## {title}\n\n{intro}\n\n| option | default | meaning |\n|---|---|---|\n");
+        for option in section.options {
+            let prefix = if matches!(option.shown, ShownValue::Example(_)) { "not set, e.g. " } else { "" };
+            let value = shown_value(&defaults, section, option);
+            out += &format!("| `{}` | {prefix}`{value}` | {} |\n", option.name, description(option.doc));
         }
     }
     out
 }
 
-fn value(option: &OptionDoc) -> String {
-    if let Some(example) = option.example {
-        return example.to_owned();
+/// The TOML header of a named section.
+fn header(section: &Section) -> String {
+    match section.name {
+        "acl" => "[[acl]]".to_owned(),
+        name => format!("[{name}]"),
     }
-    let defaults = toml::Table::try_from(Config::default()).expect("the defaults can be written as TOML");
-    let section = match option.section {
-        "" => &defaults,
-        section => defaults[section].as_table().expect("a section is a table"),
-    };
-    section[option.name].to_string()
+}
+
+/// A configuration that has every section and sets only the examples, so that all other options
+/// have their defaults. The examples supply the options that a section requires.
+fn defaults() -> Table {
+    let mut text = String::new();
+    for section in SECTIONS {
+        if !section.name.is_empty() {
+            text += &format!("{}\n", header(section));
+        }
+        for option in section.options {
+            if let ShownValue::Example(example) = option.shown {
+                text += &format!("{} = {example}\n", option.name);
+            }
+        }
+    }
+    to_table(&toml::from_str(&text).expect("the examples are a valid configuration"))
+}
+
+fn to_table(config: &Config) -> Table {
+    Table::try_from(config).expect("a configuration serializes to TOML")
+}
+
+/// The option's default or example, in TOML.
+fn shown_value(defaults: &Table, section: &Section, option: &OptionDoc) -> String {
+    match (option.shown, section.name) {
+        (ShownValue::Example(text) | ShownValue::Shorthand(text), _) => text.to_owned(),
+        (ShownValue::Default, "") => defaults[option.name].to_string(),
+        (ShownValue::Default, section) => defaults[section][option.name].to_string(),
+    }
 }
 
 /// Writes `text` as comment lines of at most 100 characters. Text in backticks stays on one line,

@@ -1,4 +1,4 @@
-use super::{Config, OPTIONS, SECTIONS, markdown, template};
+use super::{Config, SECTIONS, all, defaults, markdown, template};
 use std::collections::BTreeSet;
 
 #[test]
@@ -9,19 +9,18 @@ fn the_template_is_the_default() {
 
 #[test]
 fn every_option_is_documented_and_every_documented_option_exists() {
-    let defaults = toml::Table::try_from(Config::default()).expect("TOML");
+    let defaults = defaults();
     let mut existing = BTreeSet::new();
     for (key, value) in &defaults {
-        match value.as_table() {
+        let table = if key == "acl" { &value[0] } else { value };
+        match table.as_table() {
             Some(section) => existing.extend(section.keys().map(|name| (key.as_str(), name.as_str()))),
             None => drop(existing.insert(("", key.as_str()))),
         }
     }
-    // `acl` is documented as a section. Options with an example are absent from the defaults.
-    existing.remove(&("", "acl"));
-    let with_default = OPTIONS.iter().filter(|option| option.example.is_none());
-    let documented: BTreeSet<_> = with_default.map(|option| (option.section, option.name)).collect();
-    assert_eq!(documented, existing);
+    // A rule is serialized with either `user` or `anonymous`.
+    existing.insert(("acl", "anonymous"));
+    assert_eq!(all().collect::<BTreeSet<_>>(), existing);
 }
 
 #[test]
@@ -65,10 +64,9 @@ fn the_commented_examples_work_too() {
 }
 
 #[test]
-fn sections_are_unique_and_cover_all_options() {
-    let sections: BTreeSet<_> = SECTIONS.iter().map(|(name, _)| *name).collect();
-    assert_eq!(sections.len(), SECTIONS.len());
-    assert!(OPTIONS.iter().all(|option| sections.contains(option.section)));
+fn section_names_are_unique() {
+    let names: BTreeSet<_> = SECTIONS.iter().map(|section| section.name).collect();
+    assert_eq!(names.len(), SECTIONS.len());
 }
 
 #[test]

@@ -3,38 +3,33 @@
 use crate::config::Config;
 use crate::config::bounds::{complaint, within};
 use crate::config::file::InvalidOption;
+use crate::config::schema::section;
 use crate::config::webhook_url::WebhookUrl;
 use serde::{Deserialize, Serialize};
 
-/// The `[alerts]` section.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct AlertOptions {
-    /// The URL to which each alert is posted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub webhook: Option<String>,
-    /// Alert when the percentage of free disk space falls below this value.
-    pub disk_free_percent_min: u8,
-    /// Alert when a session's queue is fuller than this percentage.
-    pub queue_percent_max: u8,
-    /// Alert when a replica lags by more than this many log entries.
-    pub replica_behind_max: u32,
-    /// Alert when the node's certificate expires in fewer than this many days.
-    pub certificate_days_min: u16,
-    /// Alert when there are more failed logins per minute than this.
-    pub failed_logins_a_minute_max: u32,
-}
+section! {
+    name = "alerts";
 
-impl Default for AlertOptions {
-    fn default() -> Self {
-        AlertOptions {
-            webhook: None,
-            disk_free_percent_min: 10,
-            queue_percent_max: 80,
-            replica_behind_max: 10_000,
-            certificate_days_min: 14,
-            failed_logins_a_minute_max: 30,
-        }
+    /// Alert thresholds and delivery. An alert is reported once when its condition begins and once
+    /// when it ends. Alerts are logged, shown in the dashboard, and published under `$SYS/alerts/`.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct AlertOptions {
+        /// A URL to which each alert is posted as JSON, with a `text` field for chat applications
+        /// to display.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"https://chat.example/hook\""]
+        pub webhook: Option<String> = None,
+        /// Alert when free space on the data disk is below this percentage.
+        pub disk_free_percent_min: u8 = 10,
+        /// Alert when a session's queue usage exceeds this percentage.
+        pub queue_percent_max: u8 = 80,
+        /// Alert when a replica lags by more than this many entries for 30 s.
+        pub replica_behind_max: u32 = 10_000,
+        /// Alert when the node's certificate expires in fewer than this many days.
+        pub certificate_days_min: u16 = 14,
+        /// Alert when failed logins (wrong user name or password) per minute exceed this number.
+        pub failed_logins_a_minute_max: u32 = 30,
     }
 }
 

@@ -8,6 +8,7 @@ use crate::config::bounds::{complaint, within};
 use crate::config::during_partition::for_all_or_each;
 use crate::config::file::InvalidOption;
 use crate::config::host_names::MemberNames;
+use crate::config::schema::section;
 use crate::error::Failure;
 use crate::peer::Secret;
 use crate::peer::handshake::NAME_BYTES_MAX;
@@ -23,62 +24,113 @@ use std::path::PathBuf;
 /// Minimum number of replicas needed to tolerate the crash of one member.
 const FAULT_TOLERANT_REPLICAS_MIN: usize = 3;
 
-/// The `[cluster]` section.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ClusterOptions {
-    /// The cluster's name.
-    pub name: String,
-    /// The ID of this node.
-    pub node: u32,
-    /// How work and state are distributed among the members.
-    #[serde(default)]
-    pub architecture: ArchitectureOption,
-    /// What happens to messages for an unreachable member. Federated architectures only.
-    #[serde(default)]
-    pub forward: Forward,
-    /// Whether this node serves or refuses client requests while it cannot reach all other members.
-    /// Federated architectures only.
-    #[serde(default, deserialize_with = "for_all_or_each")]
-    pub during_partition: PartitionPolicy,
-    /// The listen address for peer connections. If the file gives a host name, only the port is
-    /// valid here and the name is in `names`.
-    pub listen: SocketAddr,
-    /// Whether this node joins an existing cluster, which must be told to admit it, instead of
-    /// founding one.
-    #[serde(default)]
-    pub joins: bool,
-    /// The founding members, including this node. For a joining node: existing members to contact.
-    #[serde(default)]
-    pub members: Vec<MemberOption>,
-    /// The host names given in the file for `listen` and `members`.
-    #[serde(skip)]
-    pub names: MemberNames,
-    /// How a joining node finds members to contact, in addition to those in `members`.
-    #[serde(default)]
-    pub discover: Discovery,
-    /// Whether this member announces its peer address by multicast DNS.
-    #[serde(default)]
-    pub announce: bool,
-    /// The file with the shared secret that authenticates members.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub secret_file: Option<PathBuf>,
-    /// The CA that signs the members' certificates. Without it, peer links are not encrypted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ca: Option<PathBuf>,
-    /// Acknowledges that peer links between hosts are unencrypted, which silences the warning at
-    /// startup.
-    #[serde(default)]
-    pub in_the_clear: bool,
-    /// Number of shards.
-    #[serde(default = "default_shards")]
-    pub shards: u16,
-    /// Number of replicas per shard when the cluster is founded.
-    #[serde(default = "default_replicas")]
-    pub replicas: u8,
-    /// Maximum number of bytes queued for sending to one peer.
-    #[serde(default = "default_queue_bytes_max")]
-    pub queue_bytes_max: u64,
+section! {
+    name = "cluster";
+
+    /// Cluster membership. Without this section the node runs standalone and stores all data
+    /// itself.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct ClusterOptions {
+        /// The cluster name, identical on all members: up to 64 letters, digits, '-', '_' and '.'.
+        /// Members of another cluster are rejected.
+        #[example = "\"lab\""]
+        pub name: String,
+        /// This node's ID, from 1 and unique in the cluster. The ID is tied to the data: a node
+        /// that has lost its data must rejoin with a new ID. "hostname" uses the number at the end
+        /// of the host name, such as 2 for `quorate-2`, so that all members can share one
+        /// configuration; a node that is not listed in `members` then joins.
+        #[example = "1"]
+        pub node: u32,
+        /// The listen address for connections from other members, with an IP address or a host
+        /// name. Without `secret_file` it must be a loopback address.
+        ///
+        /// If the file gives a host name, only the port is valid here and the name is in `names`.
+        #[example = "\"127.0.0.1:7001\""]
+        pub listen: SocketAddr,
+        /// The founding members, including this node, each with its ID and the address at which the
+        /// other members reach it; identical on all founders. A host name, as in
+        /// "broker-1.lab:7001", is resolved on each connection attempt. Addresses may change
+        /// between restarts, but the set of founders may not. Later members are added with
+        /// `quorate members` and need not be listed. For a joining node: some existing members to
+        /// contact, excluding the node itself.
+        #[serde(default)]
+        #[example = "[{ node = 1, address = \"127.0.0.1:7001\" }, \
+                     { node = 2, address = \"127.0.0.1:7002\" }, \
+                     { node = 3, address = \"127.0.0.1:7003\" }]"]
+        pub members: Vec<MemberOption>,
+        /// Whether this node joins an existing cluster. If true, the node needs an ID that no
+        /// member has ever used, and waits until `quorate members join` adds it.
+        #[serde(default)]
+        pub joins: bool,
+        /// How a joining node discovers members to contact, in addition to `members`.
+        /// "dns:quorate.lab:7001": the addresses of this DNS name. "mdns": members that announce
+        /// themselves on the local network. "": no discovery, only `members`.
+        #[serde(default)]
+        pub discover: Discovery,
+        /// Whether this member announces its cluster listen address on the local network by
+        /// multicast DNS (`_quorate._tcp`), so that `discover = "mdns"` finds it.
+        #[serde(default)]
+        pub announce: bool,
+        /// The cluster architecture; identical on all members. "ownership": topics and sessions are
+        /// divided into shards, each replicated on several members. "single-log": like "ownership",
+        /// with a single shard. "flooding": each member serves its own clients and forwards every
+        /// message to all other members. "routes": like "flooding", but only to members with a
+        /// subscriber, and sessions migrate with their client. "tree": like "flooding", but members
+        /// relay messages along a tree. For the trade-offs, see `docs/report/architectures.md`.
+        #[serde(default)]
+        pub architecture: ArchitectureOption,
+        /// For "flooding" and "routes": the handling of messages for an unreachable member.
+        /// "durable": they are queued on disk, within `limits.queue_messages_max` and
+        /// `limits.queue_bytes_max`. "memory": they are lost for that member's clients.
+        #[serde(default)]
+        pub forward: Forward,
+        /// For "flooding", "routes" and "tree": a member's behaviour while any other member is
+        /// unreachable, including after a crash. "serve": keep serving clients. "refuse": refuse
+        /// clients. A table sets the policy per request type:
+        /// `{ register = "refuse", publish = "serve", subscribe = "serve", unsubscribe = "serve" }`,
+        /// where "register" is CONNECT.
+        #[serde(default, deserialize_with = "for_all_or_each")]
+        #[shorthand = "\"serve\""]
+        pub during_partition: PartitionPolicy,
+        /// A file with a secret shared only by the members: at least 16 bytes, preferably 32 random
+        /// bytes. Members authenticate each other with the secret without sending it. The secret
+        /// does not encrypt traffic between members; `ca` does.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "\"./cluster-secret\""]
+        pub secret_file: Option<PathBuf>,
+        /// The certificate authority (CA) for member certificates. If set, members encrypt their
+        /// traffic and accept only members with such a certificate. Each member uses
+        /// `tls.certificate` and `tls.key`; the certificate must contain the address listed in
+        /// `members`. Set it on all members: a member with TLS cannot communicate with a member
+        /// without TLS.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "\"./certs/ca.crt\""]
+        pub ca: Option<PathBuf>,
+        /// Confirms that unencrypted traffic between members on different hosts is intended when
+        /// `ca` is not set. Otherwise a warning is logged at each startup.
+        #[serde(default)]
+        pub in_the_clear: bool,
+        /// The number of shards for topics and sessions, from 1 to 64; identical on all members. It
+        /// cannot be changed later.
+        #[serde(default = "default_shards")]
+        pub shards: u16,
+        /// The number of replicas of each shard, limited to the number of members. An
+        /// acknowledgement waits until a majority of replicas have the write on disk. Identical on
+        /// all founders. It applies only when the cluster is founded; `quorate members replicas`
+        /// changes the count later.
+        #[serde(default = "default_replicas")]
+        pub replicas: u8,
+        /// Maximum bytes queued for sending to one member. Above this limit the connection is
+        /// closed, and data that is still needed is resent after reconnecting.
+        #[serde(default = "default_queue_bytes_max")]
+        pub queue_bytes_max: u64,
+    }
+    other_fields {
+        /// The host names given in the file for `listen` and `members`.
+        #[serde(skip)]
+        pub names: MemberNames,
+    }
 }
 
 /// An element of `cluster.members`.

@@ -1,5 +1,6 @@
 //! The `[log]` section: log level and format.
 
+use crate::config::schema::section;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -10,14 +11,21 @@ use tracing::level_filters::LevelFilter;
 pub const LOG_AREAS: [&str; 9] =
     ["alerts", "auth", "clients", "monitoring", "node", "peers", "shards", "storage", "tls"];
 
-/// The `[log]` section.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct LogOptions {
-    /// The minimum level of lines that are written.
-    pub level: LogLevel,
-    /// The output format.
-    pub format: LogFormat,
+section! {
+    name = "log";
+
+    /// Logging. Quorate reads this section at startup and on SIGHUP.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct LogOptions {
+        /// The minimum level logged to standard error: "off", "error", "warn", "info", "debug"
+        /// (every connection, every undelivered message) or "trace". Each area can have its own
+        /// level, as in "info,peers=debug"; `docs/reference/events.md` lists the area of each
+        /// event.
+        pub level: LogLevel,
+        /// "text" for human-readable lines, "json" for one JSON object per line.
+        pub format: LogFormat,
+    }
 }
 
 /// The value of `log.level`: a default level with optional per-area overrides, such as

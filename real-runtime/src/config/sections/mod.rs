@@ -1,10 +1,14 @@
 //! The sections of the configuration file, one module each.
 
 pub(super) mod alerts;
+pub(super) mod auth;
 pub(super) mod cluster;
+pub(super) mod limits;
 pub(super) mod log;
 pub(super) mod monitoring;
+pub(super) mod net;
 pub(super) mod protection;
 pub(super) mod proxy;
+pub(super) mod storage;
 pub(super) mod tls;
 pub(super) mod websocket;

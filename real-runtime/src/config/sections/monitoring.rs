@@ -3,6 +3,7 @@
 use crate::config::Config;
 use crate::config::bounds::complaint;
 use crate::config::file::InvalidOption;
+use crate::config::schema::section;
 use crate::util::address::Address;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,26 +12,25 @@ use std::path::PathBuf;
 /// The default port for the dashboard and metrics.
 pub const MONITORING_PORT: u16 = 9883;
 
-/// The `[monitoring]` section.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct MonitoringOptions {
-    /// The plaintext listen addresses (`http://`).
-    pub listen: Vec<Address>,
-    /// The TLS listen addresses (`https://`).
-    pub listen_tls: Vec<Address>,
-    /// The file with the access token that requests must present.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub token_file: Option<PathBuf>,
-}
+section! {
+    name = "monitoring";
 
-impl Default for MonitoringOptions {
-    fn default() -> Self {
-        MonitoringOptions {
-            listen: vec![SocketAddr::from((Ipv4Addr::LOCALHOST, MONITORING_PORT)).into()],
-            listen_tls: Vec::new(),
-            token_file: None,
-        }
+    /// The dashboard and metrics. Without this section both are disabled.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct MonitoringOptions {
+        /// The listen addresses for the dashboard, `/metrics` (Prometheus), `/health` and `/ready`,
+        /// without TLS.
+        pub listen: Vec<Address> = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, MONITORING_PORT)).into()],
+        /// The listen addresses for the same endpoints over TLS (`https://`), using the `[tls]`
+        /// certificate.
+        pub listen_tls: Vec<Address> = Vec::new(),
+        /// A file whose first line is the required access token, for example from
+        /// `openssl rand -hex 32`. Without a token only loopback addresses are accepted. The
+        /// dashboard prompts for the token; programs send `Authorization: Bearer TOKEN`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"./monitoring-token\""]
+        pub token_file: Option<PathBuf> = None,
     }
 }
 

@@ -1,17 +1,26 @@
 //! The `[proxy]` section: load balancers in front of a node.
 
+use crate::config::schema::section;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// The `[proxy]` section.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct ProxyOptions {
-    /// The trusted proxies. Their connections must begin with a PROXY protocol header.
-    pub from: Vec<Network>,
+section! {
+    name = "proxy";
+
+    /// Load balancers between clients and this node.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct ProxyOptions {
+        /// Trusted load balancers, as addresses or networks such as "10.0.0.0/8". Their connections
+        /// to a client listener must begin with a PROXY protocol header (version 1 or 2). The
+        /// client address in the header is used in the log, the audit log and `[protection]`. All
+        /// other connections use their source address. Any process that connects from a trusted
+        /// address can claim any client address.
+        pub from: Vec<Network>,
+    }
 }
 
 /// An IP network in CIDR notation, or a single IP address.

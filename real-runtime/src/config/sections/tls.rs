@@ -3,6 +3,7 @@
 use crate::config::Config;
 use crate::config::bounds::complaint;
 use crate::config::file::InvalidOption;
+use crate::config::schema::section;
 use crate::util::address::Address;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,23 +12,41 @@ use std::path::PathBuf;
 /// The standard port for MQTT over TLS.
 const PORT: u16 = 8883;
 
-/// The `[tls]` section.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct TlsOptions {
-    /// The listen addresses for MQTT over TLS.
-    #[serde(default = "default_listen")]
-    pub listen: Vec<Address>,
-    /// The file with this node's certificate, followed by any intermediate certificates.
-    pub certificate: PathBuf,
-    /// The file with the certificate's private key.
-    pub key: PathBuf,
-    /// The CA that signs client certificates.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_ca: Option<PathBuf>,
-    /// Maximum total number of connections on the TLS listeners. 0 means no separate limit.
-    #[serde(default)]
-    pub connections_max: u32,
+section! {
+    name = "tls";
+
+    /// TLS listeners for clients, in addition to the plaintext listeners. Without this section
+    /// nothing is encrypted.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct TlsOptions {
+        /// The listen addresses for MQTT over TLS. To accept only TLS, set `listen = []` at the top
+        /// of the file. Without `password_file`, `client_ca` or `allow_anonymous` only loopback
+        /// addresses are accepted.
+        #[serde(default = "default_listen")]
+        pub listen: Vec<Address>,
+        /// This node's certificate in PEM format, followed by any intermediate certificates.
+        /// `quorate certs` creates one. Quorate reads the file at startup and on SIGHUP; existing
+        /// connections are unaffected.
+        #[example = "\"./certs/broker.crt\""]
+        pub certificate: PathBuf,
+        /// The certificate's private key, in PEM format and without a passphrase.
+        #[example = "\"./certs/broker.key\""]
+        pub key: PathBuf,
+        /// The certificate authority (CA) for client certificates. A client with such a certificate
+        /// needs no password: its user name is the certificate's common name (CN), regardless of
+        /// its CONNECT. Without `password_file` and `allow_anonymous`, these listeners refuse
+        /// clients without a certificate. Revocation lists (CRLs) are read from this file and from
+        /// the adjacent file with the extension `.crl`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "\"./certs/ca.crt\""]
+        pub client_ca: Option<PathBuf>,
+        /// Maximum total connections on these addresses; further connections are closed
+        /// immediately. This reserves capacity for non-TLS clients during an external connection
+        /// flood. With 0 only `limits.connections_max` applies.
+        #[serde(default)]
+        pub connections_max: u32,
+    }
 }
 
 fn default_listen() -> Vec<Address> {

@@ -3,20 +3,29 @@
 use crate::config::Config;
 use crate::config::bounds::complaint;
 use crate::config::file::InvalidOption;
+use crate::config::schema::section;
 use crate::util::address::Address;
 use serde::{Deserialize, Serialize};
 
-/// The `[websocket]` section.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct WebSocketOptions {
-    /// The plaintext listen addresses (`ws://`).
-    pub listen: Vec<Address>,
-    /// The TLS listen addresses (`wss://`).
-    pub listen_tls: Vec<Address>,
-    /// Allowed values of the `Origin` header, in addition to pages from the same IP address or
-    /// `localhost`.
-    pub origins: Vec<String>,
+section! {
+    name = "websocket";
+
+    /// MQTT over WebSocket, for browsers.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct WebSocketOptions {
+        /// The listen addresses for MQTT over WebSocket without TLS (`ws://`), such as
+        /// "127.0.0.1:8083". The URL path is ignored. Without `password_file` or `allow_anonymous`
+        /// only loopback addresses are accepted.
+        pub listen: Vec<Address>,
+        /// The listen addresses for WebSocket over TLS (`wss://`), using the `[tls]` certificate.
+        /// Pages loaded over `https://` can use only these addresses.
+        pub listen_tls: Vec<Address>,
+        /// Allowed origins, such as "https://lab.example", in addition to pages from the same IP
+        /// address or `localhost`. Other origins are refused, because a browser lets any page
+        /// connect to any host that its user can reach.
+        pub origins: Vec<String>,
+    }
 }
 
 /// Validates the `[websocket]` section.

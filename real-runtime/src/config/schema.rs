@@ -1,0 +1,148 @@
+//! Declares a section of the configuration once, as a struct and as a table of its options.
+//!
+//! The first paragraph of a field's doc comment is the description that operators read in
+//! `quorate config`. Further paragraphs appear only in the API documentation. The same holds for
+//! the doc comment of the struct, which introduces the section.
+
+/// The documentation of one section.
+#[derive(Debug)]
+pub(super) struct Section {
+    /// The name of the TOML table. Empty for the top level of the file.
+    pub(super) name: &'static str,
+    /// The lines of the struct's doc comment.
+    pub(super) doc: &'static [&'static str],
+    pub(super) options: &'static [OptionDoc],
+}
+
+/// The documentation of one option.
+#[derive(Debug)]
+pub(super) struct OptionDoc {
+    /// The option's key within its section.
+    pub(super) name: &'static str,
+    /// The lines of the field's doc comment.
+    pub(super) doc: &'static [&'static str],
+    pub(super) shown: ShownValue,
+}
+
+/// The value that the documentation shows for an option.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ShownValue {
+    /// The serialized default.
+    Default,
+    /// The default, in TOML that is shorter than its serialized form.
+    Shorthand(&'static str),
+    /// An example in TOML, for an option that has no default.
+    Example(&'static str),
+}
+
+/// Joins the first paragraph of a doc comment into one line, without rustdoc's bracket escapes.
+pub(super) fn description(doc: &[&str]) -> String {
+    let lines: Vec<&str> = doc.iter().map(|line| line.trim()).take_while(|line| !line.is_empty()).collect();
+    lines.join(" ").replace("\\[", "[").replace("\\]", "]")
+}
+
+/// Defines a struct, and its [`Section`] as the associated constant `SECTION`.
+///
+/// ```text
+/// section! {
+///     name = "audit";
+///
+///     /// Introduces the section.
+///     #[derive(Serialize, Deserialize)]
+///     #[serde(default, deny_unknown_fields)]
+///     pub struct AuditOptions {
+///         /// Describes an option with a default.
+///         pub files_max: u32 = 4,
+///         /// Describes an option without a default.
+///         #[example = "\"./audit.log\""]
+///         pub file: Option<PathBuf> = None,
+///     }
+///     other_fields {
+///         /// A field that is not an option of this section.
+///         #[serde(skip)]
+///         pub is_open: bool = false,
+///     }
+/// }
+/// ```
+///
+/// Either all fields have `= value`, which implements `Default`, or none has. `#[example]` and
+/// `#[shorthand]` select the [`ShownValue`].
+macro_rules! section {
+    (
+        name = $section:literal;
+
+        $(#[doc = $intro:literal])+
+        #[derive $derives:tt]
+        #[serde $container:tt]
+        $vis:vis struct $name:ident {$(
+            $(#[doc = $doc:literal])+
+            $(#[serde $serde:tt])?
+            $(#[example = $example:literal])?
+            $(#[shorthand = $shorthand:literal])?
+            $field_vis:vis $field:ident: $type:ty $(= $default:expr)?,
+        )+}
+        $(other_fields {$(
+            $(#[$other_meta:meta])*
+            $other_vis:vis $other:ident: $other_type:ty $(= $other_default:expr)?,
+        )+})?
+    ) => {
+        $(#[doc = $intro])+
+        #[derive $derives]
+        #[serde $container]
+        #[allow(rustdoc::bare_urls, reason = "the URLs are example values")]
+        $vis struct $name {
+            $($(#[doc = $doc])+ $(#[serde $serde])? $field_vis $field: $type,)+
+            $($($(#[$other_meta])* $other_vis $other: $other_type,)+)?
+        }
+
+        impl $name {
+            pub(in crate::config) const SECTION: $crate::config::schema::Section = {
+                use $crate::config::schema::{OptionDoc, Section, ShownValue};
+                Section {
+                    name: $section,
+                    doc: &[$($intro),+],
+                    options: &[$(OptionDoc {
+                        name: stringify!($field),
+                        doc: &[$($doc),+],
+                        shown: [
+                            $(ShownValue::Example($example),)?
+                            $(ShownValue::Shorthand($shorthand),)?
+                            ShownValue::Default,
+                        ][0],
+                    }),+],
+                }
+            };
+        }
+
+        section!(@default $name { $($field $(= $default)?,)+ $($($other $(= $other_default)?,)+)? });
+    };
+    (@default $name:ident { $($field:ident = $default:expr,)+ }) => {
+        impl Default for $name {
+            fn default() -> Self {
+                $name { $($field: $default),+ }
+            }
+        }
+    };
+    (@default $name:ident { $($field:ident,)+ }) => {};
+}
+
+/// The [`Section`] for a struct of another crate. Does not compile unless it lists exactly the
+/// fields of that struct.
+macro_rules! external_section {
+    (
+        name = $section:literal;
+
+        $(#[doc = $intro:literal])+
+        $name:ident { $($(#[doc = $doc:literal])+ $field:ident,)+ }
+    ) => {{
+        use $crate::config::schema::{OptionDoc, Section, ShownValue};
+        const _: fn($name) = |$name { $($field: _),+ }| ();
+        Section {
+            name: $section,
+            doc: &[$($intro),+],
+            options: &[$(OptionDoc { name: stringify!($field), doc: &[$($doc),+], shown: ShownValue::Default }),+],
+        }
+    }};
+}
+
+pub(super) use {external_section, section};
