@@ -6,5 +6,7 @@
 
 #![allow(deprecated, reason = "this module defines and re-exports the deprecated items")]
 
+#[cfg(not(madsim))]
+mod cli;
 pub(crate) mod modules;
 pub(crate) mod names;

@@ -47,7 +47,7 @@ pub mod child {
 
 #[cfg(not(madsim))]
 pub mod cli {
-    pub use crate::commands::{CertsArgs, DevArgs, MembersArgs, PasswdArgs, Request, ServeArgs, parse};
+    pub use crate::compat::cli::{CertsArgs, DevArgs, MembersArgs, PasswdArgs, Request, ServeArgs, parse};
 }
 
 pub mod clock {
@@ -78,7 +78,8 @@ pub mod import_acl {
 
 #[cfg(not(madsim))]
 pub mod invitation {
-    pub use crate::commands::invitation::{InviteArgs, JoinArgs, invite, join};
+    pub use crate::commands::invite::{InviteArgs, run as invite};
+    pub use crate::commands::join::{JoinArgs, run as join};
 }
 
 #[cfg(not(madsim))]
