@@ -206,9 +206,9 @@ fn open_standalone_parts(
             last = snapshot.upto;
             snapshot_bytes = snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum();
             ShardState::check_snapshot(program, &snapshot.chunks).map_err(OpenError::Snapshot)?;
-            ShardState::restore_sole(&snapshot.chunks).map_err(OpenError::Snapshot)?
+            ShardState::restore_standalone(&snapshot.chunks).map_err(OpenError::Snapshot)?
         }
-        None => ShardState::sole(),
+        None => ShardState::standalone(),
     };
     let mut effects = Vec::new();
     let mut dropped = Vec::new();

@@ -190,7 +190,7 @@ mod tests {
     fn work_in_progress_may_use_more_of_the_reserve_than_new_clients() {
         let mut allowance = DiskQuota::default();
         allowance.set(room(90));
-        let connects = |bytes| allowance.may_connect(&ShardState::sole(), "new", bytes, 10);
+        let connects = |bytes| allowance.may_connect(&ShardState::standalone(), "new", bytes, 10);
         assert!(allowance.is_short() && connects(30) && !connects(31));
         assert!(allowance.may_go_on(74, 10) && !allowance.may_go_on(75, 10));
     }
@@ -200,7 +200,8 @@ mod tests {
         let mut allowance = DiskQuota::default();
         allowance.set(DiskSpace { bytes: 1 << 20, reserve: 1 << 40 });
         assert!(
-            allowance.may_connect(&ShardState::sole(), "new", 1_000, 0) && allowance.may_go_on(900_000, 0)
+            allowance.may_connect(&ShardState::standalone(), "new", 1_000, 0)
+                && allowance.may_go_on(900_000, 0)
         );
     }
 }

@@ -55,7 +55,7 @@ impl SnapshotEncoder {
             && let Some((_, machine)) = self.machines.front_mut()
         {
             self.next_at = now + PAUSE;
-            if machine.go_on(self.piece_bytes)
+            if machine.encode_step(self.piece_bytes)
                 && let Some((shard, machine)) = self.machines.pop_front()
             {
                 self.encoded.push((shard, machine.into_chunks()));

@@ -10,3 +10,4 @@ mod aliases;
 pub(crate) mod modules;
 pub(crate) mod names;
 mod retained_store;
+mod shard_methods;

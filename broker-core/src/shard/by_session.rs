@@ -15,7 +15,7 @@ pub(super) struct BySession<T>(SharedMap<Incarnation, Rc<T>>);
 
 impl<T> BySession<T> {
     pub(super) fn get(&self, session: &Incarnation) -> Option<&T> {
-        self.0.get(session).map(|held| &**held)
+        self.0.get(session).map(|value| &**value)
     }
 
     pub(super) fn contains_key(&self, session: &Incarnation) -> bool {
@@ -27,11 +27,11 @@ impl<T> BySession<T> {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Incarnation, &T)> {
-        self.0.iter().map(|(session, held)| (session, &**held))
+        self.0.iter().map(|(session, value)| (session, &**value))
     }
 
     pub(super) fn values(&self) -> impl Iterator<Item = &T> {
-        self.0.values().map(|held| &**held)
+        self.0.values().map(|value| &**value)
     }
 
     /// Returns a cursor over the current contents, unaffected by later changes.
@@ -49,8 +49,8 @@ impl<T: Clone> BySession<T> {
         Rc::make_mut(self.0.get_or_insert_with(&session, || Rc::new(make())))
     }
 
-    pub(super) fn insert(&mut self, session: Incarnation, held: T) {
-        self.0.insert(session, Rc::new(held));
+    pub(super) fn insert(&mut self, session: Incarnation, value: T) {
+        self.0.insert(session, Rc::new(value));
     }
 
     pub(super) fn remove(&mut self, session: &Incarnation) -> Option<T> {
@@ -68,7 +68,7 @@ impl<T> Index<&Incarnation> for BySession<T> {
     type Output = T;
 
     fn index(&self, session: &Incarnation) -> &T {
-        self.get(session).expect("the session is held")
+        self.get(session).expect("the session is in the map")
     }
 }
 

@@ -25,43 +25,43 @@ struct Stream {
 
 /// How to handle a request, given its sequence number.
 #[derive(Debug, PartialEq)]
-pub(super) enum Turn {
+pub(super) enum SequenceCheck {
     /// Apply the request: it is the next in its stream.
     Next,
     /// The first request of a new gateway: drop the node's older gateways, then apply it.
     First(GatewayId),
     /// Do not apply the request, and respond with this verdict.
-    Past(Verdict),
+    Skip(Verdict),
 }
 
 impl Streams {
     /// Checks a request's sequence number and decides how to handle it.
-    pub(super) fn turn(&self, stamp: Stamp) -> Turn {
+    pub(super) fn check_sequence(&self, stamp: Stamp) -> SequenceCheck {
         let Some(stream) = self.streams.get(&stamp.producer) else {
             return match stamp.producer {
                 // Shards need no registration: any shard's stream starts at sequence number 1.
-                Producer::Shard(_) if stamp.sequence == 1 => Turn::Next,
-                Producer::Shard(_) => Turn::Past(Verdict::OutOfTurn { expected: 1 }),
+                Producer::Shard(_) if stamp.sequence == 1 => SequenceCheck::Next,
+                Producer::Shard(_) => SequenceCheck::Skip(Verdict::OutOfTurn { expected: 1 }),
                 Producer::Gateway(gateway) if stamp.sequence == 1 && self.is_newer(gateway) => {
-                    Turn::First(gateway)
+                    SequenceCheck::First(gateway)
                 }
-                Producer::Gateway(_) => Turn::Past(Verdict::UnknownProducer),
+                Producer::Gateway(_) => SequenceCheck::Skip(Verdict::UnknownProducer),
             };
         };
         let next = stream.last + 1;
         if stamp.sequence > next {
-            Turn::Past(Verdict::OutOfTurn { expected: next })
+            SequenceCheck::Skip(Verdict::OutOfTurn { expected: next })
         } else if stamp.sequence == next {
-            Turn::Next
+            SequenceCheck::Next
         } else {
-            let answer = stream.answer(stamp.sequence);
-            Turn::Past(answer.map_or(Verdict::AnsweredBefore, |answered| answered.verdict.clone()))
+            let response = stream.response(stamp.sequence);
+            SequenceCheck::Skip(response.map_or(Verdict::AnsweredBefore, |cached| cached.verdict.clone()))
         }
     }
 
     /// Records an applied request and caches its response. Evicts responses that the producer has
     /// received.
-    pub(super) fn applied(&mut self, stamp: Stamp, answered: CachedResponse) {
+    pub(super) fn applied(&mut self, stamp: Stamp, cached: CachedResponse) {
         if let Producer::Gateway(gateway) = stamp.producer {
             let newest = self.newest.entry(gateway.node).or_insert(gateway);
             *newest = gateway.max(*newest);
@@ -72,9 +72,9 @@ impl Streams {
             // Shards need no cached verdict: they only receive a cumulative acknowledgement.
             return;
         }
-        stream.answers.push_back(answered);
-        let kept_from = stamp.answered.min(stamp.sequence);
-        while stream.first_kept() < kept_from {
+        stream.answers.push_back(cached);
+        let cached_from = stamp.answered.min(stamp.sequence);
+        while stream.first_cached() < cached_from {
             stream.answers.pop_front();
         }
     }
@@ -88,13 +88,13 @@ impl Streams {
     }
 
     /// The sequence number of a producer's last applied request, or 0.
-    pub(super) fn last_of(&self, producer: Producer) -> u64 {
+    pub(super) fn last_sequence(&self, producer: Producer) -> u64 {
         self.streams.get(&producer).map_or(0, |stream| stream.last)
     }
 
     /// The cached response to a request, if any.
-    pub(super) fn answer(&self, producer: Producer, sequence: u64) -> Option<&CachedResponse> {
-        self.streams.get(&producer)?.answer(sequence)
+    pub(super) fn response(&self, producer: Producer, sequence: u64) -> Option<&CachedResponse> {
+        self.streams.get(&producer)?.response(sequence)
     }
 
     /// The gateways with a stream.
@@ -109,19 +109,19 @@ impl Streams {
 
 impl Stream {
     /// The sequence number of the oldest cached response.
-    fn first_kept(&self) -> u64 {
+    fn first_cached(&self) -> u64 {
         self.last + 1 - self.answers.len() as u64
     }
 
-    fn answer(&self, sequence: u64) -> Option<&CachedResponse> {
-        let index = sequence.checked_sub(self.first_kept())?;
+    fn response(&self, sequence: u64) -> Option<&CachedResponse> {
+        let index = sequence.checked_sub(self.first_cached())?;
         self.answers.get(usize::try_from(index).ok()?)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{CachedResponse, GatewayId, NodeId, Producer, Stamp, Streams, Turn, Verdict};
+    use super::{CachedResponse, GatewayId, NodeId, Producer, SequenceCheck, Stamp, Streams, Verdict};
 
     fn gateway(life: u64, generation: u32) -> GatewayId {
         GatewayId { node: NodeId(7), life, generation }
@@ -131,7 +131,7 @@ mod tests {
         Stamp { producer: Producer::Gateway(gateway), sequence, answered }
     }
 
-    fn answered(expected: u64) -> CachedResponse {
+    fn response(expected: u64) -> CachedResponse {
         // Any verdict will do, as long as it differs per request.
         CachedResponse { verdict: Verdict::OutOfTurn { expected }, awaits: Vec::new() }
     }
@@ -139,38 +139,53 @@ mod tests {
     #[test]
     fn request_is_applied_once_and_in_order() {
         let (mut streams, first) = (Streams::default(), gateway(1, 0));
-        assert_eq!(streams.turn(stamp(first, 2, 0)), Turn::Past(Verdict::UnknownProducer));
-        assert_eq!(streams.turn(stamp(first, 1, 0)), Turn::First(first));
-        streams.applied(stamp(first, 1, 0), answered(101));
-        assert_eq!(streams.turn(stamp(first, 3, 0)), Turn::Past(Verdict::OutOfTurn { expected: 2 }));
-        assert_eq!(streams.turn(stamp(first, 1, 0)), Turn::Past(answered(101).verdict));
-        assert_eq!(streams.turn(stamp(first, 2, 0)), Turn::Next);
-        streams.applied(stamp(first, 2, 0), answered(102));
-        streams.applied(stamp(first, 3, 2), answered(103));
-        assert_eq!(streams.turn(stamp(first, 1, 0)), Turn::Past(Verdict::AnsweredBefore));
-        assert_eq!(streams.turn(stamp(first, 2, 0)), Turn::Past(answered(102).verdict));
-        assert_eq!(streams.last_of(Producer::Gateway(first)), 3);
+        assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Skip(Verdict::UnknownProducer));
+        assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::First(first));
+        streams.applied(stamp(first, 1, 0), response(101));
+        assert_eq!(
+            streams.check_sequence(stamp(first, 3, 0)),
+            SequenceCheck::Skip(Verdict::OutOfTurn { expected: 2 })
+        );
+        assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::Skip(response(101).verdict));
+        assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Next);
+        streams.applied(stamp(first, 2, 0), response(102));
+        streams.applied(stamp(first, 3, 2), response(103));
+        assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::Skip(Verdict::AnsweredBefore));
+        assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Skip(response(102).verdict));
+        assert_eq!(streams.last_sequence(Producer::Gateway(first)), 3);
     }
 
     #[test]
     fn confirmation_beyond_current_request_is_clamped() {
         let (mut streams, first) = (Streams::default(), gateway(1, 0));
-        streams.applied(stamp(first, 1, u64::MAX), answered(101));
-        assert!(streams.answer(Producer::Gateway(first), 1).is_some(), "its answer is only now known");
+        streams.applied(stamp(first, 1, u64::MAX), response(101));
+        assert!(
+            streams.response(Producer::Gateway(first), 1).is_some(),
+            "the response to the current request stays cached"
+        );
     }
 
     #[test]
     fn dropped_or_superseded_gateway_stays_fenced() {
         let mut streams = Streams::default();
-        streams.applied(stamp(gateway(2, 0), 1, 0), answered(1));
-        assert_eq!(streams.turn(stamp(gateway(1, 9), 1, 0)), Turn::Past(Verdict::UnknownProducer));
-        assert_eq!(streams.turn(stamp(gateway(2, 1), 1, 0)), Turn::First(gateway(2, 1)));
+        streams.applied(stamp(gateway(2, 0), 1, 0), response(1));
+        assert_eq!(
+            streams.check_sequence(stamp(gateway(1, 9), 1, 0)),
+            SequenceCheck::Skip(Verdict::UnknownProducer)
+        );
+        assert_eq!(streams.check_sequence(stamp(gateway(2, 1), 1, 0)), SequenceCheck::First(gateway(2, 1)));
         streams.drop_gateway(gateway(2, 1));
         assert_eq!(streams.gateways().count(), 0);
-        for gone in [gateway(2, 0), gateway(2, 1)] {
-            assert_eq!(streams.turn(stamp(gone, 1, 0)), Turn::Past(Verdict::UnknownProducer));
-            assert_eq!(streams.turn(stamp(gone, 2, 0)), Turn::Past(Verdict::UnknownProducer));
+        for fenced in [gateway(2, 0), gateway(2, 1)] {
+            assert_eq!(
+                streams.check_sequence(stamp(fenced, 1, 0)),
+                SequenceCheck::Skip(Verdict::UnknownProducer)
+            );
+            assert_eq!(
+                streams.check_sequence(stamp(fenced, 2, 0)),
+                SequenceCheck::Skip(Verdict::UnknownProducer)
+            );
         }
-        assert_eq!(streams.turn(stamp(gateway(3, 0), 1, 0)), Turn::First(gateway(3, 0)));
+        assert_eq!(streams.check_sequence(stamp(gateway(3, 0), 1, 0)), SequenceCheck::First(gateway(3, 0)));
     }
 }

@@ -3,11 +3,18 @@
 //! The gateway tracks the subscriptions of the individual sessions, so the hub queue stores no QoS,
 //! identifiers or options. It has the same limits as a session's queue.
 
+use super::entry::QueueLimits;
+use super::message_store::MessageStore;
+use super::request_id::{GatewayId, UnloggedPublishId};
+use super::verdict::Effect;
 use crate::base::ids::{Offset, Position};
 use crate::base::shared_map::SharedMap;
 use crate::base::shared_queue::SharedQueue;
-use crate::topic::TopicFilter;
+use crate::event::DropReason;
+use crate::topic::trie::SubscriptionTrie;
+use crate::topic::{TopicFilter, TopicName};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 #[doc(hidden)]
 pub use crate::compat::names::shard_hub::*;
@@ -60,21 +67,21 @@ impl HubQueue {
     }
 
     /// Adds a subscriber to `filter`. True if it is the first.
-    pub(super) fn hear(&mut self, filter: &TopicFilter) -> bool {
+    pub(super) fn subscribe(&mut self, filter: &TopicFilter) -> bool {
         let count = self.filters.get_or_insert_with(filter, || 0);
         *count += 1;
         *count == 1
     }
 
     /// Removes a subscriber from `filter`. True if it was the last.
-    pub(super) fn unhear(&mut self, filter: &TopicFilter) -> bool {
+    pub(super) fn unsubscribe(&mut self, filter: &TopicFilter) -> bool {
         let Some(count) = self.filters.get_mut(filter) else { return false };
         *count -= 1;
-        let gone = *count == 0;
-        if gone {
+        let is_last = *count == 0;
+        if is_last {
             self.filters.remove(filter);
         }
-        gone
+        is_last
     }
 
     pub(super) fn push(&mut self, entry: HubEntry, bytes: u64) {
@@ -101,5 +108,133 @@ impl HubQueue {
     /// All entries, in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &HubEntry> {
         self.entries.iter()
+    }
+}
+
+/// The unlogged publish ID of queued messages, keyed by gateway and hub queue position.
+pub(super) type UnloggedIds = SharedMap<(GatewayId, Position), UnloggedPublishId>;
+
+/// The hub queues of all gateways that subscribe to a shard's topics.
+#[derive(Debug)]
+pub(super) struct HubQueues {
+    by_gateway: BTreeMap<GatewayId, HubQueue>,
+    /// Marks the queued messages that may already have been delivered without a log entry.
+    unlogged_ids: UnloggedIds,
+    /// An index of the queues' filters.
+    routes: SubscriptionTrie<GatewayId, ()>,
+}
+
+impl HubQueues {
+    pub(super) fn new(by_gateway: BTreeMap<GatewayId, HubQueue>, unlogged_ids: UnloggedIds) -> Self {
+        let mut routes = SubscriptionTrie::new();
+        for (gateway, hub) in &by_gateway {
+            for filter in hub.filters() {
+                routes.insert(filter, *gateway, ());
+            }
+        }
+        HubQueues { by_gateway, unlogged_ids, routes }
+    }
+
+    pub(super) fn by_gateway(&self) -> &BTreeMap<GatewayId, HubQueue> {
+        &self.by_gateway
+    }
+
+    pub(super) fn unlogged_ids(&self) -> &UnloggedIds {
+        &self.unlogged_ids
+    }
+
+    /// The gateways with a filter that matches `topic`, in ascending order.
+    pub(super) fn subscribers(&self, topic: &TopicName) -> Vec<GatewayId> {
+        let mut gateways = Vec::new();
+        if !self.routes.is_empty() {
+            self.routes.for_each_match(topic, |gateway, ()| gateways.push(*gateway));
+            gateways.sort_unstable();
+            gateways.dedup();
+        }
+        gateways
+    }
+
+    /// Counts one more subscriber to `filter` at a gateway, creating its queue if necessary.
+    pub(super) fn subscribe(&mut self, gateway: GatewayId, filter: &TopicFilter) {
+        if self.by_gateway.entry(gateway).or_default().subscribe(filter) {
+            self.routes.insert(filter, gateway, ());
+        }
+    }
+
+    /// Reverses one [`HubQueues::subscribe`].
+    pub(super) fn unsubscribe(&mut self, gateway: GatewayId, filter: &TopicFilter) {
+        if self.by_gateway.get_mut(&gateway).is_some_and(|hub| hub.unsubscribe(filter)) {
+            self.routes.remove(filter, &gateway);
+        }
+    }
+
+    /// Appends a message to a gateway's queue. If the queue is full, the message is dropped with a
+    /// recorded reason.
+    pub(super) fn enqueue(
+        &mut self,
+        gateway: GatewayId,
+        entry: HubEntry,
+        unlogged_id: Option<UnloggedPublishId>,
+        messages: &mut MessageStore,
+        limits: &QueueLimits,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(hub) = self.by_gateway.get_mut(&gateway) else { return };
+        let message = messages.get(entry.offset);
+        let (count, bytes) = hub.backlog();
+        let size = message.size();
+        if count >= u64::from(limits.queue_messages_max) || bytes + size > limits.queue_bytes_max {
+            let message = message.clone();
+            effects.push(Effect::Dropped { client_id: None, message, reason: DropReason::QueueFull });
+            return;
+        }
+        if let Some(unlogged_id) = unlogged_id {
+            self.unlogged_ids.insert((gateway, hub.tail()), unlogged_id);
+        }
+        hub.push(entry, size);
+        messages.retain(entry.offset);
+        effects.push(Effect::HubReady(gateway));
+    }
+
+    /// Discards the positions below `upto` from a gateway's queue.
+    pub(super) fn acknowledge(&mut self, gateway: GatewayId, upto: Position, messages: &mut MessageStore) {
+        let Some(hub) = self.by_gateway.get_mut(&gateway) else { return };
+        let mut position = hub.base();
+        while let Some(offset) = hub.pop_below(upto, |offset| messages.get(offset).size()) {
+            messages.release(offset);
+            if !self.unlogged_ids.is_empty() {
+                self.unlogged_ids.remove(&(gateway, position));
+            }
+            position = position.next();
+        }
+    }
+
+    /// Removes the queues of this gateway and of older gateways of the same node.
+    pub(super) fn remove_gateway(&mut self, lost: GatewayId, messages: &mut MessageStore) {
+        for (gateway, hub) in self.by_gateway.extract_if(.., |gateway, _| gateway.is_covered_by(lost)) {
+            for filter in hub.filters() {
+                self.routes.remove(filter, &gateway);
+            }
+            for (position, entry) in (hub.base().0..).map(Position).zip(hub.iter()) {
+                messages.release(entry.offset);
+                self.unlogged_ids.remove(&(gateway, position));
+            }
+        }
+    }
+
+    /// Asserts that the backlog sizes and the indexes agree with the queues.
+    pub(super) fn check(&self, messages: &MessageStore) {
+        for (gateway, hub) in &self.by_gateway {
+            let bytes: u64 = hub.iter().map(|entry| messages.get(entry.offset).size()).sum();
+            assert_eq!(hub.backlog().1, bytes, "backlog of gateway {gateway}");
+            let is_routed = |filter| self.routes.get(filter, gateway).is_some();
+            assert!(hub.filters().all(is_routed), "a filter of gateway {gateway} has no route");
+        }
+        let filters = self.by_gateway.values().map(|hub| hub.filters().count());
+        assert_eq!(self.routes.len(), filters.sum::<usize>(), "number of hub routes");
+        for ((gateway, position), _) in self.unlogged_ids.iter() {
+            let entry = self.by_gateway.get(gateway).and_then(|hub| hub.get(*position));
+            assert!(entry.is_some(), "an unlogged publish ID of gateway {gateway} has no queued message");
+        }
     }
 }

@@ -9,26 +9,26 @@ use std::iter;
 use std::rc::Rc;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Held {
+pub(super) struct StoredMessage {
     message: Rc<Message>,
     references: u32,
 }
 
 /// Reference-counted messages by offset. Offsets are never reused.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct MessageLog {
+pub(super) struct MessageStore {
     next: Offset,
-    held: SharedMap<Offset, Held>,
+    by_offset: SharedMap<Offset, StoredMessage>,
     /// The total size of the stored messages. Not serialized; recomputed by
-    /// [`MessageLog::counted`].
+    /// [`MessageStore::counted`].
     #[serde(skip)]
     bytes: u64,
 }
 
-impl MessageLog {
+impl MessageStore {
     /// Recomputes the total size after decoding a snapshot.
     pub(super) fn counted(mut self) -> Self {
-        self.bytes = self.held.values().map(|held| held.message.size()).sum();
+        self.bytes = self.by_offset.values().map(|stored| stored.message.size()).sum();
         self
     }
 
@@ -37,7 +37,7 @@ impl MessageLog {
         let offset = self.next;
         self.next = offset.next();
         self.bytes += message.size();
-        self.held.insert(offset, Held { message, references: 1 });
+        self.by_offset.insert(offset, StoredMessage { message, references: 1 });
         offset
     }
 
@@ -46,7 +46,7 @@ impl MessageLog {
     /// # Panics
     /// If no message is stored at `offset`.
     pub(super) fn retain(&mut self, offset: Offset) {
-        self.held.get_mut(&offset).expect("a referenced message is held").references += 1;
+        self.by_offset.get_mut(&offset).expect("a referenced message is in the store").references += 1;
     }
 
     /// Releases a reference, and removes the message if it was the last.
@@ -54,11 +54,11 @@ impl MessageLog {
     /// # Panics
     /// If no message is stored at `offset`.
     pub(super) fn release(&mut self, offset: Offset) {
-        let held = self.held.get_mut(&offset).expect("a referenced message is held");
-        held.references -= 1;
-        if held.references == 0 {
-            self.bytes -= held.message.size();
-            self.held.remove(&offset);
+        let stored = self.by_offset.get_mut(&offset).expect("a referenced message is in the store");
+        stored.references -= 1;
+        if stored.references == 0 {
+            self.bytes -= stored.message.size();
+            self.by_offset.remove(&offset);
         }
     }
 
@@ -67,22 +67,22 @@ impl MessageLog {
     /// # Panics
     /// If no message is stored at `offset`.
     pub(super) fn get(&self, offset: Offset) -> &Rc<Message> {
-        &self.held.get(&offset).expect("a referenced message is held").message
+        &self.by_offset.get(&offset).expect("a referenced message is in the store").message
     }
 
     /// The offsets of all messages in order, each repeated once per reference.
     pub(super) fn references(&self) -> impl Iterator<Item = Offset> {
-        self.held.iter().flat_map(|(offset, held)| iter::repeat_n(*offset, held.references as usize))
+        self.by_offset.iter().flat_map(|(offset, stored)| iter::repeat_n(*offset, stored.references as usize))
     }
 
     /// The next offset and the stored messages, in snapshot order.
-    pub(super) fn parts(&self) -> (Offset, &SharedMap<Offset, Held>) {
-        (self.next, &self.held)
+    pub(super) fn parts(&self) -> (Offset, &SharedMap<Offset, StoredMessage>) {
+        (self.next, &self.by_offset)
     }
 
     /// The number of stored messages.
     pub(super) fn len(&self) -> usize {
-        self.held.len()
+        self.by_offset.len()
     }
 
     /// The total size of the stored messages, in bytes.
@@ -92,9 +92,9 @@ impl MessageLog {
 }
 
 /// Shows only the serialized fields.
-impl fmt::Debug for MessageLog {
+impl fmt::Debug for MessageStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let MessageLog { next, held, bytes: _ } = self;
-        f.debug_struct("MessageLog").field("next", next).field("held", held).finish()
+        let MessageStore { next, by_offset, bytes: _ } = self;
+        f.debug_struct("MessageStore").field("next", next).field("by_offset", by_offset).finish()
     }
 }

@@ -5,6 +5,7 @@
 //! [`Verdict`] and [`Effect`]s.
 
 mod by_session;
+pub(crate) mod deadlines;
 mod deduplication;
 pub mod entry;
 pub mod hub;
@@ -15,9 +16,10 @@ pub mod peer;
 mod publisher_fencing;
 pub mod queue;
 mod request_id;
+mod retained;
 pub mod session;
 mod shard_set;
-mod shared_groups;
+mod shared_subscriptions;
 mod snapshot;
 pub mod state;
 #[cfg(test)]

@@ -1,15 +1,28 @@
 //! The state that a topic's shard holds for a session that subscribes to its topics or publishes
 //! QoS 2 messages to them.
 
-use super::entry::Attachment;
-use super::queue::Queue;
+use super::by_session::BySession;
+use super::deadlines::{Deadlines, TOMBSTONE_TTL, Timeout};
+use super::entry::{Attachment, QueueLimits};
+use super::message_store::MessageStore;
+use super::peer::Sent;
+use super::queue::{Queue, Queued, Slot};
 use super::request_id::GatewayId;
 use super::session::Subscription;
-use crate::base::ids::{Epoch, PacketId, Position};
-use crate::topic::TopicFilter;
+use super::session::migration::MigrationChunk;
+use super::verdict::Effect;
+use crate::base::ids::{Epoch, Incarnation, Offset, PacketId, Position};
+use crate::base::shared_map::SharedMap;
+use crate::base::time::WallTime;
+use crate::codec::packet::QoS;
+use crate::event::DropReason;
+use crate::message::Message;
+use crate::topic::trie::SubscriptionTrie;
+use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 #[doc(hidden)]
 pub use crate::compat::names::shard_participant::*;
@@ -46,7 +59,7 @@ pub struct BoundConnection {
 
 impl Participant {
     /// Creates a participant with no subscriptions, messages or connection.
-    pub(super) fn new(client_id: ByteString, epoch: Epoch) -> Self {
+    fn new(client_id: ByteString, epoch: Epoch) -> Self {
         Participant {
             client_id,
             epoch,
@@ -82,4 +95,337 @@ impl Participant {
 pub(super) fn send_span(window: u16, shards: u16) -> u64 {
     let max = (1 << 15) / (u64::from(shards) + 1);
     (2 * u64::from(window) + 16).min(max)
+}
+
+/// A recipient session with its delivery options. Overlapping subscriptions are merged into the
+/// highest QoS and all subscription identifiers. \[MQTT-3.3.4-2, -3\]
+#[derive(Clone, Debug)]
+pub(super) struct Recipient {
+    pub(super) session: Incarnation,
+    pub(super) qos: QoS,
+    pub(super) retain: bool,
+    pub(super) subscription_ids: Vec<u32>,
+    pub(super) group: Option<Rc<TopicFilter>>,
+}
+
+impl Recipient {
+    pub(super) fn new(message: &Message, session: Incarnation, subscription: &Subscription) -> Self {
+        Recipient {
+            session,
+            qos: message.qos.min(subscription.options.qos),
+            retain: message.retain && subscription.options.retain_as_published,
+            subscription_ids: subscription.id.into_iter().collect(),
+            group: None,
+        }
+    }
+
+    /// The effect that delivers `message` with QoS 0, without queueing it.
+    pub(super) fn volatile(self, message: &Rc<Message>) -> Effect {
+        Effect::Volatile {
+            session: self.session,
+            message: message.clone(),
+            retain: self.retain,
+            subscription_ids: self.subscription_ids,
+        }
+    }
+
+    fn merge(&mut self, other: Recipient) {
+        self.qos = self.qos.max(other.qos);
+        self.retain |= other.retain;
+        self.subscription_ids.extend(other.subscription_ids);
+    }
+}
+
+/// All participants of a shard, with the routes of their non-shared subscriptions.
+#[derive(Debug)]
+pub(super) struct Participants {
+    by_session: BySession<Participant>,
+    /// The ended sessions of other shards, each kept until no late request for it can arrive.
+    tombstones: SharedMap<Incarnation, WallTime>,
+    /// An index of the participants' non-shared subscriptions.
+    routes: SubscriptionTrie<Incarnation, Subscription>,
+}
+
+impl Participants {
+    /// Indexes the participants' routes and schedules the removal of the tombstones.
+    pub(super) fn new(
+        by_session: BySession<Participant>,
+        tombstones: SharedMap<Incarnation, WallTime>,
+        deadlines: &mut Deadlines,
+    ) -> Self {
+        let mut routes = SubscriptionTrie::new();
+        for (session, participant) in &by_session {
+            for (filter, subscription) in &participant.routes {
+                if filter.share().is_none() {
+                    routes.insert(filter, *session, *subscription);
+                }
+            }
+        }
+        for (session, until) in tombstones.iter() {
+            deadlines.schedule(Some(*until), || Timeout::Tombstone(*session));
+        }
+        Participants { by_session, tombstones, routes }
+    }
+
+    pub(super) fn by_session(&self) -> &BySession<Participant> {
+        &self.by_session
+    }
+
+    pub(super) fn tombstones(&self) -> &SharedMap<Incarnation, WallTime> {
+        &self.tombstones
+    }
+
+    pub(super) fn get(&self, session: Incarnation) -> Option<&Participant> {
+        self.by_session.get(&session)
+    }
+
+    pub(super) fn get_mut(&mut self, session: Incarnation) -> Option<&mut Participant> {
+        self.by_session.get_mut(&session)
+    }
+
+    pub(super) fn is_connected(&self, session: Incarnation) -> bool {
+        self.get(session).is_some_and(|participant| participant.bound.is_some())
+    }
+
+    /// Whether a connection to a session of another shard is not known to be fenced or ended.
+    pub(super) fn admits(&self, session: Attachment) -> bool {
+        match self.get(session.incarnation) {
+            Some(participant) => session.epoch >= participant.epoch,
+            None => !self.tombstones.contains_key(&session.incarnation),
+        }
+    }
+
+    /// Like [`Participants::admits`], and also records the connection's epoch.
+    pub(super) fn admit(&mut self, session: Attachment) -> bool {
+        let admits = self.admits(session);
+        if admits && let Some(participant) = self.get_mut(session.incarnation) {
+            participant.epoch = session.epoch;
+        }
+        admits
+    }
+
+    /// Handles a new connection of the session, or the session's first use of this shard.
+    pub(super) fn bind(
+        &mut self,
+        attachment: Attachment,
+        client_id: &ByteString,
+        span: u64,
+        gateway: Option<GatewayId>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let new = || Participant::new(client_id.clone(), attachment.epoch);
+        let participant = self.by_session.get_or_insert_with(attachment.incarnation, new);
+        participant.epoch = participant.epoch.max(attachment.epoch);
+        participant.span = span;
+        let bound = gateway.map(|gateway| BoundConnection { epoch: attachment.epoch, gateway });
+        let previous = std::mem::replace(&mut participant.bound, bound);
+        if let Some(BoundConnection { epoch, gateway }) =
+            previous.filter(|previous| previous.epoch != attachment.epoch)
+        {
+            let session = Attachment { incarnation: attachment.incarnation, epoch };
+            effects.push(Effect::Unbound { session, gateway });
+        }
+        if bound.is_some() {
+            effects.push(Effect::Bound(attachment));
+        }
+    }
+
+    /// Handles a closed connection. Only the session's home shard reports this, even when a gateway
+    /// is lost, because only that shard knows the order of attaches and losses. On this shard, a
+    /// `Bind` may arrive late.
+    pub(super) fn unbind(&mut self, attachment: Attachment, sent: Sent, effects: &mut Vec<Effect>) {
+        let Some(participant) = self.get_mut(attachment.incarnation) else { return };
+        if !participant.is_bound(attachment) {
+            return;
+        }
+        if let Some(BoundConnection { gateway, .. }) = participant.bound.take() {
+            effects.push(Effect::Unbound { session: attachment, gateway });
+        }
+        match sent {
+            Sent::Nothing => {}
+            Sent::Below(position) => participant.queue.mark_sent(position),
+            Sent::Unknown => participant.queue.mark_sent(participant.send_end()),
+        }
+    }
+
+    /// Removes a participant. The caller removes its routes and releases its messages.
+    pub(super) fn remove(&mut self, session: Incarnation) -> Option<Participant> {
+        self.by_session.remove(&session)
+    }
+
+    /// Rejects late requests for an ended session of another shard, for [`TOMBSTONE_TTL`].
+    pub(super) fn add_tombstone(&mut self, session: Incarnation, now: WallTime, deadlines: &mut Deadlines) {
+        let until = now + TOMBSTONE_TTL;
+        self.tombstones.insert(session, until);
+        deadlines.schedule(Some(until), || Timeout::Tombstone(session));
+    }
+
+    pub(super) fn remove_tombstone(&mut self, session: Incarnation) {
+        self.tombstones.remove(&session);
+    }
+
+    /// Whether the session has an unreleased QoS 2 publish with this packet identifier.
+    pub(super) fn has_inbound(&self, session: Incarnation, id: PacketId) -> bool {
+        self.get(session).is_some_and(|participant| participant.inbound.contains(&id))
+    }
+
+    /// Stores the packet identifier of a QoS 2 publish until PUBREL.
+    pub(super) fn add_inbound(&mut self, session: Attachment, client_id: &ByteString, id: PacketId) {
+        let new = || Participant::new(client_id.clone(), session.epoch);
+        self.by_session.get_or_insert_with(session.incarnation, new).inbound.insert(id);
+    }
+
+    /// Handles PUBREL. Returns whether the packet identifier was in use.
+    pub(super) fn release_inbound(&mut self, session: Incarnation, id: PacketId) -> bool {
+        self.get_mut(session).is_some_and(|participant| participant.inbound.remove(&id))
+    }
+
+    pub(super) fn add_route(
+        &mut self,
+        filter: &TopicFilter,
+        session: Incarnation,
+        subscription: Subscription,
+    ) {
+        self.routes.insert(filter, session, subscription);
+    }
+
+    pub(super) fn remove_route(&mut self, filter: &TopicFilter, session: Incarnation) {
+        self.routes.remove(filter, &session);
+    }
+
+    pub(super) fn has_routes(&self) -> bool {
+        !self.routes.is_empty()
+    }
+
+    /// Whether any non-shared subscription that matches `topic` satisfies `predicate`.
+    pub(super) fn any_route(
+        &self,
+        topic: &TopicName,
+        predicate: impl Fn(Incarnation, &Subscription) -> bool,
+    ) -> bool {
+        let mut found = false;
+        if self.has_routes() {
+            self.routes
+                .for_each_match(topic, |session, subscription| found |= predicate(*session, subscription));
+        }
+        found
+    }
+
+    /// Whether a subscription of `session` excludes a message that its filter matches.
+    pub(super) fn excludes(
+        &self,
+        session: Incarnation,
+        subscription: &Subscription,
+        message: &Message,
+    ) -> bool {
+        subscription.excludes(&self.by_session[&session].client_id, message)
+    }
+
+    /// The recipients of a message through non-shared subscriptions, ordered by session.
+    pub(super) fn recipients(&self, message: &Message) -> Vec<Recipient> {
+        let mut recipients = Vec::new();
+        self.routes.for_each_match(&message.topic, |session, subscription| {
+            if !self.excludes(*session, subscription, message) {
+                recipients.push(Recipient::new(message, *session, subscription));
+            }
+        });
+        recipients.sort_by_key(|recipient| recipient.session);
+        recipients.dedup_by(|duplicate, first| {
+            let is_same = duplicate.session == first.session;
+            if is_same {
+                first.merge(duplicate.clone());
+            }
+            is_same
+        });
+        recipients
+    }
+
+    /// Queues a message for a session. If the queue is full, the message is dropped with a recorded
+    /// reason. Returns false if the session is not a participant.
+    pub(super) fn enqueue(
+        &mut self,
+        recipient: Recipient,
+        offset: Offset,
+        messages: &mut MessageStore,
+        limits: &QueueLimits,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let message = messages.get(offset).clone();
+        let Some(participant) = self.get_mut(recipient.session) else { return false };
+        let (count, bytes) = participant.queue.backlog();
+        if count >= limits.queue_messages_max || bytes + message.size() > limits.queue_bytes_max {
+            let client_id = Some(participant.client_id.clone());
+            effects.push(Effect::Dropped { client_id, message, reason: DropReason::QueueFull });
+            return true;
+        }
+        let Recipient { session, qos, retain, subscription_ids, group } = recipient;
+        participant.queue.push(Queued { offset, qos, retain, subscription_ids, group }, message.size());
+        messages.retain(offset);
+        effects.push(Effect::Ready(session));
+        true
+    }
+
+    /// Imports the queue slots and QoS 2 packet identifiers of a migrating session, preserving the
+    /// queue positions. If messages were queued here in the meantime, the imported messages are
+    /// appended after them and delivered as new. Returns false if the session is not a participant.
+    pub(super) fn import(
+        &mut self,
+        session: Incarnation,
+        chunk: &MigrationChunk,
+        messages: &mut MessageStore,
+    ) -> bool {
+        let Some(Participant { inbound, queue, .. }) = self.get_mut(session) else { return false };
+        inbound.extend(&chunk.inbound);
+        let is_contiguous = queue.try_continue_at(chunk.base);
+        for slot in &chunk.slots {
+            match slot {
+                Slot::Waiting(queued) => {
+                    let index = usize::try_from(queued.offset.0).unwrap_or(usize::MAX);
+                    let Some(message) = chunk.messages.get(index) else { continue };
+                    let offset = messages.append(message.clone());
+                    queue.push(Queued { offset, ..queued.clone() }, message.size());
+                }
+                Slot::Received | Slot::Done if is_contiguous => {
+                    queue.push_without_message(*slot == Slot::Received);
+                }
+                Slot::Received | Slot::Done => {}
+            }
+        }
+        if is_contiguous {
+            queue.mark_sent(chunk.sent.min(Position(chunk.base.0 + chunk.slots.len() as u64)));
+        }
+        true
+    }
+
+    /// Asserts that each queue is consistent and that the route index is complete and not stale.
+    pub(super) fn check(&self, messages: &MessageStore) {
+        let mut routes = 0;
+        for (session, participant) in &self.by_session {
+            let (client, queue) = (&participant.client_id, &participant.queue);
+            let (mut count, mut bytes) = (0, 0);
+            for (_, slot) in queue.iter() {
+                if let Slot::Waiting(queued) = slot {
+                    count += 1;
+                    bytes += messages.get(queued.offset).size();
+                }
+            }
+            assert_eq!(queue.backlog(), (count, bytes), "{client}: queue backlog");
+            assert!(queue.sent() <= queue.tail(), "{client}: the sent mark is beyond the tail");
+            assert!(
+                !matches!(queue.get(queue.base()), Some(Slot::Done)),
+                "{client}: the base slot is complete"
+            );
+            assert!(
+                participant.bound.is_none_or(|bound| bound.epoch <= participant.epoch),
+                "{client}: the bound connection is newer than the participant's epoch"
+            );
+            for (filter, subscription) in
+                participant.routes.iter().filter(|(filter, _)| filter.share().is_none())
+            {
+                routes += 1;
+                assert_eq!(self.routes.get(filter, session), Some(subscription), "route of {filter}");
+            }
+        }
+        assert_eq!(self.routes.len(), routes, "number of routes");
+    }
 }

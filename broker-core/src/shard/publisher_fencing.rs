@@ -17,13 +17,13 @@ use serde::{Deserialize, Serialize};
 /// \[MQTT-4.6.0-6, MQTT-3.3.1-5\]
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PublisherFencing {
-    last: SharedMap<ByteString, Author>,
+    last: SharedMap<ByteString, LatestPublish>,
     /// The time at which to check each client's entry for expiry.
-    watch: SharedQueue<(WallTime, ByteString)>,
+    expiry_queue: SharedQueue<(WallTime, ByteString)>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Author {
+pub(super) struct LatestPublish {
     session: Attachment,
     at: WallTime,
 }
@@ -36,36 +36,38 @@ impl PublisherFencing {
         client_id: &ByteString,
         session: Attachment,
         now: WallTime,
-        kept: Duration,
+        ttl: Duration,
     ) -> bool {
-        self.forget(now, kept);
+        self.evict_expired(now, ttl);
         match self.last.get_mut(client_id) {
-            Some(author) if session < author.session => false,
-            Some(author) => {
-                *author = Author { session, at: now };
+            Some(latest) if session < latest.session => false,
+            Some(latest) => {
+                *latest = LatestPublish { session, at: now };
                 true
             }
             None => {
-                self.last.insert(client_id.clone(), Author { session, at: now });
-                self.watch.push_back((now + kept, client_id.clone()));
+                self.last.insert(client_id.clone(), LatestPublish { session, at: now });
+                self.expiry_queue.push_back((now + ttl, client_id.clone()));
                 true
             }
         }
     }
 
     /// The fields, in snapshot order.
-    pub(super) fn parts(&self) -> (&SharedMap<ByteString, Author>, &SharedQueue<(WallTime, ByteString)>) {
-        (&self.last, &self.watch)
+    pub(super) fn parts(
+        &self,
+    ) -> (&SharedMap<ByteString, LatestPublish>, &SharedQueue<(WallTime, ByteString)>) {
+        (&self.last, &self.expiry_queue)
     }
 
-    fn forget(&mut self, now: WallTime, kept: Duration) {
-        while let Some((_, client_id)) = self.watch.pop_front_if(|(due, _)| *due <= now) {
-            let Some(author) = self.last.get(&client_id) else { continue };
-            let end = author.at + kept;
+    fn evict_expired(&mut self, now: WallTime, ttl: Duration) {
+        while let Some((_, client_id)) = self.expiry_queue.pop_front_if(|(due, _)| *due <= now) {
+            let Some(latest) = self.last.get(&client_id) else { continue };
+            let end = latest.at + ttl;
             if end <= now {
                 self.last.remove(&client_id);
             } else {
-                self.watch.push_back((end, client_id));
+                self.expiry_queue.push_back((end, client_id));
             }
         }
     }
@@ -80,17 +82,17 @@ mod tests {
     fn older_connection_is_fenced_after_newer_one_publishes() {
         let attachment =
             |incarnation, epoch| Attachment { incarnation: Incarnation(incarnation), epoch: Epoch(epoch) };
-        let (mut authors, kept) = (PublisherFencing::default(), Duration::from_secs(60));
+        let (mut fencing, ttl) = (PublisherFencing::default(), Duration::from_secs(60));
         let at = |seconds| WallTime::default() + Duration::from_secs(seconds);
-        let mut admit = |session, seconds| authors.admit(&"a".into(), session, at(seconds), kept);
+        let mut admit = |session, seconds| fencing.admit(&"a".into(), session, at(seconds), ttl);
         assert!(admit(attachment(7, 1), 0));
         assert!(admit(attachment(7, 3), 1));
         assert!(!admit(attachment(7, 2), 2), "an older connection");
         assert!(admit(attachment(8, 1), 50), "a later session");
         assert!(!admit(attachment(7, 4), 105), "an older session");
-        assert!(admit(attachment(7, 4), 110), "nothing that old can be on its way");
-        assert_eq!(authors.last.len(), 1);
-        assert!(authors.admit(&"b".into(), attachment(9, 1), at(300), kept));
-        assert_eq!((authors.last.len(), authors.watch.len()), (1, 1), "who is silent is forgotten");
+        assert!(admit(attachment(7, 4), 110), "the record of the newer session has expired");
+        assert_eq!(fencing.last.len(), 1);
+        assert!(fencing.admit(&"b".into(), attachment(9, 1), at(300), ttl));
+        assert_eq!((fencing.last.len(), fencing.expiry_queue.len()), (1, 1), "an idle publisher is evicted");
     }
 }

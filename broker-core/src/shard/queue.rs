@@ -204,7 +204,7 @@ mod tests {
         assert!(queue.finish(Position(1), false, |_| 10).is_some());
         assert!(queue.finish(Position(0), true, |_| 10).is_some());
         assert_eq!((queue.base(), queue.backlog()), (Position(0), (1, 10)));
-        assert!(queue.finish(Position(0), false, |_| 10).is_none(), "the message went with PUBREC");
+        assert!(queue.finish(Position(0), false, |_| 10).is_none(), "PUBREC already released the message");
         assert_eq!((queue.base(), queue.tail()), (Position(2), Position(3)));
     }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardSet(u64);
 
-const _: () = assert!(SHARDS_MAX as u32 == u64::BITS, "each shard has its bit");
+const _: () = assert!(SHARDS_MAX as u32 == u64::BITS, "a `ShardSet` needs one bit per shard");
 
 impl ShardSet {
     /// Adds a shard. Returns false if it was already in the set.
@@ -47,7 +47,7 @@ impl ShardSet {
         std::iter::from_fn(move || {
             let lowest = (bits != 0).then(|| bits.trailing_zeros())?;
             bits &= bits - 1;
-            Some(ShardId(u16::try_from(lowest).expect("below 64")))
+            Some(ShardId(u16::try_from(lowest).expect("a bit index is below 64")))
         })
     }
 

@@ -2,7 +2,7 @@ use super::peer::PeerOp;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
-use super::snapshot::{self, Added, OwnedState, WITH_READ_RULES, WITH_REPEATED};
+use super::snapshot::{self, BaseSnapshot, SnapshotExtension, WITH_READ_RULES, WITH_UNLOGGED_IDS};
 use super::{
     Attach, Attachment, CachedResponse, Claim, DeliveryStep, Entry, Expected, GatewayId, OldConnection, Op,
     Owner, Producer, Publish, ReadRules, ShardState, Stamp, UnloggedPublishId, Verdict,
@@ -51,7 +51,7 @@ pub(super) fn message() -> Message {
 }
 
 /// A migrating session with two queue slots: a sent message and a pending PUBREL.
-fn moved() -> MigrationChunk {
+fn migration_chunk() -> MigrationChunk {
     let queued = Queued {
         offset: Offset(0),
         qos: QoS::ExactlyOnce,
@@ -91,24 +91,30 @@ fn adopt(moved: MigrationChunk) -> Op {
 
 #[test]
 fn migrated_queue_keeps_its_positions() {
-    let mut machine = ShardState::sole();
-    let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let next =
-        |base: u64, sent: u64| MigrationChunk { base: Position(base), sent: Position(sent), ..moved() };
-    assert_eq!(ask(adopt(next(300, 302))), Verdict::Applied);
-    assert_eq!(ask(adopt(next(302, 303))), Verdict::Applied);
+    let mut state = ShardState::standalone();
+    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let next = |base: u64, sent: u64| MigrationChunk {
+        base: Position(base),
+        sent: Position(sent),
+        ..migration_chunk()
+    };
+    assert_eq!(apply(adopt(next(300, 302))), Verdict::Applied);
+    assert_eq!(apply(adopt(next(302, 303))), Verdict::Applied);
     let elsewhere = next(900, 901);
-    assert_eq!(ask(adopt(elsewhere)), Verdict::Applied, "from a third node");
-    machine.check();
-    let session = machine.session_of("sensor 1").expect("it was made");
+    assert_eq!(apply(adopt(elsewhere)), Verdict::Applied, "from a third node");
+    state.check();
+    let session = state.session_of("sensor 1").expect("the import creates the session");
     assert_eq!((session.expiry_s, session.gateway), (300, None));
-    assert_eq!(machine.owner(session.incarnation), Some(&Owner::User("alice".into())));
-    let held = machine.participant(session.incarnation).expect("it is held");
+    assert_eq!(state.owner(session.incarnation), Some(&Owner::User("alice".into())));
+    let participant = state.participant(session.incarnation).expect("the session is a participant");
     assert_eq!(
-        (held.queue.base(), held.queue.sent(), held.queue.tail()),
+        (participant.queue.base(), participant.queue.sent(), participant.queue.tail()),
         (Position(300), Position(303), Position(305))
     );
-    assert_eq!((held.queue.backlog(), held.inbound.len(), held.routes.len()), ((3, 9), 1, 1));
+    assert_eq!(
+        (participant.queue.backlog(), participant.inbound.len(), participant.routes.len()),
+        ((3, 9), 1, 1)
+    );
 }
 
 #[test]
@@ -125,7 +131,7 @@ fn op_and_verdict_encodings_are_stable() {
         ("AttachAs", attach_as("alice")),
         ("Own", Op::Own { session, user: Owner::User("alice".into()) }),
         ("Clock", Op::Clock(clock)),
-        ("Adopt", adopt(moved())),
+        ("Adopt", adopt(migration_chunk())),
         ("PublishAgain", publish_again(session)),
         ("AskTaken", Op::AskTaken { session, id: PacketId::new(7).expect("not zero") }),
         ("SetReadRules", Op::SetReadRules { session, rules: read_rules(), is_joining: true }),
@@ -142,7 +148,7 @@ fn op_and_verdict_encodings_are_stable() {
 }
 
 /// A restored state machine, together with the decoded contents of its snapshot.
-struct SnapshotState(ShardState, OwnedState, Added);
+struct SnapshotState(ShardState, BaseSnapshot, SnapshotExtension);
 
 impl fmt::Debug for SnapshotState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -153,74 +159,91 @@ impl fmt::Debug for SnapshotState {
 #[test]
 fn snapshot_round_trips_at_every_feature_level() {
     let read = |chunks: &[bytes::Bytes]| {
-        let (state, added) = snapshot::decode(chunks).ok()?;
-        let machine = ShardState::restore(chunks, Placement::new(state.shards)).ok()?;
-        machine.check();
-        let written = match (chunks[0][0], added.level) {
-            (version, FeatureLevel::FIRST) => format::encode(version, &state),
-            (WITH_REPEATED, _) => format::encode(WITH_REPEATED, &(&state, &added, &added.repeated)),
-            (WITH_READ_RULES, _) => {
-                format::encode(WITH_READ_RULES, &(&state, &added, &added.repeated, &added.read_rules))
+        let (base, extension) = snapshot::decode(chunks).ok()?;
+        let state = ShardState::restore(chunks, Placement::new(base.shards)).ok()?;
+        state.check();
+        let written = match (chunks[0][0], extension.level) {
+            (version, FeatureLevel::FIRST) => format::encode(version, &base),
+            (WITH_UNLOGGED_IDS, _) => {
+                format::encode(WITH_UNLOGGED_IDS, &(&base, &extension, &extension.unlogged_ids))
             }
-            (version, _) => format::encode(version, &(&state, &added)),
+            (WITH_READ_RULES, _) => format::encode(
+                WITH_READ_RULES,
+                &(&base, &extension, &extension.unlogged_ids, &extension.read_rules),
+            ),
+            (version, _) => format::encode(version, &(&base, &extension)),
         };
-        assert_eq!(written, chunks.concat(), "piece by piece it is the same as at once");
-        Some(SnapshotState(machine, state, added))
+        assert_eq!(written, chunks.concat(), "incremental encoding must match one-shot encoding");
+        Some(SnapshotState(state, base, extension))
     };
     let at = WallTime::from_millis(1_797_000_000_000);
-    let mut repeated = ShardState::sole();
+    let mut state = ShardState::standalone();
     let gateway = GatewayId { node: NodeId(1), life: 1, generation: 0 };
     let mut sequence = 0;
-    let mut ask = |op| {
+    let mut apply = |op| {
         sequence += 1;
         let stamp = Stamp { producer: Producer::Gateway(gateway), sequence, answered: 1 };
-        repeated.apply(&Entry { at, stamp: Some(stamp), op }, &mut Vec::new())
+        state.apply(&Entry { at, stamp: Some(stamp), op }, &mut Vec::new())
     };
-    let Verdict::Attached { session, .. } = ask(attach_as("alice")) else { panic!("it is new") };
-    ask(Op::Hear { filter: TopicFilter::parse(&"t".into()).expect("valid"), retained: false, tag: 1 });
-    assert_eq!(ask(publish_again(session)), Verdict::Accepted { matched: true });
-    assert_eq!(ask(Op::SetReadRules { session, rules: read_rules(), is_joining: true }), Verdict::Applied);
-    let newest = read(&repeated.snapshot()).expect("it was just written");
-    hold("ShardState", read, |SnapshotState(machine, ..)| machine.snapshot(), &[("read_rules", newest)]);
+    let Verdict::Attached { session, .. } = apply(attach_as("alice")) else {
+        panic!("the first attach must succeed")
+    };
+    apply(Op::Hear { filter: TopicFilter::parse(&"t".into()).expect("valid"), retained: false, tag: 1 });
+    assert_eq!(apply(publish_again(session)), Verdict::Accepted { matched: true });
+    assert_eq!(apply(Op::SetReadRules { session, rules: read_rules(), is_joining: true }), Verdict::Applied);
+    let newest = read(&state.snapshot()).expect("a fresh snapshot decodes");
+    hold("ShardState", read, |SnapshotState(state, ..)| state.snapshot(), &[("read_rules", newest)]);
 }
 
 #[test]
 fn session_rejects_other_users() {
-    let mut machine = ShardState::sole();
-    let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let Verdict::Attached { session, present: false, .. } = ask(attach_as("alice")) else {
-        panic!("it is new")
+    let mut state = ShardState::standalone();
+    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let Verdict::Attached { session, present: false, .. } = apply(attach_as("alice")) else {
+        panic!("the first attach must succeed")
     };
-    assert_eq!(ask(attach_as("bob")), Verdict::NotOwner { owner: Owner::User("alice".into()) });
+    assert_eq!(apply(attach_as("bob")), Verdict::NotOwner { owner: Owner::User("alice".into()) });
     // A gateway that is still below the feature level for session owners must retry.
-    let Op::AttachAs { attach, .. } = attach_as("bob") else { unreachable!("it is one") };
-    assert_eq!(ask(Op::Attach(attach)), Verdict::AttachedSince { last: Some(session) });
-    let again = ask(attach_as("alice"));
+    let Op::AttachAs { attach, .. } = attach_as("bob") else {
+        unreachable!("`attach_as` returns `Op::AttachAs`")
+    };
+    assert_eq!(apply(Op::Attach(attach)), Verdict::AttachedSince { last: Some(session) });
+    let again = apply(attach_as("alice"));
     assert!(matches!(again, Verdict::Attached { present: true, .. }), "nothing has changed: {again:?}");
-    assert_eq!(machine.owner(session.incarnation), Some(&Owner::User("alice".into())));
-    machine.check();
+    assert_eq!(state.owner(session.incarnation), Some(&Owner::User("alice".into())));
+    state.check();
 }
 
 #[test]
 fn unowned_session_goes_to_first_user_to_resume_it() {
-    let mut machine = ShardState::sole();
-    let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let Op::AttachAs { attach, .. } = attach_as("alice") else { unreachable!("it is one") };
-    ask(Op::Attach(attach));
-    assert!(matches!(ask(attach_as("bob")), Verdict::Attached { present: true, .. }));
-    assert_eq!(ask(attach_as("alice")), Verdict::NotOwner { owner: Owner::User("bob".into()) });
+    let mut state = ShardState::standalone();
+    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let Op::AttachAs { attach, .. } = attach_as("alice") else {
+        unreachable!("`attach_as` returns `Op::AttachAs`")
+    };
+    apply(Op::Attach(attach));
+    assert!(matches!(apply(attach_as("bob")), Verdict::Attached { present: true, .. }));
+    assert_eq!(apply(attach_as("alice")), Verdict::NotOwner { owner: Owner::User("bob".into()) });
 }
 
 #[test]
 fn connected_user_keeps_session_when_ownership_is_introduced() {
-    let mut machine = ShardState::sole();
-    let mut ask = |op| machine.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let Op::AttachAs { attach, .. } = attach_as("alice") else { unreachable!("it is one") };
-    let Verdict::Attached { session, .. } = ask(Op::Attach(attach)) else { panic!("it is new") };
+    let mut state = ShardState::standalone();
+    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let Op::AttachAs { attach, .. } = attach_as("alice") else {
+        unreachable!("`attach_as` returns `Op::AttachAs`")
+    };
+    let Verdict::Attached { session, .. } = apply(Op::Attach(attach)) else {
+        panic!("the first attach must succeed")
+    };
     for (user, before) in [("alice", Verdict::Applied), ("bob", Verdict::Applied)] {
-        assert_eq!(ask(Op::Own { session, user: Owner::User(user.into()) }), before);
+        assert_eq!(apply(Op::Own { session, user: Owner::User(user.into()) }), before);
     }
-    assert_eq!(ask(attach_as("bob")), Verdict::NotOwner { owner: Owner::User("alice".into()) });
-    assert!(matches!(ask(attach_as("alice")), Verdict::Attached { present: true, .. }));
-    assert_eq!(ask(Op::Own { session, user: Owner::Anonymous }), Verdict::Fenced, "that connection is gone");
+    assert_eq!(apply(attach_as("bob")), Verdict::NotOwner { owner: Owner::User("alice".into()) });
+    assert!(matches!(apply(attach_as("alice")), Verdict::Attached { present: true, .. }));
+    assert_eq!(
+        apply(Op::Own { session, user: Owner::Anonymous }),
+        Verdict::Fenced,
+        "the earlier connection is fenced"
+    );
 }

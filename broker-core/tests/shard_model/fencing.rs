@@ -66,5 +66,5 @@ fn operations_from_wrong_producer_kind_are_rejected() {
         assert_eq!(apply(&mut machine, producer, op).0, Verdict::UnknownProducer);
     }
     assert_eq!(machine.counts(), (0, 0));
-    assert_eq!(machine.last_of(a_gateway), 2, "a refusal uses its number up");
+    assert_eq!(machine.last_sequence(a_gateway), 2, "a refusal uses its number up");
 }

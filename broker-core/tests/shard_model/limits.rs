@@ -57,7 +57,7 @@ fn shard_wants_topic_only_if_message_would_be_queued() {
         let filter = TopicFilter::parse(&ByteString::from(filter)).expect("valid");
         let filters = vec![(filter, SubscriptionOptions { qos, ..SubscriptionOptions::default() })];
         ask(&mut machine, gateway, Op::Subscribe { session, subscription_id: None, filters });
-        machine.wants(&topic)
+        machine.has_queueing_subscriber(&topic)
     };
     assert!(wants("+", QoS::AtLeastOnce) && wants("$share/g/+", QoS::AtMostOnce));
     assert!(!wants("+", QoS::AtMostOnce) && !wants("u", QoS::AtLeastOnce));
@@ -145,7 +145,7 @@ fn attach_response_waits_for_will_publication() {
         Some(Will { delay_s: 0, expiry_s: None, message: Message { topic, ..(*publish.message).clone() } });
     ask(&mut machine, gateway, Op::Attach(with_will));
     ask(&mut machine, gateway, attach(OldConnection::Unknown));
-    let answer = machine.answer(Producer::Gateway(gateway), 2).expect("it was not given yet");
+    let answer = machine.cached_response(Producer::Gateway(gateway), 2).expect("it was not given yet");
     assert_eq!(answer.awaits, [(topic_shard, 1)]);
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn gateway(node: u32, life: u64, generation: u32) -> GatewayId {
 
 pub(crate) fn apply(machine: &mut ShardState, producer: Option<Producer>, op: Op) -> (Verdict, Vec<Effect>) {
     let stamp = producer.map(|producer| {
-        let sequence = machine.last_of(producer) + 1;
+        let sequence = machine.last_sequence(producer) + 1;
         Stamp { producer, sequence, answered: sequence }
     });
     let mut effects = Vec::new();

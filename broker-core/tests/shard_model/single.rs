@@ -335,7 +335,7 @@ proptest! {
     #[test]
     fn snapshot_at_any_entry_preserves_behavior_and_invariants((acts, snapshot_at) in run()) {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
-        let (mut live, mut entries) = (ShardState::sole(), Vec::new());
+        let (mut live, mut entries) = (ShardState::standalone(), Vec::new());
         let mut restored: Option<ShardState> = None;
         let mut frozen = None;
         let mut wall = WallTime::from_millis(1_000);
@@ -344,7 +344,7 @@ proptest! {
             wall = wall + Duration::from_millis(*pause_ms);
             let Some(op) = op(&live, act, *stale) else { continue };
             let entry = wal_round_trip(&mut group, &Entry { at: wall, stamp: None, op });
-            let quiet = live.next_due().is_none_or(|due| due > wall);
+            let quiet = live.next_deadline().is_none_or(|due| due > wall);
             let before = tails(&live);
             let wanted = match &entry.op {
                 Op::Publish(publish) if quiet => wanted_by(&live, publish),
@@ -367,7 +367,7 @@ proptest! {
                 prop_assert_eq!(&before, &tails(&live));
             }
             if let Some((frozen, _)) = &mut frozen {
-                ShardSnapshotEncoder::go_on(frozen, 64);
+                ShardSnapshotEncoder::encode_step(frozen, 64);
             }
             if let Some(restored) = &mut restored {
                 let mut again = Vec::new();
@@ -375,7 +375,7 @@ proptest! {
                 prop_assert_eq!(again, effects);
                 restored.check();
             } else if at >= snapshot_at {
-                let copy = ShardState::restore_sole(&live.snapshot()).expect("a snapshot can be read");
+                let copy = ShardState::restore_standalone(&live.snapshot()).expect("a snapshot can be read");
                 copy.check();
                 prop_assert_eq!(copy.snapshot(), live.snapshot());
                 restored = Some(copy);
@@ -386,7 +386,7 @@ proptest! {
         if let Some((frozen, then)) = frozen {
             prop_assert_eq!(frozen.into_chunks(), then, "what is encoded later is what was");
         }
-        let mut replayed = ShardState::sole();
+        let mut replayed = ShardState::standalone();
         for entry in &entries {
             replayed.apply(entry, &mut Vec::new());
         }

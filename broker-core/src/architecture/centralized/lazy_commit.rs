@@ -11,7 +11,7 @@ impl Centralized {
     /// Proposes an attach or detach. If it leaves no durable state and no earlier entry is waiting
     /// for the disk, it is applied immediately and written with a later batch.
     pub(super) fn propose_connection(&mut self, gateway: &Gateway, op: Op, ticket: Ticket, urgent: bool) {
-        if self.group.is_settled() && self.machine.is_passing(&op, gateway.wall()) {
+        if self.group.is_settled() && self.machine.allows_lazy_commit(&op, gateway.wall()) {
             self.last_entry_at = gateway.now();
             self.group.propose_passing(Entry { at: gateway.wall(), stamp: None, op }, ticket);
         } else {

@@ -27,7 +27,7 @@ use crate::gateway::inbound::acknowledge::Answer;
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
 use crate::replication::{Committed, LocalGroup, Receipt};
-use crate::shard::state::deadlines::ALIVE_INTERVAL;
+use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
 };
@@ -224,7 +224,7 @@ impl Centralized {
     /// Proposes a tick entry if an expiry is due or a heartbeat entry is needed, and closes
     /// connections if the disk has stalled.
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
-        let due = self.machine.next_due().is_some_and(|at| at <= gateway.wall());
+        let due = self.machine.next_deadline().is_some_and(|at| at <= gateway.wall());
         let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
         let timed = self.machine.timed_sessions().len() > 0;
         if self.stall_ends().is_some_and(|end| end <= now) {
@@ -264,7 +264,7 @@ impl Centralized {
     /// grown enough, and sets the next deadline.
     pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         let alive = self.last_entry_at + ALIVE_PERIOD;
-        let due = self.machine.next_due().filter(|_| !self.tick_proposed);
+        let due = self.machine.next_deadline().filter(|_| !self.tick_proposed);
         let due = due.map(|at| now + at.saturating_since(gateway.wall()));
         let log_bytes = self.new_log_bytes();
         if self.group.is_to_be_hurried() || self.snapshots.needs_record(log_bytes, &self.allowance, now) {
@@ -301,7 +301,7 @@ impl Centralized {
         // An uncommitted subscription may match, so log the message: a subscriber must receive
         // every publish that is acknowledged after its SUBACK.
         let wanted = message.qos > QoS::AtMostOnce
-            && (self.pending_subscribes > 0 || self.machine.wants_message(&message));
+            && (self.pending_subscribes > 0 || self.machine.must_queue(&message));
         if self.cut_off == Some(conn) {
             return;
         }

@@ -32,7 +32,7 @@ impl Federated {
         }
         let MigrationRequest { number, client_id, claim, clean, late } = question;
         let machine = self.home.machine();
-        let answer = if machine.owner_against(&client_id, &claim).is_some() {
+        let answer = if machine.conflicting_owner(&client_id, &claim).is_some() {
             Some(MigrationResponse::Stranger)
         } else if self.has_later(peer, &client_id, late, gateway) {
             Some(MigrationResponse::Stays)

@@ -72,7 +72,7 @@ pub(crate) fn check_golden_nested<T: Debug + Serialize + DeserializeOwned>(kind:
 
 /// The `Debug` output of `value`, with renamed types mapped to the names used in the golden files.
 fn debug_with_original_names(value: &impl Debug) -> String {
-    const RENAMED: [(&str, &str); 7] = [
+    const RENAMED: &[(&str, &str)] = &[
         ("AnswerCondition {", "Provided {"),
         ("GroupMember {", "Member {"),
         ("HubQueue {", "Hub {"),
@@ -80,6 +80,17 @@ fn debug_with_original_names(value: &impl Debug) -> String {
         ("NodeRecord {", "Held {"),
         ("Qos0Sequence {", "Place {"),
         ("ShardOutbox {", "Outbox {"),
+        ("BaseSnapshot {", "OwnedState {"),
+        ("SnapshotExtension {", "Added {"),
+        ("MessageStore {", "MessageLog {"),
+        ("StoredMessage {", "Held {"),
+        ("PublisherFencing {", "Authors {"),
+        ("LatestPublish {", "Author {"),
+        (" by_offset: ", " held: "),
+        (" tombstones: ", " retired: "),
+        (" publishers: ", " authors: "),
+        (" expiry_queue: ", " watch: "),
+        (" unlogged_ids: ", " repeated: "),
     ];
     let now = format!("{value:?}");
     RENAMED.iter().fold(now, |text, (today, then)| text.replace(today, then))

@@ -112,7 +112,7 @@ impl Gateway {
         let conns = &self.conns;
         let leaves_out = |id: ConnId, subscription: &Subscription| {
             let client_id = conns.get(&id).and_then(Conn::client_id);
-            client_id.is_some_and(|client_id| subscription.leaves_out(client_id, message))
+            client_id.is_some_and(|client_id| subscription.excludes(client_id, message))
         };
         self.hub.routes_without(message, (shard, way), leaves_out, &mut routes);
         let matched = !routes.is_empty();

@@ -6,6 +6,7 @@ pub(super) mod owner;
 pub(super) mod read_rules;
 pub(super) mod subscription;
 
+use super::deadlines::{Deadlines, Timeout};
 use super::entry::Will;
 use super::peer::PeerOp;
 use super::request_id::GatewayId;
@@ -65,7 +66,7 @@ impl SessionRecord {
     }
 
     /// The shards that may hold state for the session.
-    pub(super) fn reached(&self) -> ShardSet {
+    pub(super) fn involved_shards(&self) -> ShardSet {
         self.consuming.union(self.touched)
     }
 
@@ -87,6 +88,22 @@ impl SessionRecord {
             let due = closed_at + Duration::from_secs(u64::from(will.delay_s));
             self.expires_at.map_or(due, |end| end.min(due))
         });
+    }
+
+    /// Schedules the will and the expiry of a disconnected session.
+    pub(super) fn schedule_timeouts(&self, deadlines: &mut Deadlines) {
+        deadlines.schedule(self.will_due, || Timeout::Will(self.incarnation));
+        deadlines.schedule(self.expires_at, || Timeout::Session(self.incarnation));
+    }
+
+    /// Stops the will delay and the expiry.
+    pub(super) fn cancel_timeouts(&mut self, deadlines: &mut Deadlines) {
+        deadlines.cancel(self.will_due.take(), || Timeout::Will(self.incarnation));
+        deadlines.cancel(self.expires_at.take(), || Timeout::Session(self.incarnation));
+    }
+
+    pub(super) fn has_shared_subscription(&self) -> bool {
+        self.subscriptions.keys().any(|filter| filter.share().is_some())
     }
 
     /// The `Bind` operation that a topic's shard needs before it can hold state for the session.

@@ -17,7 +17,7 @@ impl Subscription {
     /// Whether this subscription of `client_id` excludes a message that its filter matches: either
     /// because of the publisher, or because the subscriber is a node that wants [only retained
     /// messages](Subscription::is_for_retained).
-    pub fn leaves_out(&self, client_id: &str, message: &Message) -> bool {
+    pub fn excludes(&self, client_id: &str, message: &Message) -> bool {
         if message::is_node(client_id) {
             return message::is_second_hop(client_id, &message.publisher)
                 || (self.is_for_retained() && !message.retain);

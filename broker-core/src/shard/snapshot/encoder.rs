@@ -3,8 +3,8 @@
 //!
 //! Collections that grow with the number of clients and messages are shared copy-on-write: see
 //! [`shared_map`](crate::base::shared_map). The rest is encoded immediately. The output is the
-//! encoding of [`OwnedState`](super::OwnedState), followed by that of
-//! [`Added`](super::Added).
+//! encoding of [`BaseSnapshot`](super::BaseSnapshot), followed by that of
+//! [`SnapshotExtension`](super::SnapshotExtension).
 
 use crate::base::format;
 use crate::base::ids::Incarnation;
@@ -25,11 +25,11 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// memory lookup.
 const ITEM_BYTES: usize = 64;
 
-/// A snapshot being encoded. Call [`ShardSnapshotEncoder::go_on`] until it returns true, then take the
+/// A snapshot being encoded. Call [`ShardSnapshotEncoder::encode_step`] until it returns true, then take the
 /// result with [`ShardSnapshotEncoder::into_chunks`].
 pub struct ShardSnapshotEncoder {
     /// The sections still to be encoded, in order.
-    parts: VecDeque<Part>,
+    sections: VecDeque<Section>,
     chunks: Vec<Bytes>,
     /// The chunk being filled.
     chunk: Vec<u8>,
@@ -38,13 +38,13 @@ pub struct ShardSnapshotEncoder {
 }
 
 /// Encodes the next item of a section into the buffer. Returns false when the section is exhausted.
-type Part = Box<dyn FnMut(&mut Vec<u8>) -> bool>;
+type Section = Box<dyn FnMut(&mut Vec<u8>) -> bool>;
 
 impl ShardSnapshotEncoder {
     /// Starts a snapshot with the format version byte `version`.
     pub(in crate::shard) fn new(version: u8) -> Self {
         ShardSnapshotEncoder {
-            parts: VecDeque::new(),
+            sections: VecDeque::new(),
             chunks: Vec::new(),
             chunk: vec![version],
             item: Vec::new(),
@@ -52,17 +52,17 @@ impl ShardSnapshotEncoder {
     }
 
     /// Encodes about `bytes` more bytes. Returns true once the snapshot is complete.
-    pub fn go_on(&mut self, bytes: usize) -> bool {
+    pub fn encode_step(&mut self, bytes: usize) -> bool {
         let mut done = 0;
-        while let Some(part) = self.parts.front_mut() {
+        while let Some(section) = self.sections.front_mut() {
             if done >= bytes {
                 return false;
             }
-            if part(&mut self.item) {
+            if section(&mut self.item) {
                 done += self.item.len().max(ITEM_BYTES);
                 self.flush_item();
             } else {
-                self.parts.pop_front();
+                self.sections.pop_front();
             }
         }
         true
@@ -70,7 +70,7 @@ impl ShardSnapshotEncoder {
 
     /// Finishes encoding and returns the snapshot, in chunks of bounded size.
     pub fn into_chunks(mut self) -> Vec<Bytes> {
-        while !self.go_on(usize::MAX) {}
+        while !self.encode_step(usize::MAX) {}
         self.end_chunk();
         self.chunks
     }
@@ -83,8 +83,8 @@ impl ShardSnapshotEncoder {
             if self.chunk.len() == CHUNK_BYTES {
                 self.end_chunk();
             }
-            let (now, later) = rest.split_at(rest.len().min(CHUNK_BYTES - self.chunk.len()));
-            self.chunk.extend_from_slice(now);
+            let (head, later) = rest.split_at(rest.len().min(CHUNK_BYTES - self.chunk.len()));
+            self.chunk.extend_from_slice(head);
             rest = later;
         }
         self.item = item;
@@ -97,8 +97,8 @@ impl ShardSnapshotEncoder {
     }
 
     /// Encodes a small value immediately. Must precede all deferred sections.
-    pub(in crate::shard) fn now(&mut self, value: &impl Serialize) {
-        assert!(self.parts.is_empty(), "what is encoded now is before everything else");
+    pub(in crate::shard) fn write_header(&mut self, value: &impl Serialize) {
+        assert!(self.sections.is_empty(), "the header must be written before any deferred section");
         format::append(value, &mut self.item);
         self.flush_item();
     }
@@ -106,7 +106,7 @@ impl ShardSnapshotEncoder {
     /// Queues a single value for encoding.
     pub(in crate::shard) fn value(&mut self, value: impl Serialize + 'static) {
         let mut value = Some(value);
-        self.parts.push_back(Box::new(move |out| {
+        self.sections.push_back(Box::new(move |out| {
             value.take().inspect(|value| format::append(value, out)).is_some()
         }));
     }
@@ -127,7 +127,7 @@ impl ShardSnapshotEncoder {
         append: impl Fn(&K, &V, &mut Vec<u8>) + 'static,
     ) {
         self.value(len);
-        self.parts
+        self.sections
             .push_back(Box::new(move |out| entries.next(|key, value| append(key, value, out)).is_some()));
     }
 
@@ -135,7 +135,7 @@ impl ShardSnapshotEncoder {
     pub(in crate::shard) fn queue<T: Serialize + 'static>(&mut self, queue: &SharedQueue<T>) {
         self.value(queue.len());
         let mut blocks = queue.blocks();
-        self.parts.push_back(Box::new(move |out| {
+        self.sections.push_back(Box::new(move |out| {
             blocks.next().inspect(|block| block.iter().for_each(|item| format::append(item, out))).is_some()
         }));
     }
@@ -154,18 +154,18 @@ impl ShardSnapshotEncoder {
     pub(in crate::shard) fn participants(&mut self, len: usize, mut all: Walk<Incarnation, Rc<Participant>>) {
         self.value(len);
         let mut current = None;
-        self.parts.push_back(Box::new(move |out| {
-            let Some((held, blocks)) = &mut current else {
-                current = all.next(|session, held| {
-                    format::append(&(session, held.before_slots()), out);
-                    (held.clone(), held.queue.slots().blocks())
+        self.sections.push_back(Box::new(move |out| {
+            let Some((participant, blocks)) = &mut current else {
+                current = all.next(|session, participant| {
+                    format::append(&(session, participant.before_slots()), out);
+                    (participant.clone(), participant.queue.slots().blocks())
                 });
                 return current.is_some();
             };
             match blocks.next() {
                 Some(block) => block.iter().for_each(|slot| format::append(slot, out)),
                 None => {
-                    format::append(&held.queue.after_slots(), out);
+                    format::append(&participant.queue.after_slots(), out);
                     current = None;
                 }
             }
@@ -176,6 +176,6 @@ impl ShardSnapshotEncoder {
 
 impl fmt::Debug for ShardSnapshotEncoder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FrozenMachine").field("chunks", &self.chunks.len()).finish_non_exhaustive()
+        f.debug_struct("ShardSnapshotEncoder").field("chunks", &self.chunks.len()).finish_non_exhaustive()
     }
 }

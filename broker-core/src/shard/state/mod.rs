@@ -1,129 +1,87 @@
 //! The state of a shard, and the function that applies entries to it.
 //!
-//! A shard has two roles. As the home shard of sessions, it holds [`SessionRecord`]s and manages
-//! their lifecycle and subscriptions (`attach`, `subscribe`, `due`). As the shard of topics, it
-//! holds messages, a [`Participant`] for each session that uses those topics (`peer`, `publish`),
-//! and a [`HubQueue`] for each gateway. The first role drives the second through [`PeerOp`]s.
-//! Operations for other shards go into the outbox, and those for this shard are applied within the
-//! same entry.
+//! A shard has two roles:
+//!
+//! - As the home shard of sessions, it stores their records (`session_table`) and manages their
+//!   connections and subscriptions (`session_lifecycle`).
+//! - As the owner of topics (`topics`), it holds the messages, a queue for each subscribed session
+//!   and for each gateway, the shared subscriptions and the retained messages.
+//!
+//! The first role drives the second through [`PeerOp`](super::PeerOp)s (`router`). Operations for
+//! other shards go into an outbox, and those for this shard are applied within the same entry.
 
-mod adopt;
-mod attach;
-pub(crate) mod deadlines;
-mod hub;
+mod context;
 mod invariants;
-mod lazy_commit;
-mod outbox;
-mod peer;
 mod persistence;
-mod publish;
 pub mod read;
-mod retained;
-mod shared_subscriptions;
-mod subscribe;
-mod unlogged_publish;
+mod router;
+mod session_lifecycle;
+mod session_table;
+mod topics;
 mod view;
 
-use super::by_session::BySession;
-use super::deduplication::{Streams, Turn};
-use super::entry::{Attachment, DeliveryStep, Entry, Op, Publish, QueueLimits};
-use super::hub::HubQueue;
-use super::message_store::MessageLog;
+use super::deadlines::{Deadlines, Timeout};
+use super::deduplication::{SequenceCheck, Streams};
+use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
 use super::outbox::Outboxes;
-use super::participant::Participant;
-use super::peer::PeerOp;
-use super::publisher_fencing::PublisherFencing;
-use super::request_id::{GatewayId, Producer, Stamp};
-use super::session::{SessionRecord, Subscription};
+use super::request_id::{GatewayId, Producer, Stamp, UnloggedPublishId};
 use super::shard_set::ShardSet;
-use super::shared_groups::Groups;
-use super::snapshot::Added;
 use super::verdict::{CachedResponse, Effect, Verdict};
-use crate::base::ids::{Incarnation, Offset, Position, ShardId};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{Incarnation, ShardId};
 use crate::base::limits::Limits;
-use crate::base::name_index::NameIndex;
 use crate::base::shared_map::SharedMap;
-use crate::base::time::WallTime;
+use crate::base::time::{ClockOffset, WallTime};
+use crate::event::SessionEnd;
 use crate::membership::Placement;
-use crate::topic::RetainedTopics;
-use crate::topic::TopicFilter;
-use crate::topic::trie::SubscriptionTrie;
-use deadlines::Due;
-use std::collections::{BTreeMap, BTreeSet};
+use context::ShardContext;
+use router::PeerRouter;
+use session_lifecycle::SessionLifecycle;
+use session_table::SessionTable;
+use topics::Topics;
 
 /// The deterministic state machine of one shard.
 #[derive(Debug)]
 pub struct ShardState {
-    shard: ShardId,
-    placement: Placement,
-    limits: QueueLimits,
-    /// The feature level, and the state introduced after level 1.
-    added: Added,
-    /// The time of the last entry applied.
-    time: WallTime,
+    context: ShardContext,
+    /// The feature level at which entries are applied.
+    level: FeatureLevel,
+    /// The wall clock offset of a standalone node.
+    clock: ClockOffset,
     streams: Streams,
+    sessions: SessionTable,
+    topics: Topics,
     outboxes: Outboxes,
-    // State as the home shard of sessions.
-    next_incarnation: Incarnation,
-    sessions: BySession<SessionRecord>,
-    // State as the shard of topics.
-    log: MessageLog,
-    participants: BySession<Participant>,
-    /// Tombstones for ended sessions of other shards, kept until no late request for them can
-    /// arrive.
-    retired: SharedMap<Incarnation, WallTime>,
-    authors: PublisherFencing,
-    groups: Groups,
-    hubs: BTreeMap<GatewayId, HubQueue>,
-    retained: RetainedTopics<Offset>,
-    // Indexes and caches derived from the fields above.
-    clients: NameIndex,
-    routes: SubscriptionTrie<Incarnation, Subscription>,
-    group_routes: SubscriptionTrie<TopicFilter, ()>,
-    hub_routes: SubscriptionTrie<GatewayId, ()>,
-    due: BTreeSet<(WallTime, Due)>,
-    /// Connected sessions whose disconnect will start an expiry or will delay timer.
-    timed: BTreeSet<Incarnation>,
-    retained_bytes: u64,
-    /// Shards whose outbox the current entry has appended to.
-    told: ShardSet,
+    /// The shards whose outbox the current entry has appended to.
+    dirty_outboxes: ShardSet,
 }
 
 impl ShardState {
     /// Creates the empty state of one shard of `placement`. Default limits apply until the first
     /// [`Op::Boot`] or [`Op::Lead`].
     pub fn new(shard: ShardId, placement: Placement) -> Self {
+        let mut deadlines = Deadlines::default();
+        let limits = QueueLimits::from(&Limits::default());
         ShardState {
-            shard,
-            placement,
-            limits: QueueLimits::from(&Limits::default()),
-            added: Added::default(),
-            time: WallTime::default(),
+            level: FeatureLevel::default(),
+            clock: ClockOffset::default(),
             streams: Streams::default(),
+            sessions: SessionTable::new(
+                Incarnation::first_of(shard),
+                Vec::new(),
+                SharedMap::new(),
+                &mut deadlines,
+            ),
+            topics: Topics::new(&mut deadlines),
             outboxes: Outboxes::default(),
-            next_incarnation: Incarnation::first_of(shard),
-            sessions: BySession::default(),
-            log: MessageLog::default(),
-            participants: BySession::default(),
-            retired: SharedMap::new(),
-            authors: PublisherFencing::default(),
-            groups: Groups::default(),
-            hubs: BTreeMap::new(),
-            retained: RetainedTopics::new(),
-            clients: NameIndex::default(),
-            routes: SubscriptionTrie::new(),
-            group_routes: SubscriptionTrie::new(),
-            hub_routes: SubscriptionTrie::new(),
-            due: BTreeSet::new(),
-            timed: BTreeSet::new(),
-            retained_bytes: 0,
-            told: ShardSet::default(),
+            dirty_outboxes: ShardSet::default(),
+            context: ShardContext { shard, placement, limits, time: WallTime::default(), deadlines },
         }
     }
 
     /// Creates the empty state of a standalone node's only shard.
-    pub fn sole() -> Self {
-        ShardState::new(ShardId(0), sole_placement())
+    pub fn standalone() -> Self {
+        ShardState::new(ShardId(0), standalone_placement())
     }
 
     /// Applies one committed entry, after processing the deadlines that have expired by the entry's
@@ -132,176 +90,235 @@ impl ShardState {
     /// A stamped entry is applied only if it is the next in its stream. A duplicate returns the
     /// cached verdict and only advances time.
     pub fn apply(&mut self, entry: &Entry, effects: &mut Vec<Effect>) -> Verdict {
-        let before = self.time;
-        self.time = before.max(entry.at);
+        let last_entry_at = self.context.time;
+        self.context.time = last_entry_at.max(entry.at);
         // The proposer has ensured that all replicas support the entry's feature level.
-        self.added.level = self.added.level.max(entry.op.level());
+        self.level = self.level.max(entry.op.level());
         let verdict = match entry.stamp {
-            None => self.apply_unstamped(&entry.op, before, effects),
-            Some(stamp) => self.apply_stamped(stamp, &entry.op, before, effects),
+            None => self.apply_unstamped(&entry.op, last_entry_at, effects),
+            Some(stamp) => self.apply_stamped(stamp, &entry.op, last_entry_at, effects),
         };
-        if !self.told.is_empty() {
-            let told = std::mem::take(&mut self.told);
-            effects.extend(told.iter().map(|to| Effect::Forward { to }));
+        if !self.dirty_outboxes.is_empty() {
+            let dirty = std::mem::take(&mut self.dirty_outboxes);
+            effects.extend(dirty.iter().map(|to| Effect::Forward { to }));
         }
         verdict
     }
 
-    fn apply_unstamped(&mut self, op: &Op, before: WallTime, effects: &mut Vec<Effect>) -> Verdict {
+    fn apply_unstamped(&mut self, op: &Op, last_entry_at: WallTime, effects: &mut Vec<Effect>) -> Verdict {
         // Close lost connections first, because the timers that this starts may already have
         // expired.
         match op {
             Op::Boot(limits) => {
-                self.limits = *limits;
-                self.boot(before, effects);
+                self.context.limits = *limits;
+                self.lifecycle(effects).close_all(last_entry_at, |_| true);
             }
-            Op::Lead(limits) => self.limits = *limits,
-            Op::GatewayLost(gateway) => self.lose_gateway(*gateway, before, effects),
+            Op::Lead(limits) => self.context.limits = *limits,
+            Op::GatewayLost(gateway) => self.drop_gateway(*gateway, last_entry_at, effects),
             _ => {}
         }
         self.process_deadlines(effects);
-        self.carry_out(None, op, effects)
+        self.execute(None, op, effects)
     }
 
     fn apply_stamped(
         &mut self,
         stamp: Stamp,
         op: &Op,
-        before: WallTime,
+        last_entry_at: WallTime,
         effects: &mut Vec<Effect>,
     ) -> Verdict {
-        let turn = self.streams.turn(stamp);
-        if let Turn::First(gateway) = turn {
-            self.drop_older_gateways(gateway, before, effects);
+        let check = self.streams.check_sequence(stamp);
+        if let SequenceCheck::First(gateway) = check {
+            self.drop_older_gateways(gateway, last_entry_at, effects);
         }
         self.process_deadlines(effects);
-        if let Turn::Past(verdict) = turn {
+        if let SequenceCheck::Skip(verdict) = check {
             return verdict;
         }
-        let verdict = self.carry_out(Some(stamp.producer), op, effects);
-        let awaits = self.awaited(op);
+        let verdict = self.execute(Some(stamp.producer), op, effects);
+        let awaits = self.required_confirmations(op);
         self.streams.applied(stamp, CachedResponse { verdict: verdict.clone(), awaits });
         verdict
     }
 
     /// Executes an operation requested by `producer`; `None` is the proposer itself.
-    fn carry_out(&mut self, producer: Option<Producer>, op: &Op, effects: &mut Vec<Effect>) -> Verdict {
+    fn execute(&mut self, producer: Option<Producer>, op: &Op, effects: &mut Vec<Effect>) -> Verdict {
         if !may_request(producer, op) {
             return Verdict::UnknownProducer;
         }
         let gateway = producer.and_then(Producer::gateway).unwrap_or_default();
         match op {
             Op::Boot(_) | Op::Tick | Op::Lead(_) | Op::GatewayLost(_) | Op::Level(_) => Verdict::Applied,
-            Op::Attach(attach) => self.attach(attach, None, gateway, effects),
-            Op::AttachAs { claim, attach } => self.attach(attach, Some(claim), gateway, effects),
-            Op::Own { session, user } => self.own(*session, user),
-            Op::Detach(detach) => self.detach(detach, effects),
-            Op::Publish(publish) => self.publish(publish, None, effects),
-            Op::PublishAgain { publish, passage } => self.publish(publish, Some(*passage), effects),
-            Op::Release { session, id } if self.admit(*session) => {
-                let held = self.participants.get_mut(&session.incarnation);
-                Verdict::Released { known: held.is_some_and(|held| held.inbound.remove(id)) }
-            }
-            Op::AskTaken { session, id } if self.admit(*session) => {
-                let held = self.participants.get(&session.incarnation);
-                Verdict::Released { known: held.is_some_and(|held| held.inbound.contains(id)) }
-            }
-            Op::Release { .. } | Op::AskTaken { .. } => Verdict::Fenced,
+            Op::Attach(attach) => self.lifecycle(effects).attach(attach, None, gateway),
+            Op::AttachAs { claim, attach } => self.lifecycle(effects).attach(attach, Some(claim), gateway),
+            Op::Detach(detach) => self.lifecycle(effects).detach(detach),
             Op::Subscribe { session, subscription_id, filters } => {
-                self.subscribe(*session, *subscription_id, filters, effects)
+                self.lifecycle(effects).subscribe(*session, *subscription_id, filters)
             }
-            Op::Unsubscribe { session, filters } => self.unsubscribe(*session, filters, effects),
-            Op::Progress { session, steps } => self.progress(*session, steps, effects),
-            Op::Touch { shard, .. } if shard.0 >= self.placement.shards() => Verdict::Fenced,
-            Op::Touch { session, shard } => match self.current(*session) {
+            Op::Unsubscribe { session, filters } => self.lifecycle(effects).unsubscribe(*session, filters),
+            Op::SetReadRules { session, rules, is_joining } => {
+                self.lifecycle(effects).set_read_rules(*session, rules.as_ref(), *is_joining)
+            }
+            Op::Adopt { client_id, user, expiry_s, moved } => {
+                self.lifecycle(effects).import(client_id, user, *expiry_s, moved)
+            }
+            Op::Own { session, user } if self.sessions.is_current(*session) => {
+                self.sessions.set_owner_if_none(session.incarnation, user);
+                Verdict::Applied
+            }
+            Op::Touch { shard, .. } if shard.0 >= self.context.placement.shards() => Verdict::Fenced,
+            Op::Touch { session, shard } => match self.sessions.current(*session) {
                 Some(record) => {
                     record.touched.insert(*shard);
                     Verdict::Touched
                 }
                 None => Verdict::Fenced,
             },
-            Op::Hear { filter, retained, tag } => {
-                let retained = retained.then_some(*tag);
-                self.hear(gateway, filter, retained, effects)
+            Op::Publish(publish) => self.publish(publish, None, effects),
+            Op::PublishAgain { publish, passage: id } => self.publish(publish, Some(*id), effects),
+            Op::Report(message) => self.topics.publish_sys(message, &mut self.context, effects),
+            Op::Release { session, id } if self.admit(*session) => Verdict::Released {
+                known: self.topics.participants.release_inbound(session.incarnation, *id),
+            },
+            Op::AskTaken { session, id } if self.admit(*session) => {
+                Verdict::Released { known: self.topics.participants.has_inbound(session.incarnation, *id) }
             }
-            Op::Unhear { filter } => self.unhear(gateway, filter),
-            Op::Heard { upto } => self.heard(gateway, *upto),
+            Op::Progress { session, steps } if self.admit(*session) => {
+                self.topics.record_progress(session.incarnation, steps, &self.context.limits, effects);
+                Verdict::Applied
+            }
+            Op::Own { .. } | Op::Release { .. } | Op::AskTaken { .. } | Op::Progress { .. } => {
+                Verdict::Fenced
+            }
+            Op::Hear { filter, retained, tag } => {
+                let retained_tag = retained.then_some(*tag);
+                self.topics.subscribe_gateway(gateway, filter, retained_tag, &self.context.limits, effects)
+            }
+            Op::Unhear { filter } => {
+                self.topics.hubs.unsubscribe(gateway, filter);
+                Verdict::Applied
+            }
+            Op::Heard { upto } => {
+                self.topics.hubs.acknowledge(gateway, *upto, &mut self.topics.messages);
+                Verdict::Applied
+            }
+            Op::Peer(op) => {
+                self.topics.apply_peer_op(op, &mut self.context, effects);
+                Verdict::Applied
+            }
             Op::StreamConfirmed { shard, upto } => {
                 self.outboxes.confirm(*shard, *upto);
                 Verdict::Applied
             }
-            Op::Peer(op) => {
-                self.on_peer(op, effects);
-                Verdict::Applied
-            }
-            Op::Report(message) => self.report(message, effects),
-            Op::Adopt { client_id, user, expiry_s, moved } => {
-                let held = self.incarnation_of(client_id);
-                let session =
-                    held.unwrap_or_else(|| self.create_disconnected_session(client_id, user, *expiry_s));
-                self.adopt(session, moved, effects)
-            }
-            Op::SetReadRules { session, rules, is_joining } => {
-                self.set_read_rules(*session, rules.as_ref(), *is_joining, effects)
-            }
             Op::Clock(offset) => {
-                self.added.clock = *offset;
+                self.clock = *offset;
                 Verdict::Applied
             }
         }
     }
 
-    /// The record of a session on this shard, if `session` is its current attachment.
-    fn current(&mut self, session: Attachment) -> Option<&mut SessionRecord> {
-        self.sessions.get_mut(&session.incarnation).filter(|record| record.epoch == session.epoch)
+    /// Borrows the parts of the state that session operations change.
+    fn lifecycle<'a>(&'a mut self, effects: &'a mut Vec<Effect>) -> SessionLifecycle<'a> {
+        let ShardState { context, sessions, topics, outboxes, dirty_outboxes, .. } = self;
+        SessionLifecycle {
+            sessions,
+            router: PeerRouter { context, topics, outboxes, dirty_outboxes, effects },
+        }
     }
 
     /// Checks that a connection is not fenced, and records its epoch. The session's home shard sees
     /// every attach and session end. Other shards learn of a new epoch from the home shard or from
     /// the connection's own requests, whichever arrives first.
     fn admit(&mut self, session: Attachment) -> bool {
-        let admits = self.admits(session);
-        if admits && session.incarnation.shard() != self.shard {
-            let held = self.participants.get_mut(&session.incarnation);
-            held.into_iter().for_each(|held| held.epoch = session.epoch);
+        if self.context.is_home_of(session.incarnation) {
+            self.sessions.is_current(session)
+        } else {
+            self.topics.participants.admit(session)
         }
-        admits
     }
 
-    fn progress(
+    fn publish(
         &mut self,
-        session: Attachment,
-        steps: &[(Position, DeliveryStep)],
+        publish: &Publish,
+        unlogged_id: Option<UnloggedPublishId>,
         effects: &mut Vec<Effect>,
     ) -> Verdict {
-        if !self.admit(session) {
+        if !self.admit(publish.session) {
             return Verdict::Fenced;
         }
-        let Some(held) = self.participants.get_mut(&session.incarnation) else { return Verdict::Applied };
-        let mut declined = Vec::new();
-        for &(position, step) in steps {
-            let log = &self.log;
-            let size = |queued: &super::queue::Queued| log.get(queued.offset).size();
-            let Some(queued) = held.queue.finish(position, step == DeliveryStep::Received, size) else {
-                continue;
-            };
-            match queued.group.filter(|_| step == DeliveryStep::Declined) {
-                Some(group) => declined.push((group, queued.offset)),
-                None => self.log.release(queued.offset),
+        let verdict = self.topics.publish(publish, unlogged_id, &mut self.context, effects);
+        // The home shard must know which shards hold the session's QoS 2 packet identifiers. An
+        // earlier `Op::Touch` registers any other shard; the home shard registers itself here.
+        if publish.inbound.is_some()
+            && matches!(verdict, Verdict::Accepted { .. })
+            && let Some(record) = self.sessions.get_mut(publish.session.incarnation)
+        {
+            record.touched.insert(self.context.shard);
+        }
+        verdict
+    }
+
+    fn process_deadlines(&mut self, effects: &mut Vec<Effect>) {
+        while let Some(timeout) = self.context.deadlines.pop_expired(self.context.time) {
+            match timeout {
+                Timeout::Will(session) => self.lifecycle(effects).send_will(session),
+                Timeout::Session(session) => self.lifecycle(effects).end(session, SessionEnd::Expired),
+                Timeout::Retained(topic, offset) => {
+                    let Topics { retained, messages, .. } = &mut self.topics;
+                    retained.expire(&topic, offset, messages, &mut self.context.deadlines);
+                }
+                Timeout::Tombstone(session) => self.topics.participants.remove_tombstone(session),
             }
         }
-        // If no other member takes a message, it is dropped. The gateway has already recorded that
-        // drop.
-        for (group, offset) in declined {
-            self.pass_on(&group, offset, Some(session.incarnation), effects);
-            self.log.release(offset);
+    }
+
+    /// Drops a gateway and all older gateways of its node: disconnects their sessions and removes
+    /// their hub queues and streams. Participants are unbound by their sessions' home shards.
+    fn drop_gateway(&mut self, lost: GatewayId, last_entry_at: WallTime, effects: &mut Vec<Effect>) {
+        self.lifecycle(effects).close_all(last_entry_at, |gateway| gateway.is_covered_by(lost));
+        self.topics.hubs.remove_gateway(lost, &mut self.topics.messages);
+        self.streams.drop_gateway(lost);
+    }
+
+    /// Drops the older gateways of a node when a newer one appears.
+    fn drop_older_gateways(&mut self, newer: GatewayId, last_entry_at: WallTime, effects: &mut Vec<Effect>) {
+        let connected = self.sessions.records().values().filter_map(|record| record.gateway);
+        let known =
+            connected.chain(self.topics.hubs.by_gateway().keys().copied()).chain(self.streams.gateways());
+        let newest = known.filter(|gateway| gateway.is_covered_by(newer)).max();
+        if let Some(newest) = newest {
+            self.drop_gateway(newest, last_entry_at, effects);
         }
-        Verdict::Applied
+    }
+
+    /// The outbox sequence numbers that other shards must confirm before the response to `op` may
+    /// be sent.
+    ///
+    /// SUBSCRIBE and UNSUBSCRIBE wait for all pending operations for the shards of their filters,
+    /// including those of earlier requests. Otherwise UNSUBACK could be sent before the route is
+    /// removed.
+    ///
+    /// CONNECT waits for the client's pending wills. Otherwise an earlier "offline" will could
+    /// overwrite a retained "online" message that the client publishes after reconnecting.
+    fn required_confirmations(&self, op: &Op) -> Vec<(ShardId, u64)> {
+        let shards = match op {
+            Op::Subscribe { filters, .. } => {
+                self.context.shards_of_all(filters.iter().map(|(filter, _)| filter))
+            }
+            Op::Unsubscribe { filters, .. } => self.context.shards_of_all(filters.iter()),
+            Op::Attach(attach) | Op::AttachAs { attach, .. } => {
+                return self.outboxes.wills_of(&attach.client_id);
+            }
+            _ => return Vec::new(),
+        };
+        let last = |shard| self.outboxes.last_unconfirmed(shard).map(|last| (shard, last));
+        shards.iter().filter_map(last).collect()
     }
 }
 
 /// The placement of a cluster of one node with one shard.
-fn sole_placement() -> Placement {
+fn standalone_placement() -> Placement {
     Placement::new(1)
 }
 

@@ -1,38 +1,26 @@
 //! Snapshotting and restoring the shard state.
 
-use super::{Due, ShardState, sole_placement};
+use super::context::ShardContext;
+use super::session_table::SessionTable;
+use super::topics::Topics;
+use super::{ShardState, standalone_placement};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
-use crate::base::ids::{COUNTER_MAX, Incarnation, Offset};
+use crate::base::ids::{COUNTER_MAX, Offset};
 use crate::membership::Placement;
 use crate::shard::by_session::BySession;
-use crate::shard::hub::HubQueue;
-use crate::shard::participant::Participant;
+use crate::shard::deadlines::Deadlines;
+use crate::shard::hub::{HubQueue, HubQueues};
+use crate::shard::participant::{Participant, Participants};
 use crate::shard::queue::Slot;
 use crate::shard::request_id::GatewayId;
-use crate::shard::session::SessionRecord;
+use crate::shard::retained::RetainedMessages;
+use crate::shard::shard_set::ShardSet;
+use crate::shard::shared_subscriptions::SharedSubscriptions;
 use crate::shard::snapshot::encoder::ShardSnapshotEncoder;
-use crate::shard::snapshot::{self, SnapshotError, WITH_REPEATED};
-use crate::topic::TopicName;
+use crate::shard::snapshot::{self, SnapshotError, WITH_UNLOGGED_IDS};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-
-/// The offsets that queues and retained topics refer to, sorted, with one element per reference.
-pub(super) fn references(
-    participants: &BySession<Participant>,
-    hubs: &BTreeMap<GatewayId, HubQueue>,
-    retained: impl Iterator<Item = Offset>,
-) -> Vec<Offset> {
-    let queued =
-        participants.values().flat_map(|held| held.queue.iter()).filter_map(|(_, slot)| match slot {
-            Slot::Waiting(queued) => Some(queued.offset),
-            _ => None,
-        });
-    let heard = hubs.values().flat_map(|hub| hub.iter().map(|entry| entry.offset));
-    let mut references: Vec<Offset> = queued.chain(heard).chain(retained).collect();
-    references.sort_unstable();
-    references
-}
 
 impl ShardState {
     /// Encodes the whole state as a snapshot.
@@ -43,43 +31,51 @@ impl ShardState {
     /// Captures the current state for incremental encoding. Large collections are shared
     /// copy-on-write, so this is cheap even for a large state.
     pub fn freeze(&self) -> ShardSnapshotEncoder {
-        let has_repeated = !self.added.repeated.is_empty();
-        let is_third = self.added.level >= FeatureLevel::THIRD;
-        let version =
-            if has_repeated && !is_third { WITH_REPEATED } else { snapshot::VERSIONS.of(self.added.level) };
-        let mut frozen = ShardSnapshotEncoder::new(version);
-        frozen.now(&(self.shard, self.placement.shards(), self.limits, self.time));
-        frozen.now(&(&self.streams, &self.outboxes, self.next_incarnation));
-        frozen.each(self.sessions.len(), self.sessions.walk(), |_, record, out| format::append(record, out));
-        let (next, held) = self.log.parts();
-        frozen.value(next);
-        frozen.map(held);
-        frozen.participants(self.participants.len(), self.participants.walk());
-        frozen.map(&self.retired);
-        let (last, watch) = self.authors.parts();
-        frozen.map(last);
-        frozen.queue(watch);
-        frozen.map(self.groups.by_filter());
-        frozen.value(self.hubs.len());
-        for (gateway, hub) in &self.hubs {
-            frozen.value(*gateway);
-            frozen.hub(hub);
+        let level = self.level;
+        let ShardState { context, sessions, .. } = self;
+        let Topics { messages, participants, publishers, shared, hubs, retained } = &self.topics;
+        let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
+        let has_read_rules = level >= FeatureLevel::THIRD;
+        let version = if has_unlogged_ids && !has_read_rules {
+            WITH_UNLOGGED_IDS
+        } else {
+            snapshot::VERSIONS.of(level)
+        };
+        let mut encoder = ShardSnapshotEncoder::new(version);
+        encoder.write_header(&(context.shard, context.placement.shards(), context.limits, context.time));
+        encoder.write_header(&(&self.streams, &self.outboxes, sessions.next_incarnation()));
+        let records = sessions.records();
+        encoder.each(records.len(), records.walk(), |_, record, out| format::append(record, out));
+        let (next_offset, stored) = messages.parts();
+        encoder.value(next_offset);
+        encoder.map(stored);
+        encoder.participants(participants.by_session().len(), participants.by_session().walk());
+        encoder.map(participants.tombstones());
+        let (latest, expiry_queue) = publishers.parts();
+        encoder.map(latest);
+        encoder.queue(expiry_queue);
+        encoder.map(shared.groups());
+        encoder.value(hubs.by_gateway().len());
+        for (gateway, hub) in hubs.by_gateway() {
+            encoder.value(*gateway);
+            encoder.hub(hub);
         }
-        let retained = self.retained.walk();
-        frozen
-            .each(self.retained.len(), retained, |topic, offset, out| format::append(&(topic, offset), out));
-        if self.added.level > FeatureLevel::FIRST {
-            frozen.value(self.added.level);
-            frozen.map(&self.added.owners);
-            frozen.value(self.added.clock);
+        let retained = retained.by_topic();
+        encoder.each(retained.len(), retained.walk(), |topic, offset, out| {
+            format::append(&(topic, offset), out);
+        });
+        if level > FeatureLevel::FIRST {
+            encoder.value(level);
+            encoder.map(sessions.owners());
+            encoder.value(self.clock);
         }
-        if has_repeated || is_third {
-            frozen.map(&self.added.repeated);
+        if has_unlogged_ids || has_read_rules {
+            encoder.map(hubs.unlogged_ids());
         }
-        if is_third {
-            frozen.map(&self.added.read_rules);
+        if has_read_rules {
+            encoder.map(shared.read_rules());
         }
-        frozen
+        encoder
     }
 
     /// Checks that a binary whose highest feature level is `program` supports a snapshot's format
@@ -97,92 +93,52 @@ impl ShardState {
     /// If the snapshot is malformed, has an unsupported version, or is from a cluster with a
     /// different number of shards.
     pub fn restore(chunks: &[Bytes], placement: Placement) -> Result<Self, SnapshotError> {
-        let (state, added) = snapshot::decode(chunks)?;
-        if state.shards != placement.shards() || state.shard.0 >= state.shards {
-            return Err(SnapshotError::Shards { held: state.shards, expected: placement.shards() });
+        let (base, extension) = snapshot::decode(chunks)?;
+        if base.shards != placement.shards() || base.shard.0 >= base.shards {
+            return Err(SnapshotError::Shards { held: base.shards, expected: placement.shards() });
         }
-        let retained = state.retained.iter().map(|(_, offset)| *offset);
-        let referred_to = references(&state.participants, &state.hubs, retained);
+        let retained = base.retained.iter().map(|(_, offset)| *offset);
+        let referenced = references(&base.participants, &base.hubs, retained);
         let has_valid_counters =
-            state.next_incarnation.shard() == state.shard && state.log.parts().0.0 <= COUNTER_MAX;
-        if !has_valid_counters || !state.log.references().eq(referred_to) {
+            base.next_incarnation.shard() == base.shard && base.log.parts().0.0 <= COUNTER_MAX;
+        if !has_valid_counters || !base.log.references().eq(referenced) {
             return Err(SnapshotError::Malformed);
         }
-        let mut machine = ShardState::new(state.shard, placement);
-        machine.added = added;
-        machine.limits = state.limits;
-        machine.time = state.time;
-        machine.streams = state.streams;
-        machine.outboxes = state.outboxes.indexed();
-        machine.next_incarnation = state.next_incarnation;
-        machine.log = state.log;
-        machine.participants = state.participants;
-        machine.retired = state.retired;
-        machine.authors = state.authors;
-        machine.groups = state.groups;
-        machine.hubs = state.hubs;
-        machine.index_routes();
-        for (topic, offset) in state.retained {
-            machine.index_retained(topic, offset);
-        }
-        for record in state.sessions {
-            machine.index_session(&record);
-            let session = record.incarnation;
-            machine.sessions.insert(session, record);
-            machine.index_timed(session);
-        }
-        Ok(machine)
+        let mut deadlines = Deadlines::default();
+        let sessions =
+            SessionTable::new(base.next_incarnation, base.sessions, extension.owners, &mut deadlines);
+        let topics = Topics {
+            retained: RetainedMessages::restore(base.retained, &base.log, &mut deadlines),
+            messages: base.log,
+            participants: Participants::new(base.participants, base.tombstones, &mut deadlines),
+            publishers: base.publishers,
+            shared: SharedSubscriptions::new(base.groups, extension.read_rules),
+            hubs: HubQueues::new(base.hubs, extension.unlogged_ids),
+        };
+        Ok(ShardState {
+            context: ShardContext {
+                shard: base.shard,
+                placement,
+                limits: base.limits,
+                time: base.time,
+                deadlines,
+            },
+            level: extension.level,
+            clock: extension.clock,
+            streams: base.streams,
+            sessions,
+            topics,
+            outboxes: base.outboxes.indexed(),
+            dirty_outboxes: ShardSet::default(),
+        })
     }
 
     /// Restores the state of a standalone node from a snapshot.
     ///
     /// # Errors
     /// As [`ShardState::restore`].
-    pub fn restore_sole(chunks: &[Bytes]) -> Result<Self, SnapshotError> {
-        ShardState::restore(chunks, sole_placement())
-    }
-
-    fn index_routes(&mut self) {
-        for (session, held) in &self.participants {
-            for (filter, subscription) in &held.routes {
-                if filter.share().is_none() {
-                    self.routes.insert(filter, *session, *subscription);
-                }
-            }
-        }
-        for filter in self.groups.filters() {
-            self.group_routes.insert(filter, filter.clone(), ());
-        }
-        for (gateway, hub) in &self.hubs {
-            for filter in hub.filters() {
-                self.hub_routes.insert(filter, *gateway, ());
-            }
-        }
-        self.due.extend(self.retired.iter().map(|(session, at)| (*at, Due::Forget(*session))));
-    }
-
-    fn index_session(&mut self, record: &SessionRecord) {
-        self.clients.insert(&record.client_id, record.incarnation.0);
-        self.index_due(record);
-    }
-
-    /// Updates the session's entry in `timed`, the index of sessions whose disconnect will start a
-    /// timer.
-    pub(super) fn index_timed(&mut self, session: Incarnation) {
-        if self.sessions.get(&session).is_some_and(SessionRecord::is_timed) {
-            self.timed.insert(session);
-        } else {
-            self.timed.remove(&session);
-        }
-    }
-
-    pub(super) fn index_retained(&mut self, topic: TopicName, offset: Offset) {
-        let message = self.log.get(offset);
-        self.retained_bytes += message.size();
-        if let Some(at) = message.expires_at {
-            self.due.insert((at, Due::Retained(topic.clone(), offset)));
-        }
-        self.retained.set(topic, offset);
+    pub fn restore_standalone(chunks: &[Bytes]) -> Result<Self, SnapshotError> {
+        ShardState::restore(chunks, standalone_placement())
     }
 
     /// Estimates the size of a snapshot in bytes, in constant time.
@@ -190,7 +146,25 @@ impl ShardState {
         // Approximate overhead per item, excluding strings and payloads.
         const MESSAGE_BYTES: u64 = 64;
         const SESSION_BYTES: u64 = 256;
-        let sessions = (self.sessions.len() + self.participants.len()) as u64;
-        self.log.bytes() + MESSAGE_BYTES * self.log.len() as u64 + SESSION_BYTES * sessions
+        let Topics { messages, participants, .. } = &self.topics;
+        let sessions = (self.sessions.records().len() + participants.by_session().len()) as u64;
+        messages.bytes() + MESSAGE_BYTES * messages.len() as u64 + SESSION_BYTES * sessions
     }
+}
+
+/// The offsets that queues and retained topics refer to, sorted, with one element per reference.
+pub(super) fn references(
+    participants: &BySession<Participant>,
+    hubs: &BTreeMap<GatewayId, HubQueue>,
+    retained: impl Iterator<Item = Offset>,
+) -> Vec<Offset> {
+    let slots = participants.values().flat_map(|participant| participant.queue.iter());
+    let in_sessions = slots.filter_map(|(_, slot)| match slot {
+        Slot::Waiting(queued) => Some(queued.offset),
+        _ => None,
+    });
+    let in_hubs = hubs.values().flat_map(|hub| hub.iter().map(|entry| entry.offset));
+    let mut references: Vec<Offset> = in_sessions.chain(in_hubs).chain(retained).collect();
+    references.sort_unstable();
+    references
 }

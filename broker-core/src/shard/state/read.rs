@@ -1,18 +1,19 @@
 //! Read-only access to the applied shard state.
 
 use super::ShardState;
-use super::publish::Target;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Offset, Position, ShardId};
 use crate::base::time::{ClockOffset, WallTime};
-use crate::codec::packet::QoS;
 use crate::message::Message;
-use crate::shard::entry::Attachment;
+use crate::shard::entry::{Attachment, Op};
+use crate::shard::hub::HubQueue;
 use crate::shard::participant::Participant;
+use crate::shard::peer::PeerOp;
 use crate::shard::queue::{Queued, Slot};
+use crate::shard::request_id::{GatewayId, Producer, UnloggedPublishId};
+use crate::shard::session::SessionRecord;
 use crate::shard::session::owner::{Claim, Owner};
-use crate::shard::session::{SessionRecord, Subscription};
-use crate::shard::verdict::Effect;
+use crate::shard::verdict::{CachedResponse, Effect};
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
@@ -37,49 +38,48 @@ pub enum Pending<'a> {
 impl ShardState {
     /// The shard time as of the last applied entry.
     pub fn time(&self) -> WallTime {
-        self.time
+        self.context.time
     }
 
     /// The feature level at which entries are applied.
     pub fn level(&self) -> FeatureLevel {
-        self.added.level
+        self.level
     }
 
     /// The owner of a session; `None` if it was created before sessions had owners and has not been
     /// claimed since.
     pub fn owner(&self, session: Incarnation) -> Option<&Owner> {
-        self.added.owners.get(&session).map(|owner| &**owner)
+        self.sessions.owner(session)
     }
 
     /// The owner of the session of `client_id`, if that owner prevents `claim` from attaching.
-    pub fn owner_against(&self, client_id: &str, claim: &Claim) -> Option<&Owner> {
-        let owner = self.owner(self.incarnation_of(client_id)?);
-        owner.filter(|owner| !claim.covers(owner))
+    pub fn conflicting_owner(&self, client_id: &str, claim: &Claim) -> Option<&Owner> {
+        self.sessions.conflicting_owner(client_id, claim)
     }
 
     /// The offset of the node's wall clock, as last recorded.
     pub fn clock(&self) -> ClockOffset {
-        self.added.clock
+        self.clock
     }
 
     /// Looks up a session by its ID.
     pub fn session(&self, session: Incarnation) -> Option<&SessionRecord> {
-        self.sessions.get(&session)
+        self.sessions.records().get(&session)
     }
 
     /// All sessions whose home is this shard.
     pub fn sessions(&self) -> impl Iterator<Item = &SessionRecord> {
-        self.sessions.values()
+        self.sessions.records().values()
     }
 
     /// The queue and subscriptions that this shard holds for a session.
     pub fn participant(&self, session: Incarnation) -> Option<&Participant> {
-        self.participants.get(&session)
+        self.topics.participants.by_session().get(&session)
     }
 
     /// All sessions that hold state for this shard's topics.
     pub fn participants(&self) -> impl Iterator<Item = (Incarnation, &Participant)> {
-        self.participants.iter().map(|(session, held)| (*session, held))
+        self.topics.participants.by_session().iter().map(|(session, participant)| (*session, participant))
     }
 
     /// The stored message at `offset`.
@@ -87,36 +87,29 @@ impl ShardState {
     /// # Panics
     /// If the message is no longer queued or retained.
     pub fn message(&self, offset: Offset) -> &Rc<Message> {
-        self.log.get(offset)
+        self.topics.messages.get(offset)
     }
 
     /// The ID of this shard.
     pub fn shard(&self) -> ShardId {
-        self.shard
+        self.context.shard
     }
 
     /// The number of sessions and of stored messages.
     pub fn counts(&self) -> (usize, usize) {
-        (self.sessions.len(), self.log.len())
+        (self.sessions.records().len(), self.topics.messages.len())
     }
 
     /// The number of disconnected sessions, of subscriptions, and of retained messages.
     pub fn totals(&self) -> (usize, usize, usize) {
-        let away = self.sessions.values().filter(|record| record.gateway.is_none()).count();
-        let subscriptions = self.sessions.values().map(|record| record.subscriptions.len()).sum();
-        (away, subscriptions, self.retained.len())
-    }
-
-    pub(super) fn incarnation_of(&self, client_id: &str) -> Option<Incarnation> {
-        let has_it = |number| {
-            self.sessions.get(&Incarnation(number)).is_some_and(|record| record.client_id == client_id)
-        };
-        self.clients.find(client_id, has_it).map(Incarnation)
+        let disconnected = self.sessions.records().values().filter(|record| record.gateway.is_none()).count();
+        let subscriptions = self.sessions.records().values().map(|record| record.subscriptions.len()).sum();
+        (disconnected, subscriptions, self.topics.retained.by_topic().len())
     }
 
     /// The session of a client identifier.
     pub fn session_of(&self, client_id: &str) -> Option<&SessionRecord> {
-        self.incarnation_of(client_id).map(|session| &self.sessions[&session])
+        self.sessions.find_record(client_id)
     }
 
     /// The last attachment of a client's session, if it has one.
@@ -125,8 +118,8 @@ impl ShardState {
     }
 
     /// The packet to send for a position of a session's queue; `None` at or beyond the tail.
-    pub fn pending<'m>(&'m self, held: &'m Participant, position: Position) -> Option<Pending<'m>> {
-        let queue = &held.queue;
+    pub fn pending<'m>(&'m self, participant: &'m Participant, position: Position) -> Option<Pending<'m>> {
+        let queue = &participant.queue;
         if position < queue.base() {
             // A connection can fall behind the base if it was paused at the end of its send span
             // while the following positions were completed by other means.
@@ -135,7 +128,7 @@ impl ShardState {
         Some(match queue.get(position)? {
             Slot::Waiting(queued) => Pending::Message {
                 queued,
-                message: self.log.get(queued.offset),
+                message: self.topics.messages.get(queued.offset),
                 maybe_sent: position < queue.sent(),
             },
             Slot::Received => Pending::Release,
@@ -145,70 +138,177 @@ impl ShardState {
 
     /// Whether a message on this topic may need to be queued: a durable session subscribes with QoS
     /// 1 or 2, or a shared subscription matches.
-    pub fn wants(&self, topic: &TopicName) -> bool {
-        self.has_queueing_subscriber(topic, |_, _| true)
+    pub fn has_queueing_subscriber(&self, topic: &TopicName) -> bool {
+        self.topics.has_queueing_subscriber(topic, |_, _| true)
     }
 
-    /// Like `wants` for the message's topic, but ignores subscriptions that exclude this message,
-    /// such as by No Local.
-    pub fn wants_message(&self, message: &Message) -> bool {
-        self.has_queueing_subscriber(&message.topic, |session, subscription| {
-            !self.leaves_out(session, subscription, message)
+    /// Like [`ShardState::has_queueing_subscriber`] for the message's topic, but ignores
+    /// subscriptions that exclude this message, such as by No Local.
+    pub fn must_queue(&self, message: &Message) -> bool {
+        self.topics.has_queueing_subscriber(&message.topic, |session, subscription| {
+            !self.topics.participants.excludes(session, subscription, message)
         })
-    }
-
-    fn has_queueing_subscriber(
-        &self,
-        topic: &TopicName,
-        concerns: impl Fn(Incarnation, &Subscription) -> bool,
-    ) -> bool {
-        let mut wanted = false;
-        if self.routes.is_empty() && self.group_routes.is_empty() {
-            return false;
-        }
-        self.routes.for_each_match(topic, |session, subscription| {
-            wanted |= subscription.options.qos > QoS::AtMostOnce && concerns(*session, subscription);
-        });
-        if !wanted && !self.group_routes.is_empty() {
-            self.group_routes.for_each_match(topic, |_, ()| wanted = true);
-        }
-        wanted
     }
 
     /// Delivers an unlogged message (published or subscribed with QoS 0) to the matching sessions
     /// of this shard, and returns whether any matched. `rotation` selects the members of shared
     /// subscriptions.
-    pub fn route_volatile(
-        &self,
-        message: &Rc<Message>,
-        rotation: u64,
-        mut deliver: impl FnMut(Effect),
-    ) -> bool {
-        let mut matched = false;
-        if !self.routes.is_empty() {
-            for target in self.ordinary_targets(message) {
-                matched = true;
-                deliver(target.volatile(message));
-            }
-        }
-        if !self.group_routes.is_empty() {
-            for filter in self.matching_groups(&message.topic) {
-                if let Some(member) = self.pick_volatile(&filter, &message.topic, rotation) {
-                    matched = true;
-                    deliver(Target::of_member(message, &filter, &member).volatile(message));
-                }
-            }
-        }
-        matched
+    pub fn route_volatile(&self, message: &Rc<Message>, rotation: u64, deliver: impl FnMut(Effect)) -> bool {
+        self.topics.route_volatile(message, rotation, deliver)
     }
 
     /// Visits the unexpired retained messages that match a filter.
     pub fn retained(&self, filter: &TopicFilter, now: WallTime, mut visit: impl FnMut(&Rc<Message>)) {
-        self.retained.for_each_match(filter, |_, offset| {
-            let message = self.log.get(*offset);
+        self.topics.retained.by_topic().for_each_match(filter, |_, offset| {
+            let message = self.message(*offset);
             if !message.is_expired(now) {
                 visit(message);
             }
         });
+    }
+
+    /// The hub queue of a gateway's clean sessions, if it has one.
+    pub fn hub(&self, gateway: GatewayId) -> Option<&HubQueue> {
+        self.topics.hubs.by_gateway().get(&gateway)
+    }
+
+    /// The gateways whose clean sessions subscribe to `topic`, in ascending order.
+    pub fn subscriber_gateways(&self, topic: &TopicName) -> Vec<GatewayId> {
+        self.topics.hubs.subscribers(topic)
+    }
+
+    /// Like [`ShardState::subscriber_gateways`], for a publish that is to bypass the log. `None` if
+    /// it cannot, because a durable session or a shared subscription also matches.
+    pub fn unlogged_recipients(&self, topic: &TopicName) -> Option<Vec<GatewayId>> {
+        let needs_log =
+            self.topics.participants.any_route(topic, |_, _| true) || self.topics.shared.matches(topic);
+        (!needs_log).then(|| self.subscriber_gateways(topic))
+    }
+
+    /// The unlogged publish ID of the message at a hub queue position, if it may already have been
+    /// delivered without a log entry.
+    pub fn unlogged_publish_id(&self, gateway: GatewayId, position: Position) -> Option<UnloggedPublishId> {
+        let ids = self.topics.hubs.unlogged_ids();
+        if ids.is_empty() { None } else { ids.get(&(gateway, position)).copied() }
+    }
+
+    /// Whether requests from this connection are accepted: it is not fenced by a newer epoch, and
+    /// its session has not ended.
+    pub fn admits(&self, session: Attachment) -> bool {
+        if self.context.is_home_of(session.incarnation) {
+            self.sessions.is_current(session)
+        } else {
+            self.topics.participants.admits(session)
+        }
+    }
+
+    /// Whether a session of this shard has a shared subscription.
+    pub(crate) fn is_group_member(&self, session: Incarnation) -> bool {
+        self.session(session).is_some_and(SessionRecord::has_shared_subscription)
+    }
+
+    /// The next deadline, in shard time.
+    pub fn next_deadline(&self) -> Option<WallTime> {
+        self.context.deadlines.earliest()
+    }
+
+    /// Connected sessions whose expiry or will delay starts at disconnect. For these, the time of a
+    /// node crash matters.
+    pub fn timed_sessions(&self) -> impl ExactSizeIterator<Item = Incarnation> {
+        self.sessions.timed().iter().copied()
+    }
+
+    /// The unconfirmed operations for shard `to`, in order, starting at `from_sequence`.
+    pub fn outbox(&self, to: ShardId, from_sequence: u64) -> impl Iterator<Item = (u64, &PeerOp)> {
+        self.outboxes.from(to, from_sequence)
+    }
+
+    /// The shards with unconfirmed operations in the outbox.
+    pub fn outbox_shards(&self) -> impl Iterator<Item = ShardId> {
+        self.outboxes.waiting()
+    }
+
+    /// The sequence number of a producer's last applied request, or 0.
+    pub fn last_sequence(&self, producer: Producer) -> u64 {
+        self.streams.last_sequence(producer)
+    }
+
+    /// The gateways that have a request stream to this shard.
+    pub fn gateways(&self) -> impl Iterator<Item = GatewayId> {
+        self.streams.gateways()
+    }
+
+    /// The cached response to a gateway's request, if the request was applied and the gateway has
+    /// not confirmed the response.
+    pub fn cached_response(&self, producer: Producer, sequence: u64) -> Option<&CachedResponse> {
+        self.streams.response(producer, sequence)
+    }
+
+    /// Whether an entry at time `at` may take effect before fsync. This holds if it only attaches
+    /// or detaches a clean session that has no will and no queue. Only that client can observe the
+    /// effect, and a crash closes the connection, so the recovered state is the same whether or not
+    /// the entry survived.
+    pub fn allows_lazy_commit(&self, op: &Op, at: WallTime) -> bool {
+        // Applying any entry also processes expired deadlines, whose effects must be durable.
+        if self.next_deadline().is_some_and(|due| due <= at.max(self.context.time)) {
+            return false;
+        }
+        match op {
+            Op::Attach(attach) | Op::AttachAs { attach, .. } => {
+                attach.expiry_s == 0
+                    && attach.will.is_none()
+                    && self.sessions.find(&attach.client_id).is_none()
+            }
+            Op::Detach(detach) => {
+                self.sessions.records().get(&detach.session.incarnation).is_some_and(|record| {
+                    let is_clean = !record.durable && record.expiry_s == 0 && detach.expiry_s.is_none();
+                    let is_empty = record.subscriptions.is_empty() && record.involved_shards().is_empty();
+                    record.attachment() == detach.session && is_clean && is_empty && record.will.is_none()
+                })
+            }
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Op, ShardState, WallTime};
+    use crate::shard::tests::attach_as;
+    use crate::shard::{Attach, Detach, Entry, Verdict};
+
+    const NOW: WallTime = WallTime::from_millis(1_797_000_000_000);
+
+    fn attach(client_id: &'static str, expiry_s: u32) -> Op {
+        let Op::AttachAs { attach, claim } = attach_as("alice") else {
+            unreachable!("`attach_as` returns `Op::AttachAs`")
+        };
+        let attach = Attach { client_id: client_id.into(), expiry_s, ..*attach };
+        Op::AttachAs { attach: Box::new(attach), claim }
+    }
+
+    #[test]
+    fn only_stateless_clean_sessions_commit_before_fsync() {
+        let mut state = ShardState::standalone();
+        let detach = |session| {
+            Op::Detach(Detach { session, expiry_s: None, discard_will: false, sent: Vec::new(), grace_ms: 0 })
+        };
+        let apply_attach = |state: &mut ShardState, op: Op| match state
+            .apply(&Entry { at: NOW, stamp: None, op }, &mut Vec::new())
+        {
+            Verdict::Attached { session, .. } => session,
+            other => panic!("{other:?}"),
+        };
+        assert!(state.allows_lazy_commit(&attach("clean", 0), NOW));
+        assert!(!state.allows_lazy_commit(&attach("durable", 300), NOW));
+        let clean = apply_attach(&mut state, attach("clean", 0));
+        assert!(state.allows_lazy_commit(&detach(clean), NOW));
+        assert!(!state.allows_lazy_commit(&attach("clean", 0), NOW), "a session takeover must be durable");
+        let durable = apply_attach(&mut state, attach("durable", 300));
+        assert!(!state.allows_lazy_commit(&detach(durable), NOW), "the disconnect starts the session expiry");
+        state.apply(&Entry { at: NOW, stamp: None, op: detach(durable) }, &mut Vec::new());
+        assert!(state.allows_lazy_commit(&attach("other", 0), NOW));
+        let later = WallTime::from_millis(NOW.as_millis() + 300_000);
+        assert!(!state.allows_lazy_commit(&attach("other", 0), later), "a session expires with that entry");
     }
 }

@@ -23,15 +23,16 @@ impl ShardState {
             away += u64::from(record.gateway.is_none());
             subscriptions += record.subscriptions.len() as u64;
         }
-        let backlogs = self.participants.values().map(|held| held.queue.backlog());
+        let backlogs =
+            self.topics.participants.by_session().values().map(|participant| participant.queue.backlog());
         let (queued_messages, queued_bytes) = backlogs
-            .fold((0, 0), |(messages, bytes), (more, their)| (messages + u64::from(more), bytes + their));
+            .fold((0, 0), |(messages, bytes), (count, size)| (messages + u64::from(count), bytes + size));
         ShardStats {
             sessions,
             away,
             subscriptions,
             retained: self.client_retained_count() as u64,
-            messages: self.log.len() as u64,
+            messages: self.topics.messages.len() as u64,
             queued_messages,
             queued_bytes,
             fullest: self.fullest(),
@@ -42,13 +43,13 @@ impl ShardState {
     /// The number of retained messages outside `$SYS`.
     pub(crate) fn client_retained_count(&self) -> usize {
         let mut system = 0;
-        self.retained.for_each_match(&system_topics(), |_, _| system += 1);
-        self.retained.len() - system
+        self.topics.retained.by_topic().for_each_match(&system_topics(), |_, _| system += 1);
+        self.topics.retained.by_topic().len() - system
     }
 
     /// The user who owns the session of `client`.
     pub(crate) fn user_of(&self, client: &str) -> Option<ByteString> {
-        match self.owner(self.incarnation_of(client)?)? {
+        match self.owner(self.sessions.find(client)?)? {
             Owner::User(name) => Some(name.clone()),
             Owner::Anonymous => None,
         }
@@ -58,45 +59,62 @@ impl ShardState {
     pub fn fullest(&self) -> Option<FullestQueue> {
         let percent =
             |part: u64, whole: u64| part.saturating_mul(100).checked_div(whole).unwrap_or(100).min(100);
-        let waiting = self.participants.values().filter(|held| held.queue.backlog().0 > 0);
-        let used = waiting.map(|held| {
-            let (messages, bytes) = held.queue.backlog();
-            let of_messages = percent(messages.into(), self.limits.queue_messages_max.into());
-            (of_messages.max(percent(bytes, self.limits.queue_bytes_max)) as u8, &held.client_id)
+        let waiting = self
+            .topics
+            .participants
+            .by_session()
+            .values()
+            .filter(|participant| participant.queue.backlog().0 > 0);
+        let used = waiting.map(|participant| {
+            let (messages, bytes) = participant.queue.backlog();
+            let of_messages = percent(messages.into(), self.context.limits.queue_messages_max.into());
+            (
+                of_messages.max(percent(bytes, self.context.limits.queue_bytes_max)) as u8,
+                &participant.client_id,
+            )
         });
         used.max().map(|(percent, client)| FullestQueue { client: client.clone(), percent })
     }
 
     /// The sessions whose home is this shard, and other sessions with messages queued here,
-    /// filtered by `wanted`.
-    pub fn sessions_view<'m>(&'m self, wanted: &'m ListQuery) -> impl Iterator<Item = SessionView> + 'm {
-        let own = self.client_sessions().filter(|record| wanted.includes([&*record.client_id]));
+    /// filtered by `query`.
+    pub fn sessions_view<'m>(&'m self, query: &'m ListQuery) -> impl Iterator<Item = SessionView> + 'm {
+        let own = self.client_sessions().filter(|record| query.includes([&*record.client_id]));
         let own = own.map(|record| {
-            let held = self.participants.get(&record.incarnation);
-            let (messages, bytes) = held.map_or((0, 0), |held| held.queue.backlog());
+            let participant = self.topics.participants.by_session().get(&record.incarnation);
+            let (messages, bytes) = participant.map_or((0, 0), |participant| participant.queue.backlog());
             let (client, home) = (record.client_id.clone(), Some(self.home_view(record)));
             SessionView { client, home, messages: u64::from(messages), bytes }
         });
-        let others = self.participants.iter().filter(|(session, held)| {
-            session.shard() != self.shard && held.queue.backlog().0 > 0 && wanted.includes([&*held.client_id])
+        let others = self.topics.participants.by_session().iter().filter(|(session, participant)| {
+            session.shard() != self.context.shard
+                && participant.queue.backlog().0 > 0
+                && query.includes([&*participant.client_id])
         });
-        let others = others.map(|(_, held)| {
-            let (messages, bytes) = held.queue.backlog();
-            SessionView { client: held.client_id.clone(), home: None, messages: u64::from(messages), bytes }
+        let others = others.map(|(_, participant)| {
+            let (messages, bytes) = participant.queue.backlog();
+            SessionView {
+                client: participant.client_id.clone(),
+                home: None,
+                messages: u64::from(messages),
+                bytes,
+            }
         });
         own.chain(others)
     }
 
-    /// The retained messages whose topic or publisher matches `wanted`. Those under `$SYS` appear
+    /// The retained messages whose topic or publisher matches `query`. Those under `$SYS` appear
     /// only in a search, so that the unfiltered list agrees with the count of retained messages.
-    pub fn retained_view<'m>(&'m self, wanted: &'m ListQuery) -> impl Iterator<Item = RetainedView> + 'm {
-        let hidden = wanted.search.is_empty().then(system_topics);
+    pub fn retained_view<'m>(&'m self, query: &'m ListQuery) -> impl Iterator<Item = RetainedView> + 'm {
+        let hidden = query.search.is_empty().then(system_topics);
         let shown = self
+            .topics
             .retained
+            .by_topic()
             .iter()
             .filter(move |(topic, _)| !hidden.as_ref().is_some_and(|hidden| hidden.matches(topic)));
-        let messages = shown.map(|(_, offset)| self.log.get(*offset));
-        let found = messages.filter(|message| wanted.includes([message.topic.as_str(), &*message.publisher]));
+        let messages = shown.map(|(_, offset)| self.topics.messages.get(*offset));
+        let found = messages.filter(|message| query.includes([message.topic.as_str(), &*message.publisher]));
         found.map(|message| RetainedView {
             topic: message.topic.as_str().into(),
             bytes: message.payload.len() as u64,
@@ -113,17 +131,17 @@ impl ShardState {
     /// The client sessions whose home is this shard. Excludes the sessions that other nodes hold on
     /// behalf of their clients.
     fn client_sessions(&self) -> impl Iterator<Item = &SessionRecord> {
-        self.sessions.values().filter(|record| !is_node(&record.client_id))
+        self.sessions.records().values().filter(|record| !is_node(&record.client_id))
     }
 
     fn home_view(&self, record: &SessionRecord) -> SessionHome {
         SessionHome {
-            shard: self.shard,
+            shard: self.context.shard,
             connected_to: record.gateway.map(|gateway| gateway.node),
             subscriptions: record.subscriptions.len() as u64,
             expires_in_s: record
                 .expires_at
-                .map(|at| at.as_millis().saturating_sub(self.time.as_millis()) / 1_000),
+                .map(|at| at.as_millis().saturating_sub(self.context.time.as_millis()) / 1_000),
         }
     }
 }

@@ -114,7 +114,7 @@ impl Shards {
 
     /// Whether the outbox of `from` holds an operation that `to` has not applied.
     pub(super) fn may_forward(&self, from: ShardId, to: ShardId) -> bool {
-        let applied = self.machine(to).last_of(Producer::Shard(from));
+        let applied = self.machine(to).last_sequence(Producer::Shard(from));
         self.machine(from).outbox(to, applied + 1).next().is_some()
     }
 
@@ -122,7 +122,7 @@ impl Shards {
     /// sometimes a duplicate or one out of order.
     pub(super) fn forward(&mut self, from: ShardId, to: ShardId, rng: &mut Rng) -> Vec<Effect> {
         let producer = Producer::Shard(from);
-        let applied = self.machine(to).last_of(producer);
+        let applied = self.machine(to).last_sequence(producer);
         let first = match rng.below(8) {
             0 => applied.saturating_sub(2),
             1 => applied + 2,
@@ -138,18 +138,18 @@ impl Shards {
         };
         assert_eq!(verdict, expected, "{sequence} after {applied}");
         let last = if sequence == applied + 1 { sequence } else { applied };
-        assert_eq!(self.machine(to).last_of(producer), last);
+        assert_eq!(self.machine(to).last_sequence(producer), last);
         effects
     }
 
     /// Whether the outbox of `from` holds an operation that `to` has applied but not confirmed.
     pub(super) fn may_confirm(&self, from: ShardId, to: ShardId) -> bool {
-        let applied = self.machine(to).last_of(Producer::Shard(from));
+        let applied = self.machine(to).last_sequence(Producer::Shard(from));
         self.machine(from).outbox(to, 0).next().is_some_and(|(first, _)| first <= applied)
     }
 
     pub(super) fn confirm(&mut self, from: ShardId, to: ShardId) {
-        let upto = self.machine(to).last_of(Producer::Shard(from));
+        let upto = self.machine(to).last_sequence(Producer::Shard(from));
         self.apply(from, None, Op::StreamConfirmed { shard: to, upto });
     }
 

@@ -241,16 +241,16 @@ impl World {
 
     fn may_answer(&self, at: usize) -> bool {
         let (shard, gateway, sequence) = self.owed[at];
-        let answer = self.shards.machine(shard).answer(Producer::Gateway(gateway), sequence);
+        let answer = self.shards.machine(shard).cached_response(Producer::Gateway(gateway), sequence);
         answer.is_none_or(|answer| {
-            let applied = |to| self.shards.machine(to).last_of(Producer::Shard(shard));
+            let applied = |to| self.shards.machine(to).last_sequence(Producer::Shard(shard));
             answer.awaits.iter().all(|(to, upto)| applied(*to) >= *upto)
         })
     }
 
     pub(super) fn answer(&mut self, shard: ShardId, gateway: GatewayId, sequence: u64) {
         let machine = self.shards.machine(shard);
-        let Some(answer) = machine.answer(Producer::Gateway(gateway), sequence) else { return };
+        let Some(answer) = machine.cached_response(Producer::Gateway(gateway), sequence) else { return };
         let verdict = answer.verdict.clone();
         let Some(gateway) = self.gateways.iter_mut().find(|other| other.id == gateway && other.alive) else {
             return;

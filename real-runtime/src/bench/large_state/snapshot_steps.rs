@@ -30,7 +30,7 @@ pub(super) fn longest(messages: usize) -> Duration {
         let mut took = begun.elapsed();
         for place in 0.. {
             let begun = Instant::now();
-            let is_done = frozen.go_on(PIECE_BYTES);
+            let is_done = frozen.encode_step(PIECE_BYTES);
             // The first step includes the time to freeze the state, which happens in the same
             // event-loop turn.
             took += begun.elapsed();
@@ -48,7 +48,7 @@ pub(super) fn longest(messages: usize) -> Duration {
 }
 
 fn filled(messages: usize) -> ShardState {
-    let mut machine = ShardState::sole();
+    let mut machine = ShardState::standalone();
     let retained_messages_max = u32::try_from(messages).unwrap_or(u32::MAX);
     let limits = Limits { retained_messages_max, retained_bytes_max: u64::MAX, ..Limits::default() };
     ask(&mut machine, Op::Boot(QueueLimits::from(&limits)));

@@ -8,7 +8,7 @@ use crate::base::ids::Term;
 use crate::base::time::Instant;
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::shard::state::deadlines::TOMBSTONE_TTL;
+use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::{Attachment, Effect, Entry, GatewayId, Op, Producer, ShardState, Stamp, Verdict};
 
 impl Lead {
@@ -113,8 +113,9 @@ impl Lead {
         machine: &ShardState,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let awaits =
-            machine.answer(Producer::Gateway(gateway), sequence).map_or(&[][..], |kept| &kept.awaits);
+        let awaits = machine
+            .cached_response(Producer::Gateway(gateway), sequence)
+            .map_or(&[][..], |kept| &kept.awaits);
         let is_met = |condition| is_confirmed(&self.confirmed, condition, machine);
         if !self.waiting.hold((gateway, sequence), awaits.to_vec(), &is_met) {
             self.push_answer(gateway, sequence, verdict, machine, out);

@@ -133,7 +133,7 @@ impl Lead {
     /// Whether the next tick can be skipped: the leader serves normally, and no shard timer expires
     /// by `soon`.
     pub(super) fn is_calm(&self, machine: &ShardState, soon: WallTime) -> bool {
-        let is_due = machine.next_due().is_some_and(|at| at <= soon);
+        let is_due = machine.next_deadline().is_some_and(|at| at <= soon);
         self.serves && !is_due && !self.refused.is_all() && !self.passing.is_closed()
     }
 

@@ -28,7 +28,7 @@ pub(super) fn is_confirmed(
 impl Lead {
     /// Reports to the leader of shard `from` how far its outbox has been applied here.
     pub(super) fn confirm(&mut self, from: ShardId, machine: &ShardState, out: &mut Vec<OutgoingFrame>) {
-        let upto = machine.last_of(Producer::Shard(from));
+        let upto = machine.last_sequence(Producer::Shard(from));
         if let Some(to) = self.forwarders.get(&from) {
             out.push(OutgoingFrame { to: *to, frame: Frame::Confirmed { from, to: self.shard, upto } });
         }
@@ -49,7 +49,7 @@ impl Lead {
     ) {
         self.forwarders.insert(from, sender);
         let producer = Producer::Shard(from);
-        if machine.last_of(producer) >= sequence {
+        if machine.last_sequence(producer) >= sequence {
             self.confirm(from, machine, out);
             return;
         }
@@ -79,7 +79,7 @@ impl Lead {
         }
         let is_met = |condition| is_confirmed(&self.confirmed, condition, machine);
         for (gateway, sequence) in self.waiting.release(by, &is_met) {
-            if let Some(kept) = machine.answer(Producer::Gateway(gateway), sequence) {
+            if let Some(kept) = machine.cached_response(Producer::Gateway(gateway), sequence) {
                 let verdict = kept.verdict.clone();
                 self.push_answer(gateway, sequence, verdict, machine, out);
             }

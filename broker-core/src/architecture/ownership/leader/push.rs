@@ -153,7 +153,7 @@ impl Lead {
         let end = Position(hub.base().0 + HUB_WINDOW).min(hub.tail());
         let (shard, to) = (self.shard, feed.to);
         while feed.next < end {
-            let passage = machine.passage(gateway, feed.next);
+            let passage = machine.unlogged_publish_id(gateway, feed.next);
             if let Some((passage, entry)) = passage.zip(hub.get(feed.next)) {
                 let (position, message) = (feed.next, machine.message(entry.offset).clone());
                 let frame = Frame::HubPushAgain { shard, gateway, wall: time, position, message, passage };
@@ -163,7 +163,7 @@ impl Lead {
             }
             let (first, mut items, mut bytes) = (feed.next, Vec::new(), 0);
             while feed.next < end && items.len() < PUSH_ITEMS && bytes < PUSH_BYTES {
-                if machine.passage(gateway, feed.next).is_some() {
+                if machine.unlogged_publish_id(gateway, feed.next).is_some() {
                     break;
                 }
                 let entry = hub.get(feed.next);

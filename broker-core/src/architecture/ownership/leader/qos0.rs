@@ -7,7 +7,7 @@ use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequ
 use crate::base::ids::{Incarnation, NodeId};
 use crate::base::time::{Instant, WallTime};
 use crate::message::Message;
-use crate::shard::state::deadlines::TOMBSTONE_TTL;
+use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::{Attachment, Effect, GatewayId, ShardState};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -89,7 +89,7 @@ impl Lead {
                 None => late.keep(place, message.clone(), target, (time, now)),
             }
         });
-        for gateway in machine.hearers(&message.topic) {
+        for gateway in machine.subscriber_gateways(&message.topic) {
             nodes.entry(gateway.node).or_default().0 = true;
         }
         for (to, (live, targets)) in nodes {

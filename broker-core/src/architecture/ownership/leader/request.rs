@@ -22,7 +22,7 @@ impl Lead {
         now: Instant,
     ) {
         self.heard.insert(from, now);
-        if self.refused.is_before(from, sequence, machine.last_of(Producer::Gateway(from))) {
+        if self.refused.is_before(from, sequence, machine.last_sequence(Producer::Gateway(from))) {
             return;
         }
         let stamp = Stamp { producer: Producer::Gateway(from), sequence, answered };

@@ -85,7 +85,8 @@ impl Lead {
         out: &mut Vec<OutgoingFrame>,
     ) {
         let SessionQuery { client_id, claim } = &question;
-        let stranger = claim.as_ref().is_some_and(|claim| machine.owner_against(client_id, claim).is_some());
+        let stranger =
+            claim.as_ref().is_some_and(|claim| machine.conflicting_owner(client_id, claim).is_some());
         let record = machine.session_of(client_id).filter(|_| !stranger);
         let attached = record.and_then(|record| Some((record.attachment(), record.gateway?.node)));
         let Some((earlier, node)) = attached.filter(|(_, node)| linked.contains(node)) else {

@@ -7,7 +7,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::raft::RaftGroup;
-use crate::shard::state::deadlines::ALIVE_INTERVAL;
+use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::{Attachment, Entry, GatewayId, Op, Producer, ShardState};
 
 /// The lease duration. A gateway that has sent nothing for this long is dropped.
@@ -36,7 +36,7 @@ impl Lead {
         out: &mut Vec<OutgoingFrame>,
     ) {
         // A dropped gateway has no state here. It gets no confirmation, so its lease expires.
-        let last = machine.last_of(Producer::Gateway(gateway));
+        let last = machine.last_sequence(Producer::Gateway(gateway));
         if last > 0 {
             self.heard.insert(gateway, now);
             let frame = Frame::Renewed { shard: self.shard, gateway, at, last };
@@ -80,7 +80,7 @@ impl Lead {
         self.ready.extend(self.late.on_timer(now));
         self.takeovers.on_timer(now);
         self.passing.on_timer(now);
-        let due = machine.next_due().is_some_and(|at| at <= time);
+        let due = machine.next_deadline().is_some_and(|at| at <= time);
         for to in machine.outbox_shards() {
             let moved = *self.outbox_moved.entry(to).or_insert(now);
             let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);

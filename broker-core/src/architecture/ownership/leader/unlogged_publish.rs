@@ -20,7 +20,7 @@ use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::message::Message;
 use crate::raft::RaftGroup;
-use crate::shard::state::deadlines::TOMBSTONE_TTL;
+use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::{Attachment, GatewayId, ShardState, UnloggedPublishId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -367,7 +367,7 @@ impl Lead {
             && group.handing_over_to().is_none()
             && machine.admits(session)
             && self.authors.admit(&message.publisher, session, time, TOMBSTONE_TTL);
-        let hearers = machine.only_hearers(&message.topic).filter(|_| may)?;
+        let hearers = machine.unlogged_recipients(&message.topic).filter(|_| may)?;
         // To preserve order, each gateway's hub queue must have been pushed completely.
         let is_next = |gateway: &GatewayId| {
             let feed = self.hub_feeds.get(gateway);

@@ -1,0 +1,67 @@
+//! Deadlines in shard time: delayed wills, and the expiry of sessions, retained messages and
+//! tombstones.
+
+use crate::base::ids::{Incarnation, Offset};
+use crate::base::time::{Duration, WallTime};
+use crate::topic::TopicName;
+use std::collections::BTreeSet;
+
+/// The maximum age of the last entry on a node's disk while an expiry depends on the disconnect
+/// time. After a crash, the time of the crash is known to within this interval.
+pub(crate) const ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a shard keeps the tombstone of an ended session of another shard. An older request
+/// could only arrive later if its gateway had been silent for longer than any lease, in which case
+/// the gateway has been dropped.
+pub(crate) const TOMBSTONE_TTL: Duration = Duration::from_secs(60);
+
+/// An action scheduled for a deadline. Actions with equal deadlines run in variant order.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Timeout {
+    /// Publish a will. Precedes the expiry of its session.
+    Will(Incarnation),
+    /// Expire a session.
+    Session(Incarnation),
+    /// Expire a retained message.
+    Retained(TopicName, Offset),
+    /// Remove the tombstone of an ended session of another shard.
+    Tombstone(Incarnation),
+}
+
+/// The pending timeouts of a shard, ordered by deadline. Rebuilt when a snapshot is restored.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Deadlines(BTreeSet<(WallTime, Timeout)>);
+
+impl Deadlines {
+    /// Schedules `timeout` if it has a deadline.
+    pub(super) fn schedule(&mut self, deadline: Option<WallTime>, timeout: impl FnOnce() -> Timeout) {
+        if let Some(at) = deadline {
+            self.0.insert((at, timeout()));
+        }
+    }
+
+    /// Reverses [`Deadlines::schedule`].
+    pub(super) fn cancel(&mut self, deadline: Option<WallTime>, timeout: impl FnOnce() -> Timeout) {
+        if let Some(at) = deadline {
+            self.0.remove(&(at, timeout()));
+        }
+    }
+
+    /// The earliest deadline.
+    pub(super) fn earliest(&self) -> Option<WallTime> {
+        self.0.first().map(|(at, _)| *at)
+    }
+
+    /// Removes the earliest timeout if its deadline is not after `now`.
+    pub(super) fn pop_expired(&mut self, now: WallTime) -> Option<Timeout> {
+        if self.earliest()? > now {
+            return None;
+        }
+        self.0.pop_first().map(|(_, timeout)| timeout)
+    }
+
+    /// All timeouts, earliest first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &(WallTime, Timeout)> {
+        self.0.iter()
+    }
+}

@@ -1,0 +1,128 @@
+//! The retained messages of a shard's topics.
+//!
+//! Retained messages are part of the shard state, so they are replicated like the rest of it: each
+//! replica stores a message when it applies the publish from the shard's log, and a lagging replica
+//! receives the messages in a snapshot. Federated nodes share no log, and use
+//! `architecture/federated/retained_replication.rs` instead.
+
+use super::deadlines::{Deadlines, Timeout};
+use super::entry::QueueLimits;
+use super::message_store::MessageStore;
+use crate::base::ids::Offset;
+use crate::message::Message;
+use crate::topic::{RetainedTopics, TopicFilter, TopicName};
+use std::rc::Rc;
+
+/// The retained message of each topic, as a reference into the shard's [`MessageStore`].
+#[derive(Debug)]
+pub(super) struct RetainedMessages {
+    by_topic: RetainedTopics<Offset>,
+    /// The total size of the retained messages.
+    bytes: u64,
+}
+
+impl RetainedMessages {
+    pub(super) fn new() -> Self {
+        RetainedMessages { by_topic: RetainedTopics::new(), bytes: 0 }
+    }
+
+    /// Rebuilds the retained messages from a snapshot, and schedules their expiry.
+    pub(super) fn restore(
+        retained: Vec<(TopicName, Offset)>,
+        messages: &MessageStore,
+        deadlines: &mut Deadlines,
+    ) -> Self {
+        let mut restored = RetainedMessages::new();
+        for (topic, offset) in retained {
+            restored.insert(topic, offset, messages, deadlines);
+        }
+        restored
+    }
+
+    pub(super) fn by_topic(&self) -> &RetainedTopics<Offset> {
+        &self.by_topic
+    }
+
+    /// The retained messages that match a filter.
+    pub(super) fn matching(&self, filter: &TopicFilter) -> Vec<Offset> {
+        let mut offsets = Vec::new();
+        self.by_topic.for_each_match(filter, |_, offset| offsets.push(*offset));
+        offsets
+    }
+
+    /// Whether retaining `message` would exceed the limit on the count or the total size.
+    pub(super) fn would_overflow(
+        &self,
+        message: &Message,
+        messages: &MessageStore,
+        limits: &QueueLimits,
+    ) -> bool {
+        if message.payload.is_empty() {
+            return false;
+        }
+        let replaced = self.by_topic.get(&message.topic).map(|offset| messages.get(*offset).size());
+        let bytes = self.bytes - replaced.unwrap_or(0) + message.size();
+        let count = self.by_topic.len() + usize::from(replaced.is_none());
+        count > limits.retained_messages_max as usize || bytes > limits.retained_bytes_max
+    }
+
+    /// Stores the retained message of a topic, or deletes it if the payload is empty.
+    /// \[MQTT-3.3.1-5, -6, -7\]
+    pub(super) fn set(
+        &mut self,
+        message: &Rc<Message>,
+        messages: &mut MessageStore,
+        deadlines: &mut Deadlines,
+    ) {
+        self.remove(&message.topic, messages, deadlines);
+        if !message.payload.is_empty() {
+            let offset = messages.append(message.clone());
+            self.insert(message.topic.clone(), offset, messages, deadlines);
+        }
+    }
+
+    /// Removes the expired message at `offset`, unless it has been replaced.
+    pub(super) fn expire(
+        &mut self,
+        topic: &TopicName,
+        offset: Offset,
+        messages: &mut MessageStore,
+        deadlines: &mut Deadlines,
+    ) {
+        if self.by_topic.get(topic) == Some(&offset) {
+            self.remove(topic, messages, deadlines);
+        }
+    }
+
+    /// Asserts that each message is stored under its topic and that the total size is correct.
+    pub(super) fn check(&self, messages: &MessageStore) {
+        let mut bytes = 0;
+        for (topic, offset) in self.by_topic.iter() {
+            let message = messages.get(*offset);
+            assert_eq!(*topic, message.topic, "a retained message must be stored under its topic");
+            bytes += message.size();
+        }
+        assert_eq!(self.bytes, bytes, "total size of retained messages");
+    }
+
+    fn insert(
+        &mut self,
+        topic: TopicName,
+        offset: Offset,
+        messages: &MessageStore,
+        deadlines: &mut Deadlines,
+    ) {
+        let message = messages.get(offset);
+        self.bytes += message.size();
+        deadlines.schedule(message.expires_at, || Timeout::Retained(topic.clone(), offset));
+        self.by_topic.set(topic, offset);
+    }
+
+    fn remove(&mut self, topic: &TopicName, messages: &mut MessageStore, deadlines: &mut Deadlines) {
+        let Some(offset) = self.by_topic.remove(topic) else { return };
+        let message = messages.get(offset);
+        self.bytes -= message.size();
+        deadlines.cancel(message.expires_at, || Timeout::Retained(topic.clone(), offset));
+        messages.release(offset);
+    }
+}

@@ -1,0 +1,284 @@
+//! Shared subscriptions: each message goes to one member of each group that matches. \[MQTT-4.8.2\]
+
+use super::participant::{Participants, Recipient};
+use super::session::Subscription;
+use super::session::read_rules::ReadRules;
+use crate::base::ids::Incarnation;
+use crate::base::shared_map::SharedMap;
+use crate::codec::packet::QoS;
+use crate::message::Message;
+use crate::topic::trie::SubscriptionTrie;
+use crate::topic::{TopicFilter, TopicName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// A member of a shared subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct GroupMember {
+    pub(super) session: Incarnation,
+    pub(super) subscription: Subscription,
+}
+
+/// The members with the same share name and filter, and their round-robin cursor.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Group {
+    members: Vec<GroupMember>,
+    turn: u64,
+}
+
+/// All shared subscription groups of a shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Groups {
+    groups: SharedMap<TopicFilter, Group>,
+}
+
+/// The shared subscriptions of a shard, and the read rules that restrict the choice of a member.
+///
+/// A session's home shard keeps the member's [`ReadRules`], and copies them to every shard from
+/// which the session consumes. A copy can be out of date. The gateway then declines the message,
+/// and the message goes to another member.
+#[derive(Debug)]
+pub(super) struct SharedSubscriptions {
+    groups: Groups,
+    /// The rules of the members that may not read every topic.
+    read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
+    /// An index of the groups' filters.
+    routes: SubscriptionTrie<TopicFilter, ()>,
+}
+
+impl SharedSubscriptions {
+    pub(super) fn new(groups: Groups, read_rules: SharedMap<Incarnation, Rc<ReadRules>>) -> Self {
+        let mut routes = SubscriptionTrie::new();
+        for filter in groups.filters() {
+            routes.insert(filter, filter.clone(), ());
+        }
+        SharedSubscriptions { groups, read_rules, routes }
+    }
+
+    pub(super) fn groups(&self) -> &SharedMap<TopicFilter, Group> {
+        &self.groups.groups
+    }
+
+    pub(super) fn read_rules(&self) -> &SharedMap<Incarnation, Rc<ReadRules>> {
+        &self.read_rules
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.routes.is_empty()
+    }
+
+    /// Whether any group matches `topic`.
+    pub(super) fn matches(&self, topic: &TopicName) -> bool {
+        let mut found = false;
+        if !self.is_empty() {
+            self.routes.for_each_match(topic, |_, ()| found = true);
+        }
+        found
+    }
+
+    /// The filters of the groups that match `topic`.
+    pub(super) fn matching(&self, topic: &TopicName) -> Vec<TopicFilter> {
+        let mut filters = Vec::new();
+        self.routes.for_each_match(topic, |filter, ()| filters.push(filter.clone()));
+        filters
+    }
+
+    /// Adds a member to a group, or changes the options of an existing member.
+    pub(super) fn subscribe(&mut self, filter: &TopicFilter, member: GroupMember, is_member: bool) {
+        if is_member {
+            self.groups.update(filter, member);
+        } else if self.groups.join(filter, member) {
+            self.routes.insert(filter, filter.clone(), ());
+        }
+    }
+
+    pub(super) fn unsubscribe(&mut self, filter: &TopicFilter, session: Incarnation) {
+        if self.groups.leave(filter, session) {
+            self.routes.remove(filter, filter);
+        }
+    }
+
+    /// Replaces or removes this shard's copy of a session's rules.
+    pub(super) fn set_read_rules(&mut self, session: Incarnation, rules: Option<&Rc<ReadRules>>) {
+        match rules {
+            Some(rules) => drop(self.read_rules.insert(session, rules.clone())),
+            None => drop(self.read_rules.remove(&session)),
+        }
+    }
+
+    /// Chooses the member that gets a logged message. If no member may read it, any member is
+    /// chosen: its permissions may have changed, and otherwise its gateway records the drop.
+    pub(super) fn pick_member(
+        &mut self,
+        group: &TopicFilter,
+        topic: &TopicName,
+        participants: &Participants,
+    ) -> Option<GroupMember> {
+        self.pick_reader(group, topic, None, participants)
+            .or_else(|| self.groups.pick(group, |_| true, |session| participants.is_connected(session)))
+    }
+
+    /// Chooses a member that may read `topic`, other than `except`.
+    pub(super) fn pick_reader(
+        &mut self,
+        group: &TopicFilter,
+        topic: &TopicName,
+        except: Option<Incarnation>,
+        participants: &Participants,
+    ) -> Option<GroupMember> {
+        let rules = &self.read_rules;
+        let eligible =
+            |session| Some(session) != except && rules.get(&session).is_none_or(|rules| rules.allow(topic));
+        self.groups.pick(group, eligible, |session| participants.is_connected(session))
+    }
+
+    /// Like [`SharedSubscriptions::pick_member`], for a message that is not logged.
+    pub(super) fn pick_volatile(
+        &self,
+        group: &TopicFilter,
+        topic: &TopicName,
+        rotation: u64,
+        participants: &Participants,
+    ) -> Option<GroupMember> {
+        let may_read = |session| self.read_rules.get(&session).is_none_or(|rules| rules.allow(topic));
+        let connected = |session| participants.is_connected(session);
+        let reader =
+            self.groups.pick_volatile(group, rotation, |session| connected(session) && may_read(session));
+        reader.or_else(|| self.groups.pick_volatile(group, rotation, connected))
+    }
+
+    /// Asserts that the groups and their routes agree with the participants' subscriptions.
+    pub(super) fn check(&self, participants: &Participants) {
+        let mut members = BTreeSet::new();
+        for (session, participant) in participants.by_session() {
+            for filter in participant.routes.keys().filter(|filter| filter.share().is_some()) {
+                members.insert((filter.clone(), *session));
+                assert!(self.routes.get(filter, filter).is_some(), "{filter} has no route");
+            }
+        }
+        assert_eq!(self.groups.members(), members, "members of shared subscriptions");
+        assert_eq!(self.routes.len(), self.groups.filters().count(), "routes of shared subscriptions");
+    }
+}
+
+impl GroupMember {
+    /// The delivery options for a message that this member receives through `group`.
+    pub(super) fn recipient(&self, message: &Message, group: &TopicFilter) -> Recipient {
+        let recipient = Recipient::new(message, self.session, &self.subscription);
+        Recipient { group: Some(Rc::new(group.clone())), ..recipient }
+    }
+}
+
+impl Groups {
+    /// The filters of all groups.
+    fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
+        self.groups.iter().map(|(filter, _)| filter)
+    }
+
+    /// The members of all groups.
+    fn members(&self) -> BTreeSet<(TopicFilter, Incarnation)> {
+        let groups = self.groups.iter();
+        groups
+            .flat_map(|(filter, group)| group.members.iter().map(|member| (filter.clone(), member.session)))
+            .collect()
+    }
+
+    /// Adds a session that is not a member yet. True if the group is new.
+    fn join(&mut self, filter: &TopicFilter, member: GroupMember) -> bool {
+        let new = !self.groups.contains_key(filter);
+        self.groups.get_or_insert_with(filter, Group::default).members.push(member);
+        new
+    }
+
+    /// Changes the options of a member.
+    fn update(&mut self, filter: &TopicFilter, member: GroupMember) {
+        let mut members = self.groups.get_mut(filter).into_iter().flat_map(|group| &mut group.members);
+        if let Some(old) = members.find(|old| old.session == member.session) {
+            *old = member;
+        }
+    }
+
+    /// Removes a member. True if the group became empty and was removed.
+    fn leave(&mut self, filter: &TopicFilter, session: Incarnation) -> bool {
+        let Some(group) = self.groups.get_mut(filter) else { return false };
+        group.members.retain(|member| member.session != session);
+        let empty = group.members.is_empty();
+        if empty {
+            self.groups.remove(filter);
+        }
+        empty
+    }
+
+    /// Chooses the member for the next QoS 1 or 2 message, round-robin among the `eligible` ones.
+    /// Prefers connected members, and otherwise picks one that can queue the message, which
+    /// excludes QoS 0 subscribers.
+    fn pick(
+        &mut self,
+        filter: &TopicFilter,
+        eligible: impl Fn(Incarnation) -> bool,
+        connected: impl Fn(Incarnation) -> bool,
+    ) -> Option<GroupMember> {
+        let group = self.groups.get_mut(filter)?;
+        let count = group.members.len() as u64;
+        let index_at = |offset: u64| {
+            usize::try_from((group.turn + offset) % count).expect("the index is below the member count")
+        };
+        let in_rotation = || (0..count).map(index_at).filter(|&index| eligible(group.members[index].session));
+        let chosen = in_rotation().find(|&index| connected(group.members[index].session)).or_else(|| {
+            in_rotation().find(|&index| group.members[index].subscription.options.qos > QoS::AtMostOnce)
+        })?;
+        group.turn = (chosen as u64 + 1) % count;
+        Some(group.members[chosen])
+    }
+
+    /// Chooses the `rotation`-th connected member, wrapping around, for a message that is not
+    /// logged. Leaves the replicated state unchanged.
+    fn pick_volatile(
+        &self,
+        filter: &TopicFilter,
+        rotation: u64,
+        connected: impl Fn(Incarnation) -> bool,
+    ) -> Option<GroupMember> {
+        let members = &self.groups.get(filter)?.members;
+        let candidates = members.iter().filter(|member| connected(member.session));
+        let count = candidates.clone().count() as u64;
+        let nth = usize::try_from(rotation.checked_rem(count)?).expect("the index is below the member count");
+        candidates.clone().nth(nth).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GroupMember, Groups, Incarnation, Subscription, TopicFilter};
+    use crate::codec::packet::{QoS, SubscriptionOptions};
+    use bytestring::ByteString;
+
+    fn member(session: u64) -> GroupMember {
+        // Session 3 subscribes with QoS 0.
+        let qos = if session == 3 { QoS::AtMostOnce } else { QoS::AtLeastOnce };
+        let subscription =
+            Subscription { options: SubscriptionOptions { qos, ..SubscriptionOptions::default() }, id: None };
+        GroupMember { session: Incarnation(session), subscription }
+    }
+
+    #[test]
+    fn round_robin_skips_disconnected_members() {
+        let filter = TopicFilter::parse(&ByteString::from("$share/g/a")).expect("valid");
+        let mut groups = Groups::default();
+        assert!(groups.join(&filter, member(1)));
+        assert!(!groups.join(&filter, member(2)));
+        groups.join(&filter, member(3));
+        let mut picks = |absent: u64| {
+            let mut next = || groups.pick(&filter, |_| true, |m| m.0 != absent).expect("a member").session.0;
+            [next(), next(), next()]
+        };
+        assert_eq!(picks(0), [1, 2, 3]);
+        assert_eq!(picks(2), [1, 3, 1]);
+        let mut waits = || groups.pick(&filter, |_| true, |_| false).map(|m| m.session.0);
+        assert_eq!([waits(), waits(), waits()], [Some(2), Some(1), Some(2)]);
+        assert!(!groups.leave(&filter, Incarnation(1)));
+        assert!(!groups.leave(&filter, Incarnation(2)));
+        assert!(groups.leave(&filter, Incarnation(3)));
+    }
+}

@@ -1,0 +1,40 @@
+//! The identity, limits and clock of a shard, which all parts of its state use.
+
+use crate::base::ids::{Incarnation, ShardId};
+use crate::base::time::WallTime;
+use crate::membership::{FilterShards, Placement};
+use crate::shard::deadlines::Deadlines;
+use crate::shard::entry::QueueLimits;
+use crate::shard::shard_set::ShardSet;
+use crate::topic::TopicFilter;
+
+/// The state that a shard's sessions and topics share.
+#[derive(Debug)]
+pub(super) struct ShardContext {
+    pub(super) shard: ShardId,
+    pub(super) placement: Placement,
+    pub(super) limits: QueueLimits,
+    /// The time of the last entry applied.
+    pub(super) time: WallTime,
+    pub(super) deadlines: Deadlines,
+}
+
+impl ShardContext {
+    /// Whether this is the home shard of `session`.
+    pub(super) fn is_home_of(&self, session: Incarnation) -> bool {
+        session.shard() == self.shard
+    }
+
+    /// The shards in which a filter can match.
+    pub(super) fn shards_of(&self, filter: &TopicFilter) -> ShardSet {
+        match self.placement.filter_shards(filter) {
+            FilterShards::One(shard) => [shard].into_iter().collect(),
+            FilterShards::All => self.placement.all().collect(),
+        }
+    }
+
+    /// The shards in which any of the filters can match.
+    pub(super) fn shards_of_all<'f>(&self, filters: impl Iterator<Item = &'f TopicFilter>) -> ShardSet {
+        filters.fold(ShardSet::default(), |all, filter| all.union(self.shards_of(filter)))
+    }
+}

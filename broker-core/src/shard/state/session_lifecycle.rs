@@ -1,0 +1,325 @@
+//! A shard's role as the home of sessions: creation, takeover, subscriptions, disconnect and
+//! removal. The home shard accepts each change, and the shards of the topics follow it.
+
+use super::router::PeerRouter;
+use super::session_table::SessionTable;
+use crate::base::ids::Incarnation;
+use crate::base::time::{Duration, WallTime};
+use crate::codec::ReasonCode;
+use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::event::SessionEnd;
+use crate::message::is_node;
+use crate::shard::deadlines::ALIVE_INTERVAL;
+use crate::shard::entry::{Attach, Attachment, Detach, Expected, OldConnection};
+use crate::shard::peer::{PeerOp, Sent};
+use crate::shard::request_id::GatewayId;
+use crate::shard::session::migration::MigrationChunk;
+use crate::shard::session::owner::{Claim, Owner};
+use crate::shard::session::read_rules::ReadRules;
+use crate::shard::session::{SessionRecord, Subscription};
+use crate::shard::verdict::{Effect, Verdict};
+use crate::topic::TopicFilter;
+use bytestring::ByteString;
+use std::rc::Rc;
+
+/// The grace period before the expiry timer starts, for a session whose client is still connecting.
+const CONNECT_GRACE: Duration = Duration::from_secs(10);
+
+/// Applies the session operations of one entry.
+pub(super) struct SessionLifecycle<'a> {
+    pub(super) sessions: &'a mut SessionTable,
+    pub(super) router: PeerRouter<'a>,
+}
+
+impl SessionLifecycle<'_> {
+    /// Attaches a connecting client to a new or resumed session.
+    pub(super) fn attach(&mut self, attach: &Attach, claim: Option<&Claim>, gateway: GatewayId) -> Verdict {
+        let last = self.sessions.find_record(&attach.client_id).map(SessionRecord::attachment);
+        let existing = last.map(|last| last.incarnation);
+        match claim {
+            Some(claim) => {
+                if let Some(owner) = self.sessions.conflicting_owner(&attach.client_id, claim) {
+                    return Verdict::NotOwner { owner: owner.clone() };
+                }
+            }
+            // The gateway is still below the feature level for session owners. It will retry with
+            // the user.
+            None if existing.is_some_and(|session| self.sessions.owner(session).is_some()) => {
+                return Verdict::AttachedSince { last };
+            }
+            None => {}
+        }
+        if matches!(attach.expected, Expected::Last(expected) if expected != last) {
+            return Verdict::AttachedSince { last };
+        }
+        if existing.is_none()
+            && self.sessions.records().len() >= self.router.context.limits.sessions_max as usize
+        {
+            return Verdict::SessionsFull;
+        }
+        let resumed = existing.filter(|session| self.take_over(*session, attach));
+        let session = resumed.unwrap_or_else(|| self.sessions.create(&attach.client_id, attach.expiry_s));
+        if let Some(claim) = claim {
+            self.sessions.set_owner(session, &claim.user);
+        }
+        let record = self.sessions.get_mut(session).expect("the session was resumed or created above");
+        record.cancel_timeouts(&mut self.router.context.deadlines);
+        record.epoch = record.epoch.next();
+        record.gateway = Some(gateway);
+        record.expiry_s = attach.expiry_s;
+        record.window = attach.window;
+        record.will = attach.will.clone().map(Box::new);
+        let verdict = Verdict::Attached {
+            session: record.attachment(),
+            present: resumed.is_some(),
+            durable: record.durable,
+            consuming: record.consuming,
+            touched: record.touched,
+        };
+        let (shards, bind, is_timed) = (record.involved_shards(), record.bind(), record.is_timed());
+        self.sessions.set_timed(session, is_timed);
+        for shard in shards.iter() {
+            self.router.send(shard, bind.clone());
+        }
+        verdict
+    }
+
+    /// Detaches a closed connection from its session.
+    pub(super) fn detach(&mut self, detach: &Detach) -> Verdict {
+        let Some(record) = self.sessions.current(detach.session) else { return Verdict::Fenced };
+        if record.gateway.is_none() {
+            return Verdict::Fenced;
+        }
+        if let Some(expiry_s) = detach.expiry_s {
+            record.expiry_s = expiry_s;
+        }
+        if detach.discard_will {
+            record.will = None;
+        }
+        let connection = OldConnection::Sent(detach.session, detach.sent.clone());
+        let closed_at = self.router.context.time + Duration::from_millis(detach.grace_ms.into());
+        self.close(detach.session.incarnation, closed_at, &connection);
+        Verdict::Applied
+    }
+
+    /// Disconnects the sessions of the gateways that satisfy `is_lost`, as of the latest time at
+    /// which they could still have been connected.
+    pub(super) fn close_all(&mut self, last_entry_at: WallTime, is_lost: impl Fn(GatewayId) -> bool) {
+        let closed_at = self.router.context.time.min(last_entry_at + ALIVE_INTERVAL);
+        let lost = self.sessions.records().values().filter(|record| record.gateway.is_some_and(&is_lost));
+        let lost: Vec<Incarnation> = lost.map(|record| record.incarnation).collect();
+        for session in lost {
+            self.close(session, closed_at, &OldConnection::Unknown);
+        }
+    }
+
+    /// Removes a session from this shard and from all shards that may hold state for it. Publishes
+    /// its will if that is still pending. \[MQTT-3.1.3.2\]
+    pub(super) fn end(&mut self, session: Incarnation, reason: SessionEnd) {
+        if let Some(record) = self.sessions.get_mut(session) {
+            record.cancel_timeouts(&mut self.router.context.deadlines);
+        }
+        self.send_will(session);
+        let Some(record) = self.sessions.remove(session) else { return };
+        self.router.topics.shared.set_read_rules(session, None);
+        for shard in record.involved_shards().iter() {
+            self.router.send(shard, PeerOp::Retire { incarnation: session });
+        }
+        self.router.effects.push(Effect::Ended { session, client_id: record.client_id, why: reason });
+    }
+
+    /// Removes the will and sends it to its topic's shard in the same entry, so that it is
+    /// published exactly once. \[MQTT-3.1.2-8, -10\]
+    pub(super) fn send_will(&mut self, session: Incarnation) {
+        let Some(record) = self.sessions.get_mut(session) else { return };
+        record.will_due = None;
+        let Some(will) = record.will.take() else { return };
+        self.router.effects.push(Effect::WillSent { client_id: record.client_id.clone() });
+        let shard = self.router.context.placement.topic_shard(&will.message.topic);
+        let (message, expiry_s) = (Rc::new(will.message), will.expiry_s);
+        self.router.send(shard, PeerOp::Publish { message, expiry_s });
+    }
+
+    /// Adds subscriptions of a durable session, or shared subscriptions of any session.
+    pub(super) fn subscribe(
+        &mut self,
+        session: Attachment,
+        id: Option<u32>,
+        filters: &[(TopicFilter, SubscriptionOptions)],
+    ) -> Verdict {
+        if !self.sessions.is_current(session) {
+            return Verdict::Fenced;
+        }
+        let results = filters.iter().map(|(filter, options)| {
+            self.add_subscription(session.incarnation, filter, Subscription { options: *options, id })
+        });
+        Verdict::Subscribed(results.collect())
+    }
+
+    pub(super) fn unsubscribe(&mut self, attachment: Attachment, filters: &[TopicFilter]) -> Verdict {
+        let Some(record) = self.sessions.current(attachment) else { return Verdict::Fenced };
+        let mut results = Vec::with_capacity(filters.len());
+        for filter in filters {
+            let existed = record.subscriptions.remove(filter).is_some();
+            if existed {
+                for shard in self.router.context.shards_of(filter).iter() {
+                    self.router.send(shard, PeerOp::Unroute { attachment, filter: filter.clone() });
+                }
+            }
+            results.push(existed);
+        }
+        Verdict::Unsubscribed(results)
+    }
+
+    /// Records a session's read rules, and forwards any change to the shards of its topics.
+    pub(super) fn set_read_rules(
+        &mut self,
+        session: Attachment,
+        rules: Option<&Rc<ReadRules>>,
+        is_joining: bool,
+    ) -> Verdict {
+        let Some(record) = self.sessions.current(session) else { return Verdict::Fenced };
+        let incarnation = session.incarnation;
+        let rules = rules.filter(|_| is_joining || record.has_shared_subscription());
+        if rules != self.router.topics.shared.read_rules().get(&incarnation) {
+            self.router.topics.shared.set_read_rules(incarnation, rules);
+            for shard in record.consuming.iter() {
+                self.router.send(shard, PeerOp::ReadRules { incarnation, rules: rules.cloned() });
+            }
+        }
+        Verdict::Applied
+    }
+
+    /// Imports one chunk of a session that is migrating from another node, creating the session if
+    /// necessary.
+    pub(super) fn import(
+        &mut self,
+        client_id: &ByteString,
+        user: &Owner,
+        expiry_s: u32,
+        chunk: &MigrationChunk,
+    ) -> Verdict {
+        let existing = self.sessions.find(client_id);
+        let session = existing.unwrap_or_else(|| self.create_disconnected(client_id, user, expiry_s));
+        let Some(record) = self.sessions.get_mut(session) else { return Verdict::Fenced };
+        let shard = self.router.context.shard;
+        if record.consuming.insert(shard) {
+            self.router.send(shard, record.bind());
+        }
+        let topics = &mut *self.router.topics;
+        if !topics.participants.import(session, chunk, &mut topics.messages) {
+            return Verdict::Fenced;
+        }
+        for (filter, subscription) in &chunk.subscriptions {
+            if !self.sessions.get(session).is_some_and(|record| record.subscriptions.contains_key(filter)) {
+                // Ignore the error: a subscription limit exceeded here was also exceeded on the
+                // source node.
+                let _ = self.add_subscription(session, filter, *subscription);
+            }
+        }
+        self.router.effects.push(Effect::Ready(session));
+        Verdict::Applied
+    }
+
+    /// Creates a disconnected session for a client that is about to connect. The session limit is
+    /// not checked here, only when clients attach.
+    fn create_disconnected(&mut self, client_id: &ByteString, user: &Owner, expiry_s: u32) -> Incarnation {
+        let session = self.sessions.create(client_id, expiry_s);
+        self.sessions.set_owner(session, user);
+        let record = self.sessions.get_mut(session).expect("the session was created above");
+        record.detach(self.router.context.time + CONNECT_GRACE);
+        record.schedule_timeouts(&mut self.router.context.deadlines);
+        session
+    }
+
+    /// Closes the session's current connection, if any, and returns whether the session is resumed.
+    /// The old connection's will is published, unless the session is resumed and the will has a
+    /// delay. \[MQTT-3.1.4-3, 3.1.3-9\]
+    fn take_over(&mut self, session: Incarnation, attach: &Attach) -> bool {
+        let record = self.sessions.get_mut(session).expect("an indexed session has a record");
+        let is_resumed =
+            !attach.clean_start && record.durable && !(record.gateway.is_some() && record.expiry_s == 0);
+        if let Some(gateway) = record.gateway.take() {
+            let attachment = record.attachment();
+            let is_delayed = record.will.as_ref().is_some_and(|will| will.delay_s > 0);
+            self.unbind_all(attachment, &attach.old);
+            self.router.effects.push(Effect::Evicted { session: attachment, gateway });
+            if !(is_resumed && is_delayed) {
+                self.send_will(session);
+            }
+        }
+        if !is_resumed {
+            let reason =
+                if attach.clean_start { SessionEnd::CleanStart } else { SessionEnd::ConnectionClosed };
+            self.end(session, reason);
+        }
+        is_resumed
+    }
+
+    /// Handles the end of a session's connection. The session expiry and the will delay start at
+    /// `closed_at`.
+    fn close(&mut self, session: Incarnation, closed_at: WallTime, connection: &OldConnection) {
+        let record = self.sessions.get_mut(session).expect("a connected session has a record");
+        let attachment = record.attachment();
+        record.detach(closed_at);
+        let has_immediate_will = record.will.as_ref().is_some_and(|will| will.delay_s == 0);
+        self.sessions.set_timed(session, false);
+        self.unbind_all(attachment, connection);
+        if has_immediate_will {
+            self.send_will(session);
+        }
+        let record = self.sessions.get(session).expect("sending a will does not remove a session");
+        if record.expiry_s == 0 {
+            self.end(session, SessionEnd::ConnectionClosed);
+        } else {
+            record.schedule_timeouts(&mut self.router.context.deadlines);
+        }
+    }
+
+    /// Sends `Unbind` for a closed connection to every shard that holds state for the session, with
+    /// how much of that shard's queue was sent.
+    fn unbind_all(&mut self, attachment: Attachment, connection: &OldConnection) {
+        for shard in self.sessions.records()[&attachment.incarnation].involved_shards().iter() {
+            let sent = match connection {
+                OldConnection::Silent => Sent::Nothing,
+                OldConnection::Sent(sender, upto) if *sender == attachment => {
+                    let upto = upto.iter().find(|(queue_shard, _)| *queue_shard == shard);
+                    upto.map_or(Sent::Nothing, |(_, position)| Sent::Below(*position))
+                }
+                OldConnection::Sent(..) | OldConnection::Unknown => Sent::Unknown,
+            };
+            self.router.send(shard, PeerOp::Unbind { attachment, sent });
+        }
+    }
+
+    fn add_subscription(
+        &mut self,
+        session: Incarnation,
+        filter: &TopicFilter,
+        subscription: Subscription,
+    ) -> Result<QoS, ReasonCode> {
+        let shards = self.router.context.shards_of(filter);
+        let record = self.sessions.get_mut(session).expect("the caller checked that the session exists");
+        let existed = record.subscriptions.contains_key(filter);
+        // Nodes are exempt from the limit, because they subscribe on behalf of all their clients.
+        let is_full = record.subscriptions.len() >= self.router.context.limits.subscriptions_max as usize;
+        if !existed && is_full && !is_node(&record.client_id) {
+            return Err(ReasonCode::QuotaExceeded);
+        }
+        record.subscriptions.insert(filter.clone(), subscription);
+        let already_bound = record.consuming;
+        record.consuming = already_bound.union(shards);
+        let (attachment, bind) = (record.attachment(), record.bind());
+        for shard in shards.iter() {
+            if !already_bound.contains(shard) {
+                self.router.send(shard, bind.clone());
+                if let Some(rules) = self.router.topics.shared.read_rules().get(&session).cloned() {
+                    self.router.send(shard, PeerOp::ReadRules { incarnation: session, rules: Some(rules) });
+                }
+            }
+            let filter = filter.clone();
+            self.router.send(shard, PeerOp::Route { attachment, filter, subscription, existed });
+        }
+        Ok(subscription.options.qos)
+    }
+}

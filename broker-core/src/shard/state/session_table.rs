@@ -1,0 +1,175 @@
+//! The sessions whose home is a shard, with their owners and indexes.
+
+use crate::base::ids::{Epoch, Incarnation};
+use crate::base::lazy_box::LazyBox;
+use crate::base::name_index::NameIndex;
+use crate::base::shared_map::SharedMap;
+use crate::shard::by_session::BySession;
+use crate::shard::deadlines::Deadlines;
+use crate::shard::session::SessionRecord;
+use crate::shard::session::attachment::Attachment;
+use crate::shard::session::owner::{Claim, Owner};
+use crate::shard::shard_set::ShardSet;
+use bytestring::ByteString;
+use std::collections::BTreeSet;
+
+/// Session records by session ID and by client identifier.
+#[derive(Debug)]
+pub(super) struct SessionTable {
+    next_incarnation: Incarnation,
+    records: BySession<SessionRecord>,
+    /// The owner of each session. A session that is not listed has no owner yet.
+    owners: SharedMap<Incarnation, LazyBox<Owner>>,
+    by_client_id: NameIndex,
+    /// Connected sessions whose disconnect will start an expiry or will delay timer.
+    timed: BTreeSet<Incarnation>,
+}
+
+impl SessionTable {
+    /// Indexes `records` and schedules their timeouts.
+    pub(super) fn new(
+        next_incarnation: Incarnation,
+        records: Vec<SessionRecord>,
+        owners: SharedMap<Incarnation, LazyBox<Owner>>,
+        deadlines: &mut Deadlines,
+    ) -> Self {
+        let mut table = SessionTable {
+            next_incarnation,
+            records: BySession::default(),
+            owners,
+            by_client_id: NameIndex::default(),
+            timed: BTreeSet::new(),
+        };
+        for record in records {
+            let session = record.incarnation;
+            table.by_client_id.insert(&record.client_id, session.0);
+            record.schedule_timeouts(deadlines);
+            table.set_timed(session, record.is_timed());
+            table.records.insert(session, record);
+        }
+        table
+    }
+
+    pub(super) fn next_incarnation(&self) -> Incarnation {
+        self.next_incarnation
+    }
+
+    pub(super) fn records(&self) -> &BySession<SessionRecord> {
+        &self.records
+    }
+
+    pub(super) fn owners(&self) -> &SharedMap<Incarnation, LazyBox<Owner>> {
+        &self.owners
+    }
+
+    pub(super) fn timed(&self) -> &BTreeSet<Incarnation> {
+        &self.timed
+    }
+
+    pub(super) fn get(&self, session: Incarnation) -> Option<&SessionRecord> {
+        self.records.get(&session)
+    }
+
+    pub(super) fn get_mut(&mut self, session: Incarnation) -> Option<&mut SessionRecord> {
+        self.records.get_mut(&session)
+    }
+
+    /// The record of a session, if `session` is its current attachment.
+    pub(super) fn current(&mut self, session: Attachment) -> Option<&mut SessionRecord> {
+        self.get_mut(session.incarnation).filter(|record| record.epoch == session.epoch)
+    }
+
+    /// Whether `session` is the current attachment of an existing session.
+    pub(super) fn is_current(&self, session: Attachment) -> bool {
+        self.get(session.incarnation).is_some_and(|record| record.epoch == session.epoch)
+    }
+
+    /// The session ID of a client identifier.
+    pub(super) fn find(&self, client_id: &str) -> Option<Incarnation> {
+        let is_match =
+            |number| self.get(Incarnation(number)).is_some_and(|record| record.client_id == client_id);
+        self.by_client_id.find(client_id, is_match).map(Incarnation)
+    }
+
+    /// The session record of a client identifier.
+    pub(super) fn find_record(&self, client_id: &str) -> Option<&SessionRecord> {
+        self.find(client_id).map(|session| &self.records[&session])
+    }
+
+    pub(super) fn owner(&self, session: Incarnation) -> Option<&Owner> {
+        self.owners.get(&session).map(|owner| &**owner)
+    }
+
+    /// The owner of the session of `client_id`, if that owner prevents `claim` from attaching.
+    pub(super) fn conflicting_owner(&self, client_id: &str, claim: &Claim) -> Option<&Owner> {
+        self.owner(self.find(client_id)?).filter(|owner| !claim.covers(owner))
+    }
+
+    pub(super) fn set_owner(&mut self, session: Incarnation, user: &Owner) {
+        self.owners.insert(session, LazyBox::of(user.clone()));
+    }
+
+    pub(super) fn set_owner_if_none(&mut self, session: Incarnation, user: &Owner) {
+        self.owners.get_or_insert_with(&session, || LazyBox::of(user.clone()));
+    }
+
+    /// Updates the index of timed sessions after a connect or disconnect.
+    pub(super) fn set_timed(&mut self, session: Incarnation, is_timed: bool) {
+        if is_timed {
+            self.timed.insert(session);
+        } else {
+            self.timed.remove(&session);
+        }
+    }
+
+    /// Creates a session without a connection, and returns its ID.
+    pub(super) fn create(&mut self, client_id: &ByteString, expiry_s: u32) -> Incarnation {
+        let incarnation = self.next_incarnation;
+        self.next_incarnation = incarnation.next();
+        self.by_client_id.insert(client_id, incarnation.0);
+        let record = SessionRecord {
+            client_id: client_id.clone(),
+            incarnation,
+            epoch: Epoch(0),
+            durable: expiry_s > 0,
+            gateway: None,
+            expiry_s,
+            expires_at: None,
+            will: None,
+            will_due: None,
+            window: 0,
+            subscriptions: LazyBox::default(),
+            consuming: ShardSet::default(),
+            touched: ShardSet::default(),
+        };
+        self.records.insert(incarnation, record);
+        incarnation
+    }
+
+    pub(super) fn remove(&mut self, session: Incarnation) -> Option<SessionRecord> {
+        let record = self.records.remove(&session)?;
+        self.by_client_id.remove(&record.client_id, session.0);
+        self.owners.remove(&session);
+        self.timed.remove(&session);
+        Some(record)
+    }
+
+    /// Asserts that the owners and indexes are complete and have no stale entries.
+    pub(super) fn check(&self) {
+        let mut by_client_id = NameIndex::default();
+        for record in self.records.values() {
+            by_client_id.insert(&record.client_id, record.incarnation.0);
+            assert!(
+                record.incarnation < self.next_incarnation,
+                "{}: unallocated session ID",
+                record.client_id
+            );
+        }
+        assert_eq!(self.by_client_id, by_client_id, "index of sessions by client identifier");
+        let has_sessions = self.owners.iter().all(|(session, _)| self.records.contains_key(session));
+        assert!(has_sessions, "an owner is recorded for a session that does not exist");
+        let timed = self.records.values().filter(|record| record.is_timed());
+        let timed: BTreeSet<Incarnation> = timed.map(|record| record.incarnation).collect();
+        assert_eq!(self.timed, timed, "index of sessions whose disconnect starts a timer");
+    }
+}

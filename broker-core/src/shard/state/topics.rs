@@ -1,0 +1,410 @@
+//! A shard's role as the owner of topics: matches published messages against subscriptions and
+//! queues them for sessions and gateways.
+
+use super::context::ShardContext;
+use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::shared_map::SharedMap;
+use crate::codec::packet::{QoS, RetainHandling};
+use crate::event::DropReason;
+use crate::message::{self, Message};
+use crate::shard::by_session::BySession;
+use crate::shard::deadlines::{Deadlines, TOMBSTONE_TTL};
+use crate::shard::entry::{DeliveryStep, Publish, QueueLimits};
+use crate::shard::hub::{HubEntry, HubQueues};
+use crate::shard::message_store::MessageStore;
+use crate::shard::participant::{Participants, Recipient, send_span};
+use crate::shard::peer::PeerOp;
+use crate::shard::publisher_fencing::PublisherFencing;
+use crate::shard::queue::Queued;
+use crate::shard::request_id::{GatewayId, UnloggedPublishId};
+use crate::shard::retained::RetainedMessages;
+use crate::shard::session::Subscription;
+use crate::shard::shared_subscriptions::{GroupMember, Groups, SharedSubscriptions};
+use crate::shard::verdict::{Effect, Verdict};
+use crate::topic::{TopicFilter, TopicName};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The state that a shard holds for its topics.
+#[derive(Debug)]
+pub(super) struct Topics {
+    pub(super) messages: MessageStore,
+    pub(super) participants: Participants,
+    pub(super) publishers: PublisherFencing,
+    pub(super) shared: SharedSubscriptions,
+    pub(super) hubs: HubQueues,
+    pub(super) retained: RetainedMessages,
+}
+
+impl Topics {
+    pub(super) fn new(deadlines: &mut Deadlines) -> Self {
+        Topics {
+            messages: MessageStore::default(),
+            participants: Participants::new(BySession::default(), SharedMap::new(), deadlines),
+            publishers: PublisherFencing::default(),
+            shared: SharedSubscriptions::new(Groups::default(), SharedMap::new()),
+            hubs: HubQueues::new(BTreeMap::new(), SharedMap::new()),
+            retained: RetainedMessages::new(),
+        }
+    }
+
+    /// Applies a publish from an admitted connection. `unlogged_id` is set if the message may
+    /// already have been delivered without a log entry.
+    pub(super) fn publish(
+        &mut self,
+        publish: &Publish,
+        unlogged_id: Option<UnloggedPublishId>,
+        context: &mut ShardContext,
+        effects: &mut Vec<Effect>,
+    ) -> Verdict {
+        let Publish { session, inbound, message } = publish;
+        // The session's home shard knows the latest attachment, so only other shards need publisher
+        // fencing.
+        if !context.is_home_of(session.incarnation)
+            && !self.publishers.admit(&message.publisher, *session, context.time, TOMBSTONE_TTL)
+        {
+            return Verdict::Fenced;
+        }
+        // A QoS 2 retransmission has no effect. [MQTT-4.3.3-10]
+        if inbound.is_some_and(|id| self.participants.has_inbound(session.incarnation, id)) {
+            return Verdict::Duplicate;
+        }
+        if self.drop_if_retained_full(message, &context.limits, effects) {
+            return Verdict::RetainedFull;
+        }
+        if let Some(id) = inbound {
+            self.participants.add_inbound(*session, &message.publisher, *id);
+        }
+        Verdict::Accepted { matched: self.fan_out(message, unlogged_id, context, effects) }
+    }
+
+    /// Publishes a node's `$SYS` message. It has no session, so it is never fenced, and the node's
+    /// request stream deduplicates it.
+    pub(super) fn publish_sys(
+        &mut self,
+        message: &Rc<Message>,
+        context: &mut ShardContext,
+        effects: &mut Vec<Effect>,
+    ) -> Verdict {
+        if self.drop_if_retained_full(message, &context.limits, effects) {
+            return Verdict::RetainedFull;
+        }
+        Verdict::Accepted { matched: self.fan_out(message, None, context, effects) }
+    }
+
+    /// Delivers an unlogged message to the matching sessions, and returns whether any matched.
+    /// `rotation` selects the members of shared subscriptions.
+    pub(super) fn route_volatile(
+        &self,
+        message: &Rc<Message>,
+        rotation: u64,
+        mut deliver: impl FnMut(Effect),
+    ) -> bool {
+        let mut matched = false;
+        if self.participants.has_routes() {
+            for recipient in self.participants.recipients(message) {
+                matched = true;
+                deliver(recipient.volatile(message));
+            }
+        }
+        if !self.shared.is_empty() {
+            for group in self.shared.matching(&message.topic) {
+                if let Some(member) =
+                    self.shared.pick_volatile(&group, &message.topic, rotation, &self.participants)
+                {
+                    matched = true;
+                    deliver(member.recipient(message, &group).volatile(message));
+                }
+            }
+        }
+        matched
+    }
+
+    /// Whether a shared subscription matches `topic`, or a QoS 1 or 2 subscription that satisfies
+    /// `predicate` does.
+    pub(super) fn has_queueing_subscriber(
+        &self,
+        topic: &TopicName,
+        predicate: impl Fn(Incarnation, &Subscription) -> bool,
+    ) -> bool {
+        let queues = |session, subscription: &Subscription| {
+            subscription.options.qos > QoS::AtMostOnce && predicate(session, subscription)
+        };
+        self.participants.any_route(topic, queues) || self.shared.matches(topic)
+    }
+
+    /// Subscribes a gateway to a filter. If `retained_tag` is set, the matching retained messages
+    /// are queued with that tag in the same entry, so that there is no gap or overlap between them
+    /// and later messages.
+    pub(super) fn subscribe_gateway(
+        &mut self,
+        gateway: GatewayId,
+        filter: &TopicFilter,
+        retained_tag: Option<u64>,
+        limits: &QueueLimits,
+        effects: &mut Vec<Effect>,
+    ) -> Verdict {
+        self.hubs.subscribe(gateway, filter);
+        if retained_tag.is_some() {
+            for offset in self.retained.matching(filter) {
+                let entry = HubEntry { offset, tag: retained_tag };
+                self.hubs.enqueue(gateway, entry, None, &mut self.messages, limits, effects);
+            }
+        }
+        Verdict::Hearing { from: self.hubs.by_gateway()[&gateway].tail() }
+    }
+
+    /// Records the delivery outcomes of positions in a session's queue.
+    pub(super) fn record_progress(
+        &mut self,
+        session: Incarnation,
+        steps: &[(Position, DeliveryStep)],
+        limits: &QueueLimits,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(participant) = self.participants.get_mut(session) else { return };
+        let mut declined = Vec::new();
+        for &(position, step) in steps {
+            let size = |queued: &Queued| self.messages.get(queued.offset).size();
+            let Some(queued) = participant.queue.finish(position, step == DeliveryStep::Received, size)
+            else {
+                continue;
+            };
+            match queued.group.filter(|_| step == DeliveryStep::Declined) {
+                Some(group) => declined.push((group, queued.offset)),
+                None => self.messages.release(queued.offset),
+            }
+        }
+        // If no other member takes a message, it is dropped. The gateway has already recorded that
+        // drop.
+        for (group, offset) in declined {
+            self.reassign(&group, offset, Some(session), limits, effects);
+            self.messages.release(offset);
+        }
+    }
+
+    /// Applies an operation from a session's home shard, which may be this shard.
+    pub(super) fn apply_peer_op(
+        &mut self,
+        op: &PeerOp,
+        context: &mut ShardContext,
+        effects: &mut Vec<Effect>,
+    ) {
+        match op {
+            PeerOp::Bind { attachment, client_id, window, gateway } => {
+                let span = send_span(*window, context.placement.shards());
+                self.participants.bind(*attachment, client_id, span, *gateway, effects);
+            }
+            PeerOp::Unbind { attachment, sent } => self.participants.unbind(*attachment, *sent, effects),
+            PeerOp::Route { attachment, filter, subscription, existed } => {
+                self.route(attachment.incarnation, filter, *subscription, *existed, &context.limits, effects);
+            }
+            PeerOp::Unroute { attachment, filter } => self.unroute(attachment.incarnation, filter),
+            PeerOp::Retire { incarnation } => self.retire(*incarnation, context, effects),
+            PeerOp::Publish { message, expiry_s } => self.publish_will(message, *expiry_s, context, effects),
+            // The rules follow a `Bind`, so a `Retire` will remove them.
+            PeerOp::ReadRules { incarnation, rules } => {
+                self.shared.set_read_rules(*incarnation, rules.as_ref());
+            }
+        }
+    }
+
+    /// Adds a route and queues the matching retained messages atomically. The session's home shard
+    /// has already accepted the subscription, so the epoch is not checked. \[MQTT-3.8.4-3, -4\]
+    fn route(
+        &mut self,
+        session: Incarnation,
+        filter: &TopicFilter,
+        subscription: Subscription,
+        existed: bool,
+        limits: &QueueLimits,
+        effects: &mut Vec<Effect>,
+    ) {
+        // A route follows a `Bind`, which creates the participant.
+        let Some(participant) = self.participants.get_mut(session) else { return };
+        let is_replaced = participant.routes.insert(filter.clone(), subscription).is_some();
+        if filter.share().is_some() {
+            self.shared.subscribe(filter, GroupMember { session, subscription }, is_replaced);
+            return;
+        }
+        self.participants.add_route(filter, session, subscription);
+        let sends_retained = match subscription.options.retain_handling {
+            RetainHandling::Always => true,
+            RetainHandling::IfNew => !existed,
+            RetainHandling::Never => false,
+        };
+        if !sends_retained {
+            return;
+        }
+        for offset in self.retained.matching(filter) {
+            let message = self.messages.get(offset).clone();
+            if message::is_second_hop(&self.participants.by_session()[&session].client_id, &message.publisher)
+            {
+                continue;
+            }
+            // [MQTT-3.3.1-8]
+            let recipient = Recipient { retain: true, ..Recipient::new(&message, session, &subscription) };
+            if recipient.qos == QoS::AtMostOnce {
+                effects.push(recipient.volatile(&message));
+            } else {
+                self.participants.enqueue(recipient, offset, &mut self.messages, limits, effects);
+            }
+        }
+    }
+
+    /// Removes a route. Messages that are already queued are still delivered. \[MQTT-3.10.4-2, -3\]
+    fn unroute(&mut self, session: Incarnation, filter: &TopicFilter) {
+        let Some(participant) = self.participants.get_mut(session) else { return };
+        if participant.routes.remove(filter).is_some() {
+            self.remove_route(filter, session);
+        }
+    }
+
+    fn remove_route(&mut self, filter: &TopicFilter, session: Incarnation) {
+        if filter.share().is_none() {
+            self.participants.remove_route(filter, session);
+        } else {
+            self.shared.unsubscribe(filter, session);
+        }
+    }
+
+    /// Removes an ended session. Its messages from shared subscriptions are reassigned to other
+    /// members where possible, and the rest are dropped with a recorded reason.
+    fn retire(&mut self, session: Incarnation, context: &mut ShardContext, effects: &mut Vec<Effect>) {
+        if !context.is_home_of(session) {
+            self.participants.add_tombstone(session, context.time, &mut context.deadlines);
+        }
+        self.shared.set_read_rules(session, None);
+        let Some(mut participant) = self.participants.remove(session) else { return };
+        for filter in participant.routes.keys() {
+            self.remove_route(filter, session);
+        }
+        for (queued, maybe_sent) in participant.queue.drain() {
+            // A QoS 2 message that may have been sent must not go to another member. [MQTT-4.8.2-5]
+            let group = queued.group.clone().filter(|_| !(maybe_sent && queued.qos == QoS::ExactlyOnce));
+            if !group
+                .is_some_and(|group| self.reassign(&group, queued.offset, None, &context.limits, effects))
+            {
+                effects.push(Effect::Dropped {
+                    client_id: Some(participant.client_id.clone()),
+                    message: self.messages.get(queued.offset).clone(),
+                    reason: DropReason::SessionEnded,
+                });
+            }
+            self.messages.release(queued.offset);
+        }
+    }
+
+    /// Reassigns a message of a shared subscription to another member. Returns false if no member
+    /// takes it. `declined_by` is the member that was not authorized to read it.
+    fn reassign(
+        &mut self,
+        group: &TopicFilter,
+        offset: Offset,
+        declined_by: Option<Incarnation>,
+        limits: &QueueLimits,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let message = self.messages.get(offset).clone();
+        let member = match declined_by {
+            // Skip members known to lack permission, which would keep declining the message
+            // forever.
+            Some(_) => self.shared.pick_reader(group, &message.topic, declined_by, &self.participants),
+            None => self.shared.pick_member(group, &message.topic, &self.participants),
+        };
+        let Some(member) = member else { return false };
+        let recipient = member.recipient(&message, group);
+        if recipient.qos == QoS::AtMostOnce {
+            effects.push(recipient.volatile(&message));
+            return true;
+        }
+        self.participants.enqueue(recipient, offset, &mut self.messages, limits, effects)
+    }
+
+    /// Publishes a will. If the limit on retained messages is reached, the will is delivered
+    /// without being retained.
+    fn publish_will(
+        &mut self,
+        will: &Rc<Message>,
+        expiry_s: Option<u32>,
+        context: &mut ShardContext,
+        effects: &mut Vec<Effect>,
+    ) {
+        let mut message = Message::clone(will);
+        message.expires_at = message::expires_at(context.time, expiry_s);
+        let is_full =
+            message.retain && self.retained.would_overflow(&message, &self.messages, &context.limits);
+        message.retain &= !is_full;
+        let message = Rc::new(message);
+        if is_full {
+            let reason = DropReason::RetainedFull;
+            effects.push(Effect::Dropped { client_id: None, message: message.clone(), reason });
+        }
+        self.fan_out(&message, None, context, effects);
+    }
+
+    /// Records a drop and returns true if `message` is to be retained and exceeds the limits.
+    fn drop_if_retained_full(
+        &self,
+        message: &Rc<Message>,
+        limits: &QueueLimits,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let is_full = message.retain && self.retained.would_overflow(message, &self.messages, limits);
+        if is_full {
+            let reason = DropReason::RetainedFull;
+            effects.push(Effect::Dropped { client_id: None, message: message.clone(), reason });
+        }
+        is_full
+    }
+
+    /// Retains, queues and delivers a message. Returns whether it matched a session or was queued
+    /// for a gateway.
+    fn fan_out(
+        &mut self,
+        message: &Rc<Message>,
+        unlogged_id: Option<UnloggedPublishId>,
+        context: &mut ShardContext,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        if message.retain {
+            self.retained.set(message, &mut self.messages, &mut context.deadlines);
+        }
+        let gateways = self.hubs.subscribers(&message.topic);
+        let (qos0_gateways, queueing_gateways) =
+            if message.qos == QoS::AtMostOnce { (gateways, Vec::new()) } else { (Vec::new(), gateways) };
+        effects.push(Effect::Live { message: message.clone(), hearers: qos0_gateways });
+        let recipients = self.recipients(message);
+        let matched = !recipients.is_empty() || !queueing_gateways.is_empty();
+        let mut stored = None;
+        for recipient in recipients {
+            if recipient.qos == QoS::AtMostOnce {
+                effects.push(recipient.volatile(message));
+                continue;
+            }
+            let offset = *stored.get_or_insert_with(|| self.messages.append(message.clone()));
+            self.participants.enqueue(recipient, offset, &mut self.messages, &context.limits, effects);
+        }
+        for gateway in queueing_gateways {
+            let offset = *stored.get_or_insert_with(|| self.messages.append(message.clone()));
+            let entry = HubEntry { offset, tag: None };
+            self.hubs.enqueue(gateway, entry, unlogged_id, &mut self.messages, &context.limits, effects);
+        }
+        if let Some(offset) = stored {
+            self.messages.release(offset);
+        }
+        matched
+    }
+
+    /// All recipient sessions on this shard, including one chosen member of each matching shared
+    /// subscription.
+    fn recipients(&mut self, message: &Message) -> Vec<Recipient> {
+        let mut recipients = self.participants.recipients(message);
+        for group in self.shared.matching(&message.topic) {
+            if let Some(member) = self.shared.pick_member(&group, &message.topic, &self.participants) {
+                recipients.push(member.recipient(message, &group));
+            }
+        }
+        recipients
+    }
+}
