@@ -136,7 +136,7 @@ fn the_page_of_architectures_has_the_figures_of_the_comparison() {
 fn the_page_of_deployments_has_the_figures_of_the_examples() {
     let data = include_str!("../../docs/report/deployments.json");
     let rows: Vec<deployment::Row> = serde_json::from_str(data).expect("`chaos compare --json` wrote it");
-    hold("guide/site-model.md", "deployments", &compare::markdown(&deployment::charts(&rows)));
+    hold("report/example-sites.md", "deployments", &compare::markdown(&deployment::charts(&rows)));
 }
 
 #[test]

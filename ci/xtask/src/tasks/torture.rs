@@ -14,9 +14,9 @@ Regenerates the results of `chaos torture` for other brokers.
 Usage: ci/torture [SEEDS]
 
 Runs SEEDS (default: 14) seeds for each recipe in chaos-scenarios/recipes whose broker is
-installed, and replaces the results at the end of docs/guide/torture.md.";
+installed, and replaces the results at the end of docs/report/other-brokers.md.";
 
-const PAGE: &str = "docs/guide/torture.md";
+const PAGE: &str = "docs/report/other-brokers.md";
 /// Everything below this line of the page is generated.
 const MARKER: &str = "<!-- results -->\n";
 
