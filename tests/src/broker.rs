@@ -87,32 +87,43 @@ pub fn build_folder() -> PathBuf {
 /// If it cannot be built.
 pub fn quorate_binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| {
-        let binary = build_folder().join("quorate");
-        if !is_fresh(&binary) {
-            let mut cargo = Command::new(env!("CARGO"));
-            let folder = build_folder();
-            // `debug` is where cargo puts what the profiles `dev` and `test` make; the others have
-            // folders of their names.
-            let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
-            // With a test target, the dependencies have the features of `cargo test`, and are not
-            // built again.
-            cargo.args(["build", "--quiet", "--bin", "quorate", "--test", "systemd"]);
-            cargo.arg("--profile").arg(profile);
-            // Cargo sets these for a test. The build script of `ring` runs again if they change.
-            for (name, _) in env::vars_os() {
-                let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
-                if name.to_str().is_some_and(|name| prefixes.iter().any(|prefix| name.starts_with(prefix))) {
-                    cargo.env_remove(name);
-                }
+    BINARY.get_or_init(|| fresh_binary("quorate"))
+}
+
+/// The `chaos` binary of this build, rebuilt if necessary like [`quorate_binary`].
+///
+/// # Panics
+/// If it cannot be built.
+pub fn chaos_binary() -> &'static Path {
+    static BINARY: OnceLock<PathBuf> = OnceLock::new();
+    BINARY.get_or_init(|| fresh_binary("chaos"))
+}
+
+fn fresh_binary(name: &str) -> PathBuf {
+    let binary = build_folder().join(name);
+    if !is_fresh(&binary) {
+        let mut cargo = Command::new(env!("CARGO"));
+        let folder = build_folder();
+        // `debug` is where cargo puts what the profiles `dev` and `test` make; the others have
+        // folders of their names.
+        let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
+        // With a test target, the dependencies have the features of `cargo test`, and are not
+        // built again.
+        cargo.args(["build", "--quiet", "--bin", name, "--test", "systemd"]);
+        cargo.arg("--profile").arg(profile);
+        // Cargo sets these for a test. The build script of `ring` runs again if they change.
+        for (name, _) in env::vars_os() {
+            let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
+            if name.to_str().is_some_and(|name| prefixes.iter().any(|prefix| name.starts_with(prefix))) {
+                cargo.env_remove(name);
             }
-            cargo.arg("--target-dir").arg(folder.parent().expect("a profile is in a folder"));
-            let status = cargo.status().expect("cargo can be started");
-            assert!(status.success(), "{cargo:?} failed");
-            assert!(is_fresh(&binary), "{cargo:?} did not make {} anew", binary.display());
         }
-        binary
-    })
+        cargo.arg("--target-dir").arg(folder.parent().expect("a profile is in a folder"));
+        let status = cargo.status().expect("cargo can be started");
+        assert!(status.success(), "{cargo:?} failed");
+        assert!(is_fresh(&binary), "{cargo:?} did not make {} anew", binary.display());
+    }
+    binary
 }
 
 /// Whether `binary` is there and newer than each source that cargo names in the file beside it.

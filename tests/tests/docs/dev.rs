@@ -40,12 +40,12 @@ fn a_killed_node_comes_back_and_all_end_with_the_one_that_started_them() {
 }
 
 #[test]
-fn what_the_readme_shows_first_comes_true() {
+fn the_readme_cluster_example_works_on_other_ports() {
     if !have_mosquitto() {
         return;
     }
     let (_, section) =
-        include_str!("../../../README.md").split_once("\n## Try it\n").expect("it has the section");
+        include_str!("../../../README.md").split_once("\n## Run a cluster\n").expect("it has the section");
     let mut blocks = section.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
     let shown: Vec<Node> = blocks.next().expect("the start").lines().filter_map(node_line).collect();
     let mut text = blocks.next().expect("what clients do").to_owned();
@@ -70,12 +70,12 @@ fn what_the_readme_shows_first_comes_true() {
 }
 
 #[test]
-fn the_encrypted_cluster_of_the_readme_comes_to_life() {
+fn the_encrypted_cluster_of_the_guide_serves_and_stops_cleanly() {
     if !have_mosquitto() {
         return;
     }
-    let (_, section) = include_str!("../../../README.md")
-        .split_once("\n## An encrypted cluster with users\n")
+    let (_, section) = include_str!("../../../docs/guide/deployment.md")
+        .split_once("\n## Three servers\n")
         .expect("it has the section");
     let section = section.split_once("\n## ").expect("others follow").0;
     // Addresses of this machine that no other test uses.

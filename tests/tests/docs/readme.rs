@@ -7,7 +7,8 @@
 //! | the size of a queue | [`a_queue_keeps_as_many_messages_as_the_readme_says`], [`the_limits_are_the_defaults`] |
 //! | thousands of simulated seeds | `chaos-scenarios/tests/campaign.rs` |
 //! | the version of Rust, `cargo run` | [`cargo_run_needs_the_named_rust_and_starts_quorate`] |
-//! | "Try it", word for word | [`try_it_works_without_any_option`]; on other ports in `dev.rs` |
+//! | "Run a cluster", word for word | [`the_cluster_example_works_without_any_option`]; on other ports in `dev.rs` |
+//! | "Replay a failure", word for word | `guide/mod.rs` |
 //! | nothing is lost when a node is killed | `cluster_kill9.rs`, which also prints the times |
 
 use broker_core::codec::packet::{Connect, Publish};
@@ -50,7 +51,7 @@ fn the_limits_are_the_defaults() {
         [limits.queue_messages_max, limits.connections_max, limits.sessions_max].map(with_comma);
     assert_claims(&format!("({queue} messages or {} MiB by default)", limits.queue_bytes_max >> 20));
     assert_claims(&format!(
-        "{connections} connections, {sessions} sessions, {queue} queued messages a session, {} MiB a packet",
+        "{connections} connections, {sessions} sessions, {queue} queued messages per session, {} MiB per packet",
         limits.packet_bytes_max >> 20
     ));
 }
@@ -155,7 +156,7 @@ fn a_queue_keeps_as_many_messages_as_the_readme_says() {
 
 /// Runs in a network namespace of its own, where the default ports are free.
 #[test]
-fn try_it_works_without_any_option() {
+fn the_cluster_example_works_without_any_option() {
     if !have_mosquitto() || !(runs("curl", &["--version"]) || skip("curl is not installed")) {
         return;
     }
@@ -165,7 +166,7 @@ fn try_it_works_without_any_option() {
         writeln!(io::stderr(), "{skipped}").expect("standard error is open");
         return;
     }
-    let (_, section) = README.split_once("\n## Try it\n").expect("the README has the section");
+    let (_, section) = README.split_once("\n## Run a cluster\n").expect("the README has the section");
     let mut blocks = section.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
     let output = blocks.next().and_then(|block| block.strip_prefix("$ cargo run --release\n"));
     let mut commands = blocks.next().expect("the second block has the clients").to_owned();
@@ -219,7 +220,7 @@ fn try_it_works_without_any_option() {
         assert_eq!(run(command), Vec::from_iter(expected.lines()), "{command}");
     }
 
-    assert_claims("Node 2 comes back by itself. Ctrl-C in the first terminal ends the cluster.");
+    assert_claims("Node 2 restarts automatically. Ctrl-C in the first terminal stops the cluster.");
     while quorate.said("node 2 mqtt ") < 2 {
         quorate.expect("node 2 again", LIMIT, |_| Some(()));
     }

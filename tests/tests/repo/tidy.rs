@@ -225,9 +225,11 @@ fn links_between_documents_lead_somewhere() {
 #[test]
 fn the_readme_names_every_page() {
     let readme = read(&root().join("README.md"));
-    for page in files_in(&root().join("docs"), "md") {
+    let (_, contents) = readme.split_once("\n## Documentation\n").expect("it has a table of contents");
+    let folders = ["docs", "docs/guide", "docs/reference", "docs/internals", "docs/report"];
+    for page in folders.iter().flat_map(|folder| files_in(&root().join(folder), "md")) {
         let page = relative(&page);
-        assert!(readme.contains(&format!("]({page})")), "README.md does not link to {page}");
+        assert!(contents.contains(&format!("]({page})")), "the README's contents do not link to {page}");
     }
 }
 

@@ -1,0 +1,225 @@
+//! Runs every fenced block in `docs/guide`, unchanged and in the order of its page.
+//!
+//! [`page`] describes the markers that say how a block is run, and [`shell`] the sandbox. Commands
+//! use the real programs, except for `cargo`, `sudo`, `docker`, `kubectl` and `sendmail`:
+//! `prelude.sh` has stand-ins for these, and states their limits. Commands in running text are not
+//! executed, but their subcommands, flags and option names must exist.
+
+mod page;
+mod shell;
+
+use page::{Action, Example, Page, Step};
+use shell::{Shell, TIMEOUT, read_log};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+use tests::broker::{chaos_binary, quorate_binary};
+use tests::installed::skip;
+use tests::sources::{files_in, read, relative, root, rust_files};
+
+/// Words in commands, each with the external program that it needs.
+const EXTERNAL_PROGRAMS: [(&str, &str); 8] = [
+    ("curl", "curl"),
+    ("mosquitto", "mosquitto"),
+    ("mosquitto_pub", "mosquitto_pub"),
+    ("mosquitto_sub", "mosquitto_sub"),
+    ("openssl", "openssl"),
+    ("promtool", "promtool"),
+    ("python3", "python3"),
+    ("real-runtime/deploy/debian/build", "dpkg-deb"),
+];
+
+/// Defines one test for each page, so that the pages run in parallel.
+macro_rules! pages {
+    ($($test:ident: $file:literal,)*) => {
+        const PAGES: &[&str] = &[$($file),*];
+        $(#[test]
+        fn $test() {
+            run_page($file, &load(&root().join("docs/guide").join($file)));
+        })*
+    };
+}
+
+pages! {
+    bench: "bench.md",
+    chaos: "chaos.md",
+    deployment: "deployment.md",
+    monitoring: "monitoring.md",
+    operations: "operations.md",
+    recovery: "recovery.md",
+    security: "security.md",
+    site_model: "site-model.md",
+    torture: "torture.md",
+}
+
+#[test]
+fn the_readme_replays_a_failing_seed() {
+    let readme = read(&root().join("README.md"));
+    let (_, section) = readme.split_once("\n## Replay a failure\n").expect("the README has the section");
+    let (section, _) = section.split_once("\n## ").expect("another section follows");
+    run_page("README.md, Replay a failure", &page::parse(section).expect("the section is well-formed"));
+}
+
+#[test]
+fn every_page_has_a_test() {
+    let expected: Vec<PathBuf> = PAGES.iter().map(|file| root().join("docs/guide").join(file)).collect();
+    assert_eq!(guide_pages(), expected);
+}
+
+#[test]
+fn other_jobs_read_the_blocks_that_are_left_to_them() {
+    for path in guide_pages() {
+        for step in load(&path).sessions.iter().flatten() {
+            let Action::RunBy { job, selector } = &step.action else { continue };
+            let page = relative(&path).replace("docs/", "");
+            let sources = job_sources(job);
+            assert!(
+                sources.contains(&page) && sources.contains(selector),
+                "{page}:{}: {job} does not read {selector:?} from this page",
+                step.line
+            );
+        }
+    }
+}
+
+/// The code of a CI job that `.ci/run` starts, or of a directory of Rust tests, without comments.
+fn job_sources(job: &str) -> String {
+    let files = match job.strip_prefix("ci/") {
+        Some(name) => {
+            let jobs = read(&root().join(".ci/run"));
+            assert!(jobs.split([' ', ';', '\n']).any(|word| word == name), ".ci/run does not run {job}");
+            let mut files = rust_files(&root().join("ci"));
+            files.retain(|file| file.with_extension("").iter().any(|part| part == name));
+            files.push(root().join(job));
+            files
+        }
+        None => rust_files(&root().join(job)),
+    };
+    let text: String = files.iter().map(|file| read(file)).collect();
+    let is_comment = |line: &str| line.starts_with("# ") || line.starts_with("//");
+    text.lines().filter(|line| !is_comment(line.trim_start())).collect()
+}
+
+#[test]
+fn inline_commands_and_options_exist() {
+    let options = stdout_of(quorate_binary(), &["config"]);
+    for path in guide_pages() {
+        for span in load(&path).spans {
+            let place = format!("{}: `{span}`", relative(&path));
+            match span.split_whitespace().collect::<Vec<_>>()[..] {
+                ["quorate", ref arguments @ ..] => assert_in_help(quorate_binary(), arguments, &place),
+                ["chaos", ref arguments @ ..] => assert_in_help(chaos_binary(), arguments, &place),
+                [word, ..] => {
+                    if let Some((section, key)) = word.split_once('.')
+                        && let Some((_, rest)) = options.split_once(&format!("[{section}]\n"))
+                    {
+                        assert!(rest.contains(&format!("{key} =")), "{place}: there is no such option");
+                    }
+                }
+                [] => panic!("{place}: the span is empty"),
+            }
+        }
+    }
+}
+
+/// Checks that the leading lower-case words are a subcommand, and that its help has every flag.
+fn assert_in_help(program: &Path, arguments: &[&str], place: &str) {
+    let is_subcommand = |word: &&str| word.starts_with(|first: char| first.is_ascii_lowercase());
+    let subcommand = arguments.iter().copied().take_while(is_subcommand);
+    let help = stdout_of(program, &subcommand.chain(["--help"]).collect::<Vec<_>>());
+    for flag in arguments.iter().filter(|word| word.starts_with("--")) {
+        assert!(help.split_whitespace().any(|word| word == *flag), "{place}: there is no flag {flag}");
+    }
+}
+
+fn stdout_of(program: &Path, arguments: &[&str]) -> String {
+    let output = Command::new(program).args(arguments).output().expect("the program starts");
+    assert!(output.status.success(), "{} {arguments:?}: {output:?}", program.display());
+    String::from_utf8(output.stdout).expect("the output is UTF-8")
+}
+
+fn guide_pages() -> Vec<PathBuf> {
+    files_in(&root().join("docs/guide"), "md")
+}
+
+fn load(path: &Path) -> Page {
+    page::parse(&read(path)).unwrap_or_else(|cause| panic!("{}: {cause}", relative(path)))
+}
+
+fn run_page(name: &str, page: &Page) {
+    if !Shell::is_supported() {
+        skip(&format!("{name} needs `unshare` and Linux network namespaces"));
+        return;
+    }
+    for steps in &page.sessions {
+        let mut shell = Shell::open();
+        for step in steps {
+            let place = format!("{name}:{}", step.line);
+            if let Some(program) = missing_program(&mut shell, step) {
+                skip(&format!("{place} and the rest of its session need {program}"));
+                break;
+            }
+            run_step(&mut shell, &step.action, &place);
+        }
+    }
+}
+
+fn missing_program(shell: &mut Shell, step: &Step) -> Option<&'static str> {
+    let words = step.words();
+    let needed = EXTERNAL_PROGRAMS.iter().filter(|(word, _)| words.contains(word));
+    needed.map(|(_, program)| *program).find(|program| shell.run(&format!("command -v {program}")).0 != 0)
+}
+
+fn run_step(shell: &mut Shell, action: &Action, place: &str) {
+    let mut run = |command: &str, expected: i32| {
+        let (status, output) = shell.run(command);
+        assert_eq!(status, expected, "{place}: wrong exit status of `{command}`:\n{output}");
+        output
+    };
+    match action {
+        Action::Run { examples, status } => {
+            for example in examples {
+                let output = run(&example.command, *status);
+                compare(example, &output).unwrap_or_else(|cause| panic!("{place}: {cause}"));
+            }
+        }
+        Action::Start(examples) => {
+            let logs: Vec<PathBuf> = examples.iter().map(|example| shell.start(&example.command)).collect();
+            for (example, log) in examples.iter().zip(logs) {
+                assert!(!example.output.is_empty(), "{place}: show a line that proves the start");
+                wait_until(place, || compare(example, &read_log(&log)));
+            }
+        }
+        Action::Check { file, text } => {
+            run(&format!("cat >>{file} <<'END_OF_BLOCK' && quorate check {file}\n{text}END_OF_BLOCK\n"), 0);
+        }
+        Action::Save { file, text } => {
+            run(&format!("cat >{file} <<'END_OF_BLOCK'\n{text}END_OF_BLOCK\n"), 0);
+        }
+        Action::Setup(command) => {
+            run(command, 0);
+        }
+        Action::Await(command) => wait_until(place, || match shell.run(command) {
+            (0, _) => Ok(()),
+            (status, output) => Err(format!("`{command}` exits with {status}:\n{output}")),
+        }),
+        // Verified by `other_jobs_read_the_blocks_that_are_left_to_them`.
+        Action::RunBy { .. } => {}
+    }
+}
+
+fn compare(example: &Example, output: &str) -> Result<(), String> {
+    match example.missing_line(output) {
+        None => Ok(()),
+        Some(line) => Err(format!("`{}` does not print {line:?}:\n{output}", example.command)),
+    }
+}
+
+fn wait_until(place: &str, mut condition: impl FnMut() -> Result<(), String>) {
+    let deadline = Instant::now() + TIMEOUT;
+    while let Err(cause) = condition() {
+        assert!(Instant::now() < deadline, "{place}: after {TIMEOUT:?}, {cause}");
+        thread::sleep(Duration::from_millis(100));
+    }
+}

@@ -1,0 +1,196 @@
+//! Parses a Markdown page into the steps of its test.
+//!
+//! Markers are HTML comments of the form `<!-- test: MARKER -->`, each on its own line.
+//!
+//! | marker | meaning |
+//! |---|---|
+//! | none | The next block must be a `console` block. Each `$ ` command must exit with 0. |
+//! | `exit status N` | The commands of the next block must exit with N. |
+//! | `keeps running` | The commands of the next block run in the background until the session ends. |
+//! | `check FILE` | The next block is appended to FILE, which `quorate check` must accept. |
+//! | `save FILE` | The next block is saved as FILE. A later command of the session must name FILE. |
+//! | `run by JOB` | The next block is run by a CI job or by another test. |
+//! | `setup COMMAND` | Runs a command that the reader does not see. |
+//! | `await COMMAND` | Repeats such a command until it succeeds. |
+//! | `new session` | Ends all processes, and continues in a new directory. |
+
+/// A `$ ` command, and the output that the page shows for it.
+#[derive(Debug)]
+pub(super) struct Example {
+    pub(super) command: String,
+    /// These lines must appear in this order. `...` matches any text within a line.
+    pub(super) output: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) enum Action {
+    Run {
+        examples: Vec<Example>,
+        status: i32,
+    },
+    Start(Vec<Example>),
+    Check {
+        file: String,
+        text: String,
+    },
+    Save {
+        file: String,
+        text: String,
+    },
+    /// `selector` is the name by which the job finds the block: that of the generated part around
+    /// the block, or else the heading of its section.
+    RunBy {
+        job: String,
+        selector: String,
+    },
+    Setup(String),
+    Await(String),
+}
+
+#[derive(Debug)]
+pub(super) struct Step {
+    /// The line in the page, from 1.
+    pub(super) line: usize,
+    pub(super) action: Action,
+}
+
+impl Step {
+    /// The words of all shell commands in this step.
+    pub(super) fn words(&self) -> Vec<&str> {
+        match &self.action {
+            Action::Run { examples, .. } | Action::Start(examples) => {
+                examples.iter().flat_map(|example| example.command.split_whitespace()).collect()
+            }
+            Action::Setup(command) | Action::Await(command) => command.split_whitespace().collect(),
+            Action::Check { .. } | Action::Save { .. } | Action::RunBy { .. } => Vec::new(),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Page {
+    /// The steps of a session share one shell, directory and network namespace.
+    pub(super) sessions: Vec<Vec<Step>>,
+    /// The inline code spans outside of blocks.
+    pub(super) spans: Vec<String>,
+}
+
+/// Parses a page. Fails on any block that no step would run.
+pub(super) fn parse(text: &str) -> Result<Page, String> {
+    let (mut sessions, mut steps, mut prose) = (Vec::new(), Vec::new(), String::new());
+    let (mut marker, mut heading, mut generated) = (None, "", None);
+    let mut lines = text.lines().map(str::trim_start).zip(text.lines()).zip(1..);
+    while let Some(((trimmed, _), line)) = lines.next() {
+        let at = |cause: &str| format!("line {line}: {cause}");
+        if let Some(rest) = trimmed.strip_prefix("<!-- test: ") {
+            let rest = rest.strip_suffix(" -->").ok_or_else(|| at("the marker must end on this line"))?;
+            match rest.split_once(' ').unwrap_or((rest, "")) {
+                ("new", "session") => sessions.push(std::mem::take(&mut steps)),
+                ("setup", command) => steps.push(Step { line, action: Action::Setup(command.to_owned()) }),
+                ("await", command) => steps.push(Step { line, action: Action::Await(command.to_owned()) }),
+                _ if marker.is_none() => marker = Some(rest),
+                _ => return Err(at("the previous marker has no block")),
+            }
+        } else if let Some(language) = trimmed.strip_prefix("```") {
+            let body = lines.by_ref().map(|((_, whole), _)| whole).take_while(|line| line.trim() != "```");
+            let body: Vec<&str> = body.collect();
+            let action = action(marker.take(), language, &body, generated.unwrap_or(heading));
+            steps.push(Step { line, action: action.map_err(|cause| at(&cause))? });
+        } else if trimmed.starts_with("~~~") || trimmed.starts_with("$ ") {
+            return Err(at("put code into a block that is fenced with backticks"));
+        } else if let Some(comment) = trimmed.strip_prefix("<!-- ") {
+            generated = comment.strip_suffix(": begin -->");
+        } else {
+            heading = trimmed.strip_prefix("## ").unwrap_or(heading);
+            prose.extend([trimmed, " "]);
+        }
+    }
+    if let Some(marker) = marker {
+        return Err(format!("the marker `{marker}` has no block"));
+    }
+    sessions.push(steps);
+    sessions.iter().try_for_each(|steps| check_saved_files_are_used(steps))?;
+    Ok(Page { sessions, spans: prose.split('`').skip(1).step_by(2).map(str::to_owned).collect() })
+}
+
+fn action(marker: Option<&str>, language: &str, body: &[&str], selector: &str) -> Result<Action, String> {
+    let text = body.join("\n") + "\n";
+    Ok(match (language, &marker.unwrap_or_default().split_whitespace().collect::<Vec<_>>()[..]) {
+        ("console", []) => Action::Run { examples: examples(body)?, status: 0 },
+        ("console", ["exit", "status", status]) => Action::Run {
+            examples: examples(body)?,
+            status: status.parse().map_err(|_| format!("`{status}` is not an exit status"))?,
+        },
+        ("console", ["keeps", "running"]) => Action::Start(examples(body)?),
+        ("console", ["run", "by", job]) => {
+            Action::RunBy { job: (*job).to_owned(), selector: selector.to_owned() }
+        }
+        ("toml", ["check", file]) => Action::Check { file: (*file).to_owned(), text },
+        (_, ["save", file]) if language != "console" => Action::Save { file: (*file).to_owned(), text },
+        _ => return Err(format!("no test runs this `{language}` block; see the markers in {}", file!())),
+    })
+}
+
+fn examples(body: &[&str]) -> Result<Vec<Example>, String> {
+    let mut examples: Vec<Example> = Vec::new();
+    for line in body {
+        match (line.strip_prefix("$ "), examples.last_mut()) {
+            (Some(command), _) => examples.push(Example { command: command.to_owned(), output: Vec::new() }),
+            (None, Some(last)) if last.command.ends_with('\\') => last.command.extend(["\n", line]),
+            (None, Some(last)) => last.output.push((*line).to_owned()),
+            (None, None) => return Err("a console block must start with `$ `".to_owned()),
+        }
+    }
+    Ok(examples)
+}
+
+fn check_saved_files_are_used(steps: &[Step]) -> Result<(), String> {
+    for (index, step) in steps.iter().enumerate() {
+        if let Action::Save { file, .. } = &step.action
+            && !steps[index..].iter().any(|later| later.words().contains(&file.as_str()))
+        {
+            return Err(format!("line {}: no later command of the session reads {file}", step.line));
+        }
+    }
+    Ok(())
+}
+
+impl Example {
+    /// The first shown line that `actual` lacks.
+    pub(super) fn missing_line(&self, actual: &str) -> Option<&str> {
+        let mut actual = actual.lines();
+        self.output.iter().map(String::as_str).find(|shown| !actual.any(|line| matches(shown, line)))
+    }
+}
+
+fn matches(shown: &str, line: &str) -> bool {
+    let Some((start, rest)) = shown.split_once("...") else { return shown == line };
+    line.strip_prefix(start).is_some_and(|line| {
+        line.char_indices().map(|(at, _)| at).chain([line.len()]).any(|at| matches(rest, &line[at..]))
+    })
+}
+
+#[test]
+fn a_block_that_nothing_runs_is_rejected() {
+    for page in [
+        "```toml\nlisten = []\n```",
+        "```sh\nquorate\n```",
+        "```console\nquorate\n```",
+        "- item\n  ```\n  quorate\n  ```",
+        "~~~console\n$ quorate\n~~~",
+        "    $ quorate",
+        "<!-- test: skip -->\n```console\n$ quorate\n```",
+        "<!-- test: keeps running -->",
+        "<!-- test: save a.toml -->\n```toml\n```\n```console\n$ quorate check b.toml\n```",
+    ] {
+        assert!(parse(page).is_err(), "{page}");
+    }
+}
+
+#[test]
+fn shown_output_must_appear_in_order() {
+    let example = Example { command: String::new(), output: vec!["a ... c".to_owned(), "d".to_owned()] };
+    assert_eq!(example.missing_line("x\na b c\ny\nd\n"), None);
+    assert_eq!(example.missing_line("d\na b c\n"), Some("d"));
+    assert_eq!(example.missing_line("a b c d\nd\n"), Some("a ... c"));
+}

@@ -1,0 +1,106 @@
+# Prepares the shell that runs the guide's commands. shell.rs sets REPOSITORY, QUORATE and CHAOS.
+
+# Bash leads its own process group, and exits when the test process closes its input.
+trap 'kill -KILL -- -$$' EXIT
+set -o pipefail
+session=$PWD
+export PATH="$session/bin:$PATH:/usr/sbin:/sbin" TMPDIR=$session
+# Compressing the Debian package would take longer than all other commands together.
+export DPKG_DEB_COMPRESSOR_TYPE=none
+
+# Helpers for `setup` markers.
+
+# start NAME COMMAND...: runs COMMAND in the background, with its output in NAME.log.
+start() {
+    "${@:2}" >"$session/work/$1.log" 2>&1 &
+    echo $! >"$session/$1.pid"
+}
+
+# stop NAME: kills a command that `start` has started.
+stop() {
+    local pid
+    pid=$(<"$session/$1.pid") && kill -KILL "$pid" && { wait "$pid" || true; }
+}
+
+# await_line NAME TEXT: waits until NAME.log contains TEXT. Fails if the command has exited.
+await_line() {
+    until grep --quiet "$2" "$session/work/$1.log"; do
+        kill -0 "$(<"$session/$1.pid")" || return
+        sleep 0.05
+    done
+}
+
+# The cluster of "Three servers" in deployment.md.
+prepare_lab() {
+    echo 'correct horse' | quorate passwd --stdin passwords alice &&
+        quorate prepare lab 127.0.0.1 127.0.0.2 127.0.0.3
+}
+
+start_lab() {
+    local node
+    prepare_lab || return
+    for node in node-{1,2,3}; do start $node quorate serve --config lab/$node/quorate.toml; done
+    for node in node-{1,2,3}; do await_line $node 'cluster ready' || return; done
+}
+
+# Stand-ins. Each fails on any usage that it does not know.
+
+# Builds nothing, and uses the binaries of this test run.
+cargo() {
+    case "$*" in
+    'build --release' | 'build --release --bin quorate')
+        mkdir -p target/release && ln -sf "$QUORATE" target/release/quorate ;;
+    'run --release --bin chaos -- '*) chaos "${@:6}" ;;
+    *) return 127 ;;
+    esac
+}
+
+# Changes no owner and installs nothing. ci/deploy installs the package.
+sudo() {
+    case "$*" in
+    'chown -R 10001:10001 '*) test -d "$4" ;;
+    'apt install '*) dpkg-deb --contents "$3" | grep usr/bin/quorate ;;
+    *) return 127 ;;
+    esac
+}
+
+# `build` checks that the Containerfile's sources exist. `run` starts a node in the mounted directory,
+# without a container, and ignores all other flags. ci/deploy builds the image's last stage and runs it.
+docker() {
+    local source
+    if [[ $* =~ ^build\ --tag\ quorate\ --file\ ([^ ]+)\ \.$ ]]; then
+        test -f "${BASH_REMATCH[1]}" || return
+        for source in $(awk '/^COPY [^-]/ { for (i = 2; i < NF; i++) print $i }' "${BASH_REMATCH[1]}"); do
+            ls -d "$REPOSITORY/$source" || return
+        done
+    elif [[ $* =~ ^run\ .*--volume\ (.+):/data\ quorate$ ]]; then
+        start container env --chdir "${BASH_REMATCH[1]}" quorate serve --config quorate.toml
+        await_line container 'listening mqtts'
+    else
+        return 127
+    fi
+}
+
+# There is no Kubernetes. `apply` checks that the kustomization's files exist, `rollout` that the
+# StatefulSet has that name, and `exec` that `quorate` parses the arguments. ci/deploy validates the
+# manifests against their schemas.
+kubectl() {
+    case "$*" in
+    'apply -k .')
+        grep --only-matching -E '^[^#]*' kustomization.yaml |
+            grep --only-matching -E '[a-z]+\.(yaml|toml)|secrets/[a-z.-]+' | xargs ls ;;
+    'rollout status statefulset/'*) grep --line-regexp "  name: ${3#*/}" statefulset.yaml ;;
+    'exec quorate-1 -- quorate '*) "${@:4}" --help ;;
+    *) return 127 ;;
+    esac
+}
+
+ip link set lo up &&
+    ip address add 192.0.2.1/24 dev lo &&
+    mkdir -p bin work/real-runtime &&
+    ln -s "$QUORATE" "$CHAOS" bin/ &&
+    # The stand-in for sendmail saves the message and delivers nothing.
+    printf '#!/bin/sh\ncat >sent-mail\n' >bin/sendmail && chmod +x bin/sendmail &&
+    cp -r "$REPOSITORY/real-runtime/deploy" work/real-runtime/ &&
+    cp "$REPOSITORY/LICENSE" "$REPOSITORY/CHANGELOG.md" work/ &&
+    cd work
