@@ -114,6 +114,15 @@ pub(crate) fn check(package: &str) -> Command {
     cargo(&format!("check --quiet --locked --manifest-path {package}/Cargo.toml"))
 }
 
+/// Writes rustdoc's JSON output for the libraries `crates`. The format is unstable, hence `RUSTC_BOOTSTRAP`.
+pub(crate) fn rustdoc_json(crates: &[&str]) -> Command {
+    let mut command = cargo("doc --quiet --locked --no-deps --lib");
+    command.args(crates.iter().map(|name| format!("--package={}", name.replace('_', "-"))));
+    command.env("RUSTC_BOOTSTRAP", "1");
+    command.env("RUSTDOCFLAGS", "-Z unstable-options --output-format json --cap-lints allow");
+    command
+}
+
 pub(crate) fn fuzz_tests() -> Command {
     cargo(&format!("test --test {INTEGRATION} _fuzz -- --nocapture"))
 }

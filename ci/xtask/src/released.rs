@@ -31,15 +31,25 @@ pub(crate) fn test_environment(commit: &str) -> Result<[(&'static str, PathBuf);
 
 /// Builds `quorate` once, below `target/released`, and returns its directory.
 fn build(commit: &str) -> Result<PathBuf> {
-    let tree = files::absolute(Path::new("target/released").join(commit))?;
-    let dir = tree.join("target/release");
+    let dir = tree_of(commit)?.join("target/release");
     if !dir.join("quorate").exists() {
         eprintln!("building the released version {commit}, once");
-        files::create_dir(&tree)?;
-        let archive = tree.with_extension("tar");
-        Command::new("git").args(["archive", "--output"]).arg(&archive).arg(commit).run()?;
-        Command::new("tar").arg("-xf").arg(&archive).current_dir(&tree).run()?;
+        let tree = extract(commit)?;
         cargo::release_quorate().run_in(&tree, &tree.join("target"))?;
     }
     Ok(dir)
+}
+
+/// Extracts the sources of `commit` below `target/released`, and returns their directory.
+pub(crate) fn extract(commit: &str) -> Result<PathBuf> {
+    let tree = tree_of(commit)?;
+    files::create_dir(&tree)?;
+    let archive = tree.with_extension("tar");
+    Command::new("git").args(["archive", "--output"]).arg(&archive).arg(commit).run()?;
+    Command::new("tar").arg("-xf").arg(&archive).current_dir(&tree).run()?;
+    Ok(tree)
+}
+
+fn tree_of(commit: &str) -> Result<PathBuf> {
+    files::absolute(Path::new("target/released").join(commit))
 }

@@ -1,5 +1,6 @@
 //! The tasks, one module each. A task runs in the root of the repository.
 
+mod api;
 mod count;
 mod determinism;
 mod fixtures;
@@ -23,6 +24,7 @@ pub(crate) struct Task {
 }
 
 pub(crate) const ALL: &[Task] = &[
+    api::TASK,
     count::TASK,
     determinism::TASK,
     fixtures::TASK,
