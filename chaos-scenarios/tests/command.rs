@@ -61,6 +61,7 @@ fn a_campaign_that_nobody_listens_to_ends() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads the signal mask from Linux's /proc")]
 fn a_reduction_that_is_stopped_leaves_a_report() {
     let folder = tempfile::tempdir().expect("there is room for a folder");
     let out = folder.path().display().to_string();

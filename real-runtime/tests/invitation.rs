@@ -1,6 +1,6 @@
 //! Tests that a new host joins a cluster with one command and an invitation token.
 
-use crate::support::{Running, quorate, run};
+use crate::support::{Running, has_loopback_network, quorate, run};
 use real_runtime::config::Source;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -22,6 +22,9 @@ fn free_port() -> u16 {
 
 #[test]
 fn new_host_joins_with_a_token() {
+    if !has_loopback_network() {
+        return;
+    }
     let folder = tempdir().expect("a temporary folder");
     let folder = folder.path();
     let passwd = "echo 'correct horse' | \"$0\" passwd --stdin passwords alice";

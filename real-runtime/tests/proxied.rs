@@ -1,6 +1,6 @@
 //! Tests clients behind a load balancer that uses the PROXY protocol.
 
-use crate::support::{Client, LONG, Running, dial, quorate};
+use crate::support::{Client, LONG, Running, dial, has_loopback_network, quorate};
 use socket2::{Domain, Socket, Type};
 use std::fs;
 use std::io::Write as _;
@@ -40,6 +40,9 @@ fn header(host: u8) -> Vec<u8> {
 
 #[test]
 fn limits_and_audit_use_the_proxied_client_address() {
+    if !has_loopback_network() {
+        return;
+    }
     let folder = tempdir().expect("a temporary folder");
     let mut node = start(folder.path());
     let address = node.address();
@@ -64,6 +67,9 @@ fn limits_and_audit_use_the_proxied_client_address() {
 
 #[test]
 fn missing_proxy_header_is_refused_and_logged() {
+    if !has_loopback_network() {
+        return;
+    }
     let folder = tempdir().expect("a temporary folder");
     let mut node = start(folder.path());
     let address = node.address();

@@ -3,6 +3,7 @@
 //! Where one is not installed the tests that need it are skipped with a message, except in CI,
 //! where that is a failure.
 
+use chaos_scenarios::engines::loopback;
 use std::env;
 use std::ffi::OsStr;
 use std::io::{self, Write as _};
@@ -28,4 +29,22 @@ pub fn skip(why: &str) -> bool {
     writeln!(io::stderr(), "SKIPPED: {why}; ci/install installs what is missing")
         .expect("standard error is open");
     false
+}
+
+/// Whether each node of a cluster can have its own loopback address. Otherwise reports that the test is skipped.
+///
+/// # Panics
+/// In CI, if it cannot.
+pub fn has_loopback_network() -> bool {
+    loopback::check_available().map_err(|error| skip_on_this_system(&error.to_string())).is_ok()
+}
+
+/// Reports that a test is skipped because the operating system lacks a feature.
+///
+/// # Panics
+/// In CI.
+pub fn skip_on_this_system(reason: &str) {
+    assert!(env::var_os("CI").is_none(), "{reason}, and nothing is skipped in CI");
+    // The test harness would capture `eprintln!`.
+    writeln!(io::stderr(), "SKIPPED: {reason}").expect("standard error is open");
 }

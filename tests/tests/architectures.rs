@@ -10,6 +10,7 @@ use chaos_scenarios::architectures;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use tests::cluster::{Cluster, Settings};
+use tests::installed::has_loopback_network;
 use tests::link::Link;
 
 /// Messages that are published at a time.
@@ -19,6 +20,9 @@ const ATTEMPTS: u32 = 5_000;
 
 #[test]
 fn what_is_acknowledged_survives_the_death_of_either_node() {
+    if !has_loopback_network() {
+        return;
+    }
     for name in ["flooding", "routes", "single-log"] {
         let mut cluster = Cluster::new(Settings::default());
         for node in 1..=3 {
@@ -49,6 +53,9 @@ fn what_is_acknowledged_survives_the_death_of_either_node() {
 
 #[test]
 fn a_tree_loses_what_is_published_while_a_node_is_dead_and_goes_on_with_it() {
+    if !has_loopback_network() {
+        return;
+    }
     let mut cluster = Cluster::new(Settings::default());
     for node in 1..=3 {
         cluster.configure(node, &[1, 2, 3], "architecture = \"tree\"\n");

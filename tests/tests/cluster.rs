@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 use tests::cluster::{Cluster, Settings};
+use tests::installed::has_loopback_network;
 use tests::link::Link;
 
 /// How long a client goes on trying to connect.
@@ -22,11 +23,17 @@ const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 #[test]
 fn a_session_goes_on_at_another_node_when_its_own_is_killed() {
+    if !has_loopback_network() {
+        return;
+    }
     go_on_at_another_node(Cluster::start(3));
 }
 
 #[test]
 fn members_that_encrypt_are_a_cluster_for_their_operator_too() {
+    if !has_loopback_network() {
+        return;
+    }
     let mut cluster = Cluster::found(3, Settings { encrypted: true, ..Settings::default() });
     let shown = cluster.members(1, &[]);
     assert!(
@@ -103,6 +110,9 @@ fn go_on_at_another_node(mut cluster: Cluster) {
 
 #[test]
 fn a_client_that_moves_closes_its_old_connection() {
+    if !has_loopback_network() {
+        return;
+    }
     let cluster = Cluster::start(3);
     let (mut old, _) = open(cluster.address(1), &durable("mover"));
     let (mut new, answer) = open(cluster.address(2), &durable("mover"));
@@ -117,6 +127,9 @@ fn a_client_that_moves_closes_its_old_connection() {
 /// Connects, again and again while the cluster does not answer for the session.
 #[test]
 fn every_node_is_heard_of_at_any_node() {
+    if !has_loopback_network() {
+        return;
+    }
     let cluster = Cluster::start(3);
     let (mut subscriber, _) = open(cluster.address(2), &Connect::new(Version::V5, "subscriber"));
     ask_for(&mut subscriber, 1, "$SYS/brokers/+/version");

@@ -12,6 +12,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 use tests::cluster::Cluster;
+use tests::installed::has_loopback_network;
 use tests::numbered::{NumberedSubscriber, Publisher, violations};
 use tests::stage::{AbandonOnPanic, Stage};
 
@@ -61,6 +62,9 @@ fn killing_all_nodes_at_once_loses_and_doubles_nothing() {
 
 /// Kills `victim` in every round, and judges what came.
 fn survives(victim: Victim, seed: u64) {
+    if !has_loopback_network() {
+        return;
+    }
     let rounds = env::var("QUORATE_KILL_ROUNDS").map_or(ROUNDS, |text| text.parse().expect("a number"));
     let mut cluster = Cluster::start(NODES);
     let stage = Stage::new(&cluster, &[1, 1, 2]);

@@ -10,6 +10,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 use tests::cluster::Cluster;
+use tests::installed::has_loopback_network;
 use tests::link::Link;
 use tests::numbered::{NumberedSubscriber, Publisher, violations};
 use tests::process::Finished;
@@ -43,6 +44,9 @@ const SETTLED: &str = "everything is where it should be";
 
 #[test]
 fn nodes_come_and_go_while_clients_go_on_and_nothing_is_lost_or_doubled() {
+    if !has_loopback_network() {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     let stage = Stage::new(&cluster, &PLACES);
     let mut subscribers = SUBSCRIBERS.map(|(version, name, ..)| NumberedSubscriber::new(version, name));
@@ -188,6 +192,9 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
 
 #[test]
 fn a_node_of_another_shape_is_told_what_to_correct_and_can_be_taken_out_again() {
+    if !has_loopback_network() {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     cluster.start_joiner(4, "shards = 8\n");
     let address = cluster.members_address(4).to_string();

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tests::broker::Broker;
 use tests::cluster::Cluster;
+use tests::installed::has_loopback_network;
 use tests::link::Link;
 
 const ID: PacketId = PacketId::new(1).expect("it is not 0");
@@ -94,6 +95,9 @@ fn a_session_of_one_node_is_kept_from_other_users() {
 
 #[test]
 fn a_session_of_a_cluster_is_kept_from_other_users() {
+    if !has_loopback_network() {
+        return;
+    }
     let cluster = Cluster::start(3);
     let (here, there) = (cluster.address(1), cluster.address(2));
     // Sessions belong to somebody when all members have told that they know it.

@@ -19,6 +19,7 @@ use std::process::Command;
 use std::time::Duration;
 use tempfile::{TempDir, tempdir};
 use tests::broker::quorate_binary;
+use tests::installed::has_loopback_network;
 use tests::link::Link;
 use tests::process::{Finished, Process};
 
@@ -120,6 +121,9 @@ fn a_node_takes_its_options_and_tells_of_itself_by_the_same_names() {
 
 #[test]
 fn a_member_takes_its_options_and_tells_who_is_in_its_cluster() {
+    if !has_loopback_network() {
+        return;
+    }
     let host = host_of(free_net(1), 1).to_string();
     let (mut node, folder) = serve("member.toml", &host);
     for line in [format!("listening mqtt {host}:1883"), format!("listening peers {host}:7001")] {

@@ -9,6 +9,7 @@ use chaos_scenarios::trial;
 use sim::history::{History, What};
 use std::thread;
 use tests::broker::quorate_binary;
+use tests::installed::has_loopback_network;
 
 const SEED: u64 = 1;
 
@@ -16,6 +17,9 @@ const SEED: u64 = 1;
 /// is content with them.
 #[test]
 fn real_nodes_play_the_scripts_as_the_simulator_does() {
+    if !has_loopback_network() {
+        return;
+    }
     let means = Means::find(Some(quorate_binary()), Watch::Nothing).expect("it was just built");
     // They mostly wait, and do so together.
     thread::scope(|scope| {

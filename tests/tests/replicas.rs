@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 use tests::broker::quorate_binary;
 use tests::cluster::{Cluster, Settings};
+use tests::installed::has_loopback_network;
 use tests::link::Link;
 use tests::process::Process;
 
@@ -21,6 +22,9 @@ const TOPICS: u16 = 200;
 
 #[test]
 fn a_prepared_cluster_of_five_keeps_serving_when_two_nodes_fail() {
+    if !has_loopback_network() {
+        return;
+    }
     let folder = tempfile::tempdir().expect("there is room for a folder");
     let net = free_net(5);
     let hosts = [1, 2, 3, 4, 5].map(|node| host_of(net, node));
@@ -66,6 +70,9 @@ fn a_prepared_cluster_of_five_keeps_serving_when_two_nodes_fail() {
 
 #[test]
 fn the_replica_count_of_a_running_cluster_is_raised_and_lowered() {
+    if !has_loopback_network() {
+        return;
+    }
     let mut cluster = Cluster::found(5, Settings { shape: (2, 3), ..Settings::default() });
     let refused = cluster.members(1, &["replicas", "6"]);
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");

@@ -15,6 +15,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 use tests::cluster::Cluster;
+use tests::installed::has_loopback_network;
 use tests::numbered::{NumberedSubscriber, Publisher, violations};
 use tests::stage::{AbandonOnPanic, Stage};
 use tokio::io::AsyncWriteExt as _;
@@ -39,6 +40,9 @@ const SUBSCRIBER: usize = 2;
 
 #[test]
 fn every_link_is_back_within_five_seconds_of_a_restart_under_load() {
+    if !has_loopback_network() {
+        return;
+    }
     let restarts = env::var("QUORATE_RESTARTS").map_or(RESTARTS, |text| text.parse().expect("a number"));
     let mut cluster = Cluster::start(NODES);
     let stage = &Stage::new(&cluster, &[1, 2, 3]);

@@ -5,6 +5,7 @@ use chaos_scenarios::engines::torture::{Recipe, torture, turn};
 use chaos_scenarios::trial::Trial;
 use tempfile::tempdir;
 use tests::broker::quorate_binary;
+use tests::installed::has_loopback_network;
 
 /// Runs a seed, with its faults or without, against a broker that is started like this.
 fn run(start: &str, seed: u64, faults: bool) -> Result<Trial, String> {
@@ -18,6 +19,9 @@ fn run(start: &str, seed: u64, faults: bool) -> Result<Trial, String> {
 
 #[test]
 fn our_own_broker_breaks_no_promise() {
+    if !has_loopback_network() {
+        return;
+    }
     let runs = (0..7).map(|seed| {
         std::thread::spawn(move || run("quorate serve --listen {host}:1883 --data {dir}/data", seed, true))
     });
@@ -34,6 +38,9 @@ fn our_own_broker_breaks_no_promise() {
 
 #[test]
 fn a_broker_that_ends_by_itself_is_told_of() {
+    if !has_loopback_network() {
+        return;
+    }
     let start = "timeout --signal=KILL 3 quorate serve --listen {host}:1883 --data {dir}/data";
     // Each run works for longer than that, and without faults nobody else ends it before.
     let crash = run(start, 0, false).expect("it can be played").crash.expect("it ended by itself");
@@ -42,6 +49,9 @@ fn a_broker_that_ends_by_itself_is_told_of() {
 
 #[test]
 fn a_broker_that_does_not_start_is_told_of_in_its_own_words() {
+    if !has_loopback_network() {
+        return;
+    }
     let words =
         run("quorate serve --listen {host}:1883 --data /dev/null/data", 0, true).expect_err("it cannot");
     assert!(words.contains("before it listened") && words.contains("/dev/null/data"), "{words}");

@@ -13,6 +13,7 @@ use std::process::Command;
 use std::time::Duration;
 use tests::broker::quorate_binary;
 use tests::cluster::{Cluster, Settings};
+use tests::installed::{has_loopback_network, skip_on_this_system};
 use tests::link::Link;
 use tests::process::Process;
 
@@ -46,6 +47,9 @@ fn a_node_alone_gives_everything_to_everybody() {
 
 #[test]
 fn a_cluster_gives_everything_to_everybody() {
+    if !has_loopback_network() {
+        return;
+    }
     let cluster = Cluster::found(3, Settings { limits: LIMITS, ..Settings::default() });
     try_out(cluster.address(1), cluster.address(2));
     cluster.running().for_each(|node| keeps_to_its_memory(cluster.pid(node)));
@@ -136,6 +140,9 @@ fn take(reader: &mut Link) -> Publish {
 
 /// The most memory that a process has had.
 fn keeps_to_its_memory(pid: u32) {
+    if !cfg!(target_os = "linux") {
+        return skip_on_this_system("the check of peak memory needs Linux's /proc");
+    }
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
     let peak_kib: u64 = peak.expect("the system tells").trim().parse().expect("a number");

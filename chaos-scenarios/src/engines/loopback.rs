@@ -1,5 +1,6 @@
 //! Loopback addresses for clusters of real processes. Each cluster gets its own.
 
+use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -8,12 +9,23 @@ pub const CLIENTS_PORT: u16 = 1883;
 /// Where every node listens for other members.
 pub const MEMBERS_PORT: u16 = 7001;
 
+/// Checks that all of 127.0.0.0/8 is usable, as on Linux. macOS has only 127.0.0.1.
+///
+/// # Errors
+/// If an address in that range cannot be bound.
+pub fn check_available() -> io::Result<()> {
+    TcpListener::bind((Ipv4Addr::new(127, 77, 0, 1), 0)).map(drop).map_err(|error| {
+        let problem = format!("each node needs its own address in 127.0.0.0/8, which Linux provides and this system does not: {error}");
+        io::Error::new(error.kind(), problem)
+    })
+}
+
 /// Finds a loopback network that nobody else uses, in which the hosts 1 to `hosts` are free. Avoids
 /// 127.0.0.x: a program that connects from there borrows any port, even one that a killed node
 /// needs again.
 ///
 /// # Panics
-/// If no network is free.
+/// If no network is free, or [`check_available`] would fail.
 pub fn free_net(hosts: u8) -> Ipv4Addr {
     static NETS: AtomicU32 = AtomicU32::new(0);
     // Other processes begin their search elsewhere. If two searches still meet, addresses in use

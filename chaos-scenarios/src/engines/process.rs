@@ -19,7 +19,7 @@ pub(super) mod wall;
 
 use super::clients::connect_client;
 use super::encrypted::{Certificates, EncryptedNet, is_encrypted};
-use super::loopback::free_net;
+use super::loopback::{self, free_net};
 use super::stage::{SharedStage, Stage};
 use crate::campaign::Task;
 use crate::stories;
@@ -163,6 +163,7 @@ struct Cast {
 /// Prepares the nodes and the relays between them.
 async fn found(stage: &SharedStage, scenario: &Scenario, means: &Means, folder: &Path) -> io::Result<Cast> {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
+    loopback::check_available()?;
     let net = free_net(u8::try_from(nodes.len()).expect("nodes are few"));
     let roads = Roads::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
     let certs = folder.join("certs");

@@ -7,7 +7,7 @@ mod recipe;
 pub use recipe::Recipe;
 
 use super::clients::connect_client;
-use super::loopback::free_net;
+use super::loopback::{self, free_net};
 use super::process;
 use super::stage::{SharedStage, Stage};
 use crate::checkers::CONVERGES;
@@ -156,6 +156,7 @@ async fn conduct(
     begun: &Cell<Option<std::time::Instant>>,
 ) -> io::Result<Option<String>> {
     let mut signals = StopSignals::catch()?;
+    loopback::check_available()?;
     let net = free_net(recipe.nodes);
     let mut hosts = Vec::new();
     for node in 1..=recipe.nodes {

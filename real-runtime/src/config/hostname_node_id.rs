@@ -3,7 +3,7 @@
 
 use super::Config;
 use super::host_names::Wrong;
-use std::{fs, io};
+use std::io;
 use toml::Spanned;
 use toml::de::{DeInteger, DeTable, DeValue};
 
@@ -45,8 +45,14 @@ impl HostnameNodeId {
     }
 }
 
+#[cfg(target_os = "macos")]
 fn machine_name() -> io::Result<String> {
-    fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned())
+    Ok(rustix::system::uname().nodename().to_string_lossy().into_owned())
+}
+
+#[cfg(not(target_os = "macos"))]
+fn machine_name() -> io::Result<String> {
+    std::fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned())
 }
 
 /// The numeric suffix of the first label of `name`. `None` if there is none or it is 0, which is

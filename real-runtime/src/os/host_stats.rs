@@ -45,6 +45,13 @@ impl Machine {
 }
 
 /// The resident memory of this process, in bytes.
+#[cfg(target_os = "macos")]
+pub(crate) fn memory_bytes() -> Option<u64> {
+    memory_stats::memory_stats().map(|stats| stats.physical_mem as u64)
+}
+
+/// The resident memory of this process, in bytes. `None` on a system without Linux's `/proc`.
+#[cfg(not(target_os = "macos"))]
 pub(crate) fn memory_bytes() -> Option<u64> {
     let text = fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = text.split(' ').nth(1)?.parse().ok()?;

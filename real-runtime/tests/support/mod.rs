@@ -2,7 +2,7 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -11,6 +11,19 @@ use std::time::{Duration, Instant};
 
 /// A timeout that is long enough for any test step on a slow host.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
+
+/// Whether all of 127.0.0.0/8 is usable, as on Linux. Otherwise reports that the test is skipped.
+///
+/// # Panics
+/// In CI, where no test may be skipped.
+pub(crate) fn has_loopback_network() -> bool {
+    let Err(error) = TcpListener::bind("127.77.0.1:0") else { return true };
+    let reason = format!("this test needs loopback addresses other than 127.0.0.1: {error}");
+    assert!(std::env::var_os("CI").is_none(), "{reason}");
+    // The test harness would capture `eprintln!`.
+    writeln!(std::io::stderr(), "SKIPPED: {reason}").expect("standard error is open");
+    false
+}
 
 /// A `Command` for the `quorate` binary.
 pub(crate) fn quorate() -> Command {

@@ -16,7 +16,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::tempdir;
 use tests::broker::quorate_binary;
-use tests::installed::{runs, skip};
+use tests::installed::{has_loopback_network, runs, skip};
 use tests::link::Link;
 use tests::process::Process;
 
@@ -106,6 +106,9 @@ fn take(address: SocketAddr, rounds: usize) {
 
 #[test]
 fn a_bridge_of_mosquitto_loses_nothing_in_either_direction() {
+    if !has_loopback_network() {
+        return;
+    }
     if !runs("mosquitto", &["--help"]) {
         skip("mosquitto is not installed");
         return;

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tests::broker::quorate_binary;
 use tests::clients::have_mosquitto;
-use tests::installed::{runs, skip};
+use tests::installed::{has_loopback_network, runs, skip};
 use tests::process::Process;
 use tests::sources::root;
 
@@ -71,6 +71,9 @@ fn the_readme_cluster_example_works_on_other_ports() {
 
 #[test]
 fn the_encrypted_cluster_of_the_guide_serves_and_stops_cleanly() {
+    if !has_loopback_network() {
+        return;
+    }
     if !have_mosquitto() {
         return;
     }

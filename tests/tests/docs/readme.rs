@@ -23,7 +23,7 @@ use std::time::Duration;
 use tests::broker::{Broker, quorate_binary};
 use tests::clients::have_mosquitto;
 use tests::cluster::{Cluster, Settings};
-use tests::installed::{runs, skip};
+use tests::installed::{has_loopback_network, runs, skip};
 use tests::link::Link;
 use tests::numbered::{NumberedSubscriber, Publisher};
 use tests::process::Process;
@@ -95,6 +95,9 @@ fn publish(address: SocketAddr, topic: &'static str, qos: QoS, count: u64) {
 #[test]
 fn any_two_of_three_disks_hold_every_acknowledged_message() {
     const COUNT: u64 = 50;
+    if !has_loopback_network() {
+        return;
+    }
     assert_claims("with three machines, on at least two of them");
     let mut cluster = Cluster::found(3, Settings { storage: "", limits: "", ..Settings::default() });
     for (absent, topics) in [(1, ["1/a", "1/b"]), (2, ["2/a", "2/b"]), (3, ["3/a", "3/b"])] {
