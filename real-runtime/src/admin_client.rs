@@ -1,6 +1,5 @@
 //! The admin client for a cluster. It tries the members in turn until one responds.
 
-use crate::commands::members::progress;
 use crate::config::ClusterOptions;
 use crate::error::Failure;
 use crate::peer::Secret;
@@ -405,4 +404,14 @@ fn nobody(troubles: &[(NodeId, Address, Trouble)]) -> Failure {
 
 fn nonsense(node: NodeId) -> Failure {
     Failure::run(format!("node {node}: {}", Trouble::NotUnderstood))
+}
+
+/// Describes the progress of rebalancing.
+pub(crate) fn progress(directory: &Directory) -> String {
+    match directory.to_move() {
+        0 if directory.is_at_rest() => "everything is where it should be".to_owned(),
+        0 => "nothing is left to move, and who leaves is about to be gone".to_owned(),
+        1 => "1 replica is still to move".to_owned(),
+        moves => format!("{moves} replicas are still to move"),
+    }
 }

@@ -2,8 +2,9 @@
 //! `quorate` binary. All broker logic is in the core.
 //!
 //! The asynchronous code runs on tokio. It also runs unchanged under simulated networks and clocks:
-//! see [`attend`] and [`net`].
+//! see [`node::run`] and [`transport`].
 
+#[cfg(not(madsim))]
 mod admin_api;
 #[cfg(not(madsim))]
 mod admin_client;

@@ -1,6 +1,6 @@
 //! Access control for the monitoring API.
 
-use crate::transport::tls::host_header::literal_host;
+use crate::transport::host_header::literal_host;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
 use sha2::{Digest as _, Sha256};
 use std::fs;

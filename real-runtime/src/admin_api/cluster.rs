@@ -2,10 +2,10 @@
 
 use super::merge::{self, Answers};
 use super::overview::{self, Known};
-use super::request::{ApiRequest, Query};
-use crate::commands::members::OperatorClient;
+use crate::admin_client::OperatorClient;
 use crate::config::ClusterOptions;
 use crate::node::SharedNode;
+use crate::node::inspect::request::{ApiRequest, Query};
 use crate::peer::Secret;
 use crate::transport::Net;
 use crate::util::address::Address;

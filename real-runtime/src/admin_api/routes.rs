@@ -1,17 +1,16 @@
 //! The HTTP server of a node.
 
-use super::access_control::Guard;
-use super::cluster::Cluster;
-use super::request::Query;
+use super::server::{Body, Server};
 use super::trace_stream;
 use crate::dashboard;
+use crate::node::inspect::request::Query;
+use crate::observability::alerts::AlertHost as _;
 use crate::observability::metrics;
 use crate::observability::metrics::Concerns;
-use crate::transport::tls::Keys;
 use crate::transport::{Listener, Net, Stream};
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::body::{Body as HttpBody, Incoming};
+use hyper::body::Incoming;
 use hyper::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
 use hyper::header::{WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use hyper::http::{HeaderValue, Method, Response, StatusCode};
@@ -20,8 +19,7 @@ use hyper::service::service_fn;
 use hyper::{Request, http};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
-use std::path::PathBuf;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 use tokio::task::spawn_local;
@@ -42,18 +40,6 @@ const BACK_OFF: Duration = Duration::from_millis(100);
 /// The dashboard's Content Security Policy: no external resources, inline scripts or `eval`.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
-
-/// A response body. It is not `Send`, because it stays on the node's thread.
-pub(super) type Body = Pin<Box<dyn HttpBody<Data = Bytes, Error = Infallible>>>;
-
-/// The state shared by all monitoring connections of a node.
-pub(super) struct Server<N: Net> {
-    pub(super) cluster: Cluster<N>,
-    pub(super) guard: Guard,
-    /// The TLS certificates in use. `certificate` is the path of the node's own certificate.
-    pub(super) keys: Keys,
-    pub(super) certificate: Option<PathBuf>,
-}
 
 /// Accepts connections from `listener` and serves them. Never returns.
 pub(super) async fn serve<N, L>(mut listener: L, server: Rc<Server<N>>)
@@ -153,7 +139,7 @@ impl<N: Net + Clone + 'static> Server<N> {
 
     fn metrics(&self) -> Response<Body> {
         let mut node = self.cluster.node().borrow_mut();
-        let alerts = node.ledger().active().map(|notice| notice.alert).collect();
+        let alerts = node.alert_tracker().active().map(|notice| notice.alert).collect();
         let concerns = Concerns { alerts, certificate: self.certificate() };
         let text = metrics::text(node.numbers(), node.health(), concerns);
         respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.into())

@@ -2,7 +2,8 @@
 
 use super::access_control::Guard;
 use super::cluster::Cluster;
-use super::routes::{Server, serve};
+use super::routes::serve;
+use super::server::Server;
 use crate::config::{Config, MonitoringOptions};
 use crate::node::SharedNode;
 use crate::peer::Secret;

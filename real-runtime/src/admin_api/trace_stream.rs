@@ -1,7 +1,7 @@
 //! Streams a cluster-wide packet trace as newline-delimited JSON, one object per packet.
 
-use super::request::{ApiRequest, Query};
-use super::routes::{Body, Server};
+use super::server::{Body, Server};
+use crate::node::inspect::request::{ApiRequest, Query};
 use crate::transport::Net;
 use broker_core::ids::NodeId;
 use bytes::Bytes;

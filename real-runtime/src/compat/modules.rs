@@ -185,8 +185,9 @@ pub mod text_file {
 
 #[cfg(not(madsim))]
 pub mod tls {
-    pub use crate::transport::tls::{
-        Accepted, HANDSHAKES_MAX, Handshakes, KeyFiles, Keys, ProxyListener as Door, SecureListener,
-        SecureNet, SecureStream, WebSocketLimits as WebBounds, WebSockets,
+    pub use crate::transport::tls::{Accepted, KeyFiles, Keys};
+    pub use crate::transport::{
+        HANDSHAKES_MAX, Handshakes, ProxyListener as Door, SecureListener, SecureNet, SecureStream,
+        WebSocketLimits as WebBounds, WebSockets,
     };
 }

@@ -1,7 +1,15 @@
 //! Helpers for validating the configuration: range checks and error construction.
 
-use super::file::InvalidOption;
 use std::ops::RangeInclusive;
+
+/// A validation error for one configuration key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidOption {
+    /// The dotted key, including its section.
+    pub key: String,
+    /// A message that states the problem and the remedy.
+    pub sentence: String,
+}
 
 pub(super) fn within(key: &str, value: u64, bounds: RangeInclusive<u64>) -> Result<(), InvalidOption> {
     if bounds.contains(&value) {

@@ -1,8 +1,8 @@
 //! Validates the configuration, rejecting contradictory or unsafe values.
 
 use super::Config;
+use super::bounds::InvalidOption;
 use super::bounds::{complaint, within};
-use super::file::InvalidOption;
 use super::listen_conflicts;
 use super::sections::alerts;
 use super::sections::cluster;

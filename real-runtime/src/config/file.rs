@@ -1,5 +1,6 @@
 //! Reads the configuration file. Every error names the file, the line, the key and the remedy.
 
+use super::bounds::InvalidOption;
 use super::host_names::{Names, Wrong};
 use super::hostname_node_id::HostnameNodeId;
 use super::{Config, options, paths};
@@ -21,15 +22,6 @@ pub struct Source {
     text: String,
     /// Whether [`Source::parse`] consults the file system to resolve relative paths.
     resolves_paths: bool,
-}
-
-/// A validation error for one configuration key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidOption {
-    /// The dotted key, including its section.
-    pub key: String,
-    /// A message that states the problem and the remedy.
-    pub sentence: String,
 }
 
 /// Maximum size of a configuration file, in bytes.

@@ -1,8 +1,8 @@
 //! Detects conflicting listen addresses, where the first bind would make the second one fail.
 
 use super::Config;
+use super::bounds::InvalidOption;
 use super::bounds::complaint;
-use super::file::InvalidOption;
 use crate::util::address::Address;
 
 /// Rejects an address that is listed twice, or that overlaps with `0.0.0.0` or `[::]` on the same

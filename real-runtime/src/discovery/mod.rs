@@ -8,7 +8,7 @@ mod mdns;
 
 pub(crate) use mdns::Announcement;
 
-use crate::commands::members::request_from_any_node;
+use crate::admin_client::request_from_any_node;
 use crate::config::{ClusterOptions, Discovery};
 use crate::node::SharedNode;
 use crate::peer::Secret;

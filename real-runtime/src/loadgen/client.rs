@@ -1,7 +1,7 @@
 //! A load-generating MQTT client: the core's codec over a socket, with batched reads and writes.
 
 use super::endpoint::Endpoint;
-use crate::transport::tls::SecureStream;
+use crate::transport::SecureStream;
 use broker_core::codec::packet::{
     Disconnect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
 };

@@ -1,7 +1,8 @@
 //! A broker endpoint: its address, TLS settings and credentials.
 
 use crate::error::Failure;
-use crate::transport::tls::{SecureStream, trust};
+use crate::transport::SecureStream;
+use crate::transport::tls::trust;
 use crate::util::address::{Address, Host};
 use broker_core::auth::Password;
 use broker_core::codec::Version;

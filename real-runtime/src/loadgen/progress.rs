@@ -1,7 +1,7 @@
 //! Interaction with the user during a benchmark: the progress line and Ctrl-C.
 
 use super::run::Run;
-use crate::node::run::ShutdownSignal as _;
+use crate::os::shutdown::ShutdownSignal as _;
 use crate::os::signals::StopSignals;
 use futures_util::future::{Either, select};
 use std::future::poll_fn;

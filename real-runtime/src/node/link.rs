@@ -12,11 +12,10 @@
 //! A client sends nothing after DISCONNECT, so its task skips `Draining` and ends once the outbox
 //! is flushed.
 
-use super::idle_sockets::Seen;
 use super::outbox::Outbox;
 use super::read_budget::ReadBudget;
-use super::{Node, OffloadPool, SharedNode};
-use crate::transport::Stream;
+use super::{Node, SharedNode};
+use crate::transport::{OffloadPool, Stream};
 use broker_core::ids::ConnId;
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -34,6 +33,17 @@ const READS_PER_POLL: usize = 4;
 /// Number of reads and writes before a socket may be offloaded to an I/O thread. For a client that
 /// connects, publishes once and disconnects, offloading costs more than it saves.
 pub(super) const USES_BEFORE_OFFLOAD: u8 = 8;
+
+/// A connection's activity since the last idle check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Seen {
+    /// The connection has not been checked yet.
+    New,
+    /// Bytes were received or sent.
+    Something,
+    /// No activity.
+    Nothing,
+}
 
 /// A client connection, shared by its own task and by the turn task, which writes to it.
 #[derive(Debug)]

@@ -11,14 +11,14 @@
 //!   sockets ─► LinkTask ─┘                     └─► requests to the authenticator
 //! ```
 //! Inbound and outbound connections with other cluster members are handled in the same way
-//! ([`peers`]). Each admin connection is served by its own task ([`admin`]). Messages do not
+//! ([`peers`]). Each admin connection is served by its own task ([`admin_connection`]). Messages do not
 //! pass through channels, and there is no task wake-up per message.
 
 pub mod accept_loop;
-mod admin;
-mod admin_api;
+mod admin_connection;
 mod auth;
-mod idle_sockets;
+mod idle_socket_parking;
+pub(crate) mod inspect;
 mod link;
 mod offload;
 mod outbox;
@@ -29,11 +29,10 @@ mod revocation;
 pub mod run;
 mod turn;
 
-pub(crate) use admin::JoinBundleSource;
-pub(crate) use admin_api::NodeMetrics;
+pub use crate::transport::{IdleSockets, OffloadPool, ParkOutcome};
+pub(crate) use admin_connection::JoinBundleSource;
 pub use auth::{AuthLimits, Authenticator};
-pub use idle_sockets::{IdleSockets, ParkOutcome, ParkingTask};
-pub use offload::OffloadPool;
+pub use idle_socket_parking::ParkingTask;
 pub use peers::Membership;
 pub use turn::TurnTask;
 
@@ -45,8 +44,7 @@ use crate::storage::{Storage, StorageError};
 use crate::transport::{RejectedConnection, Stream};
 use crate::util::clock;
 use crate::util::clock::Clock;
-use admin::Operators;
-use admin_api::AdminState;
+use admin_connection::Operators;
 use auth::ask;
 use broker_core::api::{Broker, Connected, DiskSpace, Input, MemoryPressure, Output};
 use broker_core::auth::{Credentials, Decision};
@@ -55,7 +53,8 @@ use broker_core::ids::ConnId;
 use broker_core::membership::Directory;
 use broker_core::time::Instant;
 use bytes::Bytes;
-use idle_sockets::Silent;
+use idle_socket_parking::Silent;
+use inspect::AdminState;
 use link::Link;
 use peers::Peers;
 use read_buffer::Scratch;
@@ -122,7 +121,7 @@ pub struct Node<S> {
     outbox_bytes_max: usize,
     close_timeout: Duration,
     me: Weak<RefCell<Node<S>>>,
-    /// The client connections known to the core, except [parked](idle_sockets) ones.
+    /// The client connections known to the core, except [parked](idle_socket_parking) ones.
     links: BTreeMap<ConnId, Rc<Link<S>>>,
     last_conn: ConnId,
     /// Number of open client sockets, including parked ones and those being closed.

@@ -1,5 +1,7 @@
 //! Runs a node until it shuts down. Used by both the `quorate` command and the simulations.
 
+pub use crate::os::shutdown::ShutdownSignal;
+
 use crate::node::accept_loop::accept;
 use crate::node::{Membership, Node, SharedNode, TurnTask};
 use crate::storage::StorageError;
@@ -8,7 +10,7 @@ use crate::util::tasks::unconstrained;
 use std::fmt;
 use std::future::{Future as _, poll_fn};
 use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::task::{JoinError, JoinHandle, spawn_local};
 
@@ -22,13 +24,6 @@ pub struct NodeHandles<N: Net> {
     pub peers: Option<(N::Listener, Membership)>,
     /// Time limit for a graceful shutdown.
     pub shutdown_timeout: Duration,
-}
-
-/// A source of shutdown requests. The first starts a graceful shutdown, the second stops the node
-/// immediately.
-pub trait ShutdownSignal {
-    /// Polls for the next shutdown request and returns its name, such as `SIGTERM`.
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<&'static str>;
 }
 
 /// The reason why a node did not shut down gracefully.

@@ -1,6 +1,6 @@
 //! The Prometheus metrics of this node.
 
-use crate::node::NodeMetrics;
+use crate::observability::node_metrics::NodeMetrics;
 use broker_core::event::DropReason;
 use broker_core::view::health::Health;
 use broker_core::view::{LATENCY_BOUNDS_US, Latency, ShardStats};

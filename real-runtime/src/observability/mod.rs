@@ -6,3 +6,4 @@ pub mod audit;
 pub mod log;
 #[cfg(not(madsim))]
 pub(crate) mod metrics;
+pub(crate) mod node_metrics;

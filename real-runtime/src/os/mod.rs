@@ -3,10 +3,10 @@
 #[cfg(not(madsim))]
 pub mod child;
 pub mod fd_budget;
-#[cfg(not(madsim))]
 pub(crate) mod host_stats;
 #[cfg(not(madsim))]
 pub mod limits;
+pub mod shutdown;
 #[cfg(not(madsim))]
 pub mod signals;
 #[cfg(not(madsim))]

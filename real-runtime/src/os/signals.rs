@@ -1,7 +1,7 @@
 //! Signals that request a shutdown or a reload. Both are also reported to systemd, if it has
 //! requested notifications.
 
-use crate::node::run::ShutdownSignal;
+use crate::os::shutdown::ShutdownSignal;
 use crate::os::systemd;
 use crate::os::systemd::Reload;
 use std::io;

@@ -1,6 +1,8 @@
 //! Admission control for new connections, applied before any read or TLS handshake. Limits the
 //! connections per IP address and per listener, and the connect rate per IP address.
 
+pub use crate::config::AdmissionLimits;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -13,15 +15,6 @@ const BURST: Duration = Duration::from_secs(1);
 
 /// Minimum number of tracked addresses before idle entries are evicted.
 const EVICTION_THRESHOLD_MIN: usize = 1_024;
-
-/// Per-address limits. 0 means unlimited.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct AdmissionLimits {
-    /// Maximum number of open connections per IP address.
-    pub per_address_max: u32,
-    /// Maximum number of new connections per second per IP address.
-    pub per_second_max: u32,
-}
 
 /// Counts client connections and enforces the limits. Clones share their counters.
 #[derive(Clone, Debug, Default)]

@@ -1,21 +1,44 @@
-//! The runtime's interface to the network. It is small enough that a simulated network can
-//! implement it.
+//! The network layer. [`Net`] and [`Listener`] are small enough that a simulated network can implement
+//! them. [`TokioNet`] implements them on TCP, and `SecureNet` adds TLS, WebSocket and the PROXY
+//! protocol to any implementation.
 
 pub mod admission;
-#[cfg(all(not(madsim), any(target_os = "linux", target_os = "android")))]
-pub(crate) mod idle_poller;
+pub(crate) mod idle_sockets;
+mod offload;
+#[cfg_attr(madsim, path = "madsim.rs")]
+mod tcp;
+
+#[cfg(not(madsim))]
+mod handshake_pool;
+#[cfg(not(madsim))]
+pub(crate) mod host_header;
 #[cfg(not(madsim))]
 pub mod io_threads;
 #[cfg(not(madsim))]
+mod listener;
+#[cfg(not(madsim))]
 pub mod proxy_protocol;
-#[cfg_attr(madsim, path = "madsim.rs")]
-mod tcp;
+#[cfg(not(madsim))]
+mod secure_net;
+#[cfg(not(madsim))]
+mod stream;
 #[cfg(not(madsim))]
 pub mod tls;
 #[cfg(not(madsim))]
 pub mod websocket;
 
+pub use idle_sockets::{IdleSockets, ParkOutcome};
+pub use offload::OffloadPool;
 pub use tcp::TokioNet;
+#[cfg(not(madsim))]
+pub use {
+    handshake_pool::HANDSHAKES_MAX,
+    listener::{Handshakes, SecureListener, WebSockets},
+    proxy_protocol::listener::ProxyListener,
+    secure_net::SecureNet,
+    stream::SecureStream,
+    websocket::WebSocketLimits,
+};
 
 use crate::util::address::Address;
 use std::fmt;

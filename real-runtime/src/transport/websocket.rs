@@ -4,7 +4,7 @@
 //! connections are refused unless configured, because a browser lets any page connect to any
 //! address that the user can reach, including a broker without passwords on the same host.
 
-use super::tls::host_header::literal_host;
+use super::host_header::literal_host;
 use crate::transport::Stream;
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::{Sink as _, Stream as _};

@@ -1,91 +1,233 @@
-//! Files of one folder of the core do not import each other in a circle: each can be read after those
-//! that it needs.
+//! Sibling modules do not import each other in a cycle, so each can be read after its dependencies.
+//!
+//! An import counts for the two sibling modules that contain its source and its target. Paths that
+//! start with `crate`, `super`, `self` or a child module are resolved. Imports between a module and its
+//! own descendants are allowed, and re-exports are not followed. Tests and comments are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use tests::sources::{core_files, first_words, production_code, read, relative, root};
+use tests::sources::{is_test_module, production_code, read, root, rust_files};
 
-/// Folders with a circle, and why it stays.
-const CIRCLES: [(&str, &str); 1] = [(
-    "broker-core/src/replication/node_log",
-    "an earlier form of a snapshot turns into today's, and whoever reads today's tries the earlier one",
-)];
+/// Top-level names that are not checked: the binaries, and the modules that only re-export items.
+const UNCHECKED: [&str; 4] = ["main", "bench", "compat", "internal"];
 
-/// For each file the siblings that it imports, by name.
-type Imports = BTreeMap<String, BTreeSet<String>>;
+/// Folders of broker-core that group files by topic and are not layers. Each of their files counts as
+/// a sibling of the folder's own siblings.
+const CORE_GROUPS: [&str; 8] = [
+    "architecture::ownership::cluster",
+    "architecture::ownership::peer",
+    "gateway::connect",
+    "gateway::flow_control",
+    "gateway::inbound",
+    "gateway::outbound",
+    "gateway::stats",
+    "shard::session",
+];
+
+/// The accepted cycles of broker-core.
+const CORE_CYCLES: [[&str; 2]; 2] = [
+    // Packets contain reason codes, and the valid reason codes depend on the packet type.
+    ["codec::packet", "codec::reason"],
+    // The snapshot decoder falls back to the legacy format, which converts to the current types.
+    ["replication::node_log::legacy", "replication::node_log::snapshot"],
+];
+
+/// A module or item path, relative to the crate root.
+type ItemPath = Vec<String>;
+/// The production code of each module.
+type Modules = BTreeMap<ItemPath, String>;
+/// For each module, the siblings that it imports.
+type Graph = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
-fn files_of_a_folder_do_not_import_each_other_in_a_circle() {
-    let mut folders: BTreeMap<PathBuf, Imports> = BTreeMap::new();
-    for path in core_files() {
-        let Some((folder, name)) = place(&path) else { continue };
-        folders.entry(folder).or_default().insert(name, siblings(&production_code(&read(&path))));
-    }
-    assert!(folders.len() > 10, "the folders are found");
-    let mut found = BTreeSet::new();
-    for (folder, imports) in folders {
-        let circle = circle_in(imports);
-        if !circle.is_empty() {
-            let folder = relative(&folder);
-            let is_known = CIRCLES.iter().any(|(known, _)| *known == folder);
-            assert!(is_known, "{folder}: {circle:?} import each other in a circle");
-            found.insert(folder);
-        }
-    }
-    for (folder, _) in CIRCLES {
-        assert!(found.contains(folder), "{folder} has no circle any more");
-    }
-}
-
-/// The folder in which a file is a module, and the module's name.
-fn place(path: &Path) -> Option<(PathBuf, String)> {
-    let is_folder = path.file_name()? == "mod.rs";
-    let module = if is_folder { path.parent()? } else { path };
-    let folder = module.parent()?.to_path_buf();
-    let name = module.file_stem()?.to_str()?.to_owned();
-    (folder.starts_with(root().join("broker-core/src")) && name != "lib").then_some((folder, name))
-}
-
-/// What `super::` is followed by, in `code`.
-fn siblings(code: &str) -> BTreeSet<String> {
-    let word = |text: &str| -> String {
-        text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
-    };
-    let mut found = BTreeSet::new();
-    for (at, _) in code.match_indices("super::") {
-        let rest = &code[at + "super::".len()..];
-        // `super::super::` leads out of the folder.
-        if code[..at].ends_with("::") || rest.starts_with("super::") {
-            continue;
-        }
-        match rest.strip_prefix('{') {
-            None => drop(found.insert(word(rest))),
-            Some(list) => found.extend(first_words(list).map(word)),
-        }
-    }
-    found
-}
-
-/// The files that are left when those are taken away, again and again, that import none of the others.
-fn circle_in(mut imports: Imports) -> BTreeSet<String> {
-    loop {
-        let names: BTreeSet<String> = imports.keys().cloned().collect();
-        let before = imports.len();
-        imports.retain(|own, found| found.iter().any(|name| name != own && names.contains(name)));
-        if imports.len() == before {
-            return names;
-        }
-    }
+fn real_runtime_has_no_import_cycle() {
+    let cycles = cycles(&sibling_imports(&modules_of("real-runtime"), &[]));
+    assert!(cycles.is_empty(), "these modules import each other: {cycles:?}");
 }
 
 #[test]
-fn a_circle_is_recognised() {
-    let imports = |all: &[(&str, &str)]| -> Imports {
-        all.iter().map(|(file, code)| ((*file).to_owned(), siblings(code))).collect()
+fn no_library_module_imports_the_commands() {
+    let graph = sibling_imports(&modules_of("real-runtime"), &[]);
+    assert!(graph["commands"].contains("node"), "the imports of `commands` were not found");
+    let importers: Vec<_> = graph.keys().filter(|module| graph[*module].contains("commands")).collect();
+    assert!(importers.is_empty(), "only main.rs may import `commands`, but {importers:?} do");
+}
+
+#[test]
+fn broker_core_has_only_the_accepted_import_cycles() {
+    assert_eq!(cycles(&sibling_imports(&modules_of("broker-core"), &CORE_GROUPS)), CORE_CYCLES);
+}
+
+fn modules_of(package: &str) -> Modules {
+    let source = root().join(package).join("src");
+    let mut modules = Modules::new();
+    for file in rust_files(&source).into_iter().filter(|file| !is_test_module(file)) {
+        let relative = file.strip_prefix(&source).expect("the file is below `src`").with_extension("");
+        let mut module: ItemPath = relative.iter().map(|part| part.to_string_lossy().into_owned()).collect();
+        module.pop_if(|name| name == "mod" || name == "lib");
+        if !module.first().is_some_and(|name| UNCHECKED.contains(&name.as_str())) {
+            modules.insert(module, production_code(&read(&file)));
+        }
+    }
+    assert!(modules.len() > 50, "the sources of {package} were not found");
+    modules
+}
+
+fn sibling_imports(modules: &Modules, groups: &[&str]) -> Graph {
+    // The modules that contain `path`, outermost first. A group does not contain its files.
+    let ancestors = |path: &[String]| {
+        let depth = (1..=path.len()).take_while(|depth| modules.contains_key(&path[..*depth])).count();
+        let mut names: Vec<String> = (1..=depth).map(|depth| path[..depth].join("::")).collect();
+        let innermost = names.pop();
+        names.retain(|name| !groups.contains(&name.as_str()));
+        names.extend(innermost);
+        names
     };
-    let line = [("a", "use super::b::X;"), ("b", "use super::{c, C};"), ("c", "use super::super::a;")];
-    assert!(circle_in(imports(&line)).is_empty());
-    let circle =
-        [("a", "use super::b::X;"), ("b", "fn f() { super::c::g() }"), ("c", "use super::{a::Y, Z};")];
-    assert_eq!(circle_in(imports(&circle)).into_iter().collect::<Vec<_>>(), ["a", "b", "c"]);
+    let mut graph = Graph::new();
+    for (module, code) in modules {
+        for target in paths_in(code).iter().filter_map(|path| resolve(modules, module, path)) {
+            let mut pairs = ancestors(module).into_iter().zip(ancestors(&target));
+            if let Some((from, to)) = pairs.find(|(from, to)| from != to) {
+                graph.entry(from).or_default().insert(to);
+            }
+        }
+    }
+    graph
+}
+
+/// Makes `path`, as written in `module`, absolute. `None` if it does not start in this crate.
+fn resolve(modules: &Modules, module: &[String], path: &[&str]) -> Option<ItemPath> {
+    let mut absolute = module.to_vec();
+    for (index, segment) in path.iter().enumerate() {
+        match *segment {
+            "crate" => absolute.clear(),
+            "super" => drop(absolute.pop()?),
+            "self" => {}
+            name => {
+                absolute.push(name.to_owned());
+                if index == 0 && !modules.contains_key(&absolute) {
+                    return None;
+                }
+            }
+        }
+    }
+    Some(absolute)
+}
+
+/// All paths in `code` that contain `::`, with the braces of `use` declarations expanded.
+fn paths_in(code: &str) -> Vec<Vec<&str>> {
+    let tokens = tokenize(code);
+    let (mut rest, mut paths) = (&tokens[..], Vec::new());
+    while let [first, second, ..] = rest {
+        rest = match is_word(first) && *second == "::" {
+            true => parse_tree(rest, Vec::new(), &mut paths),
+            false => &rest[1..],
+        };
+    }
+    paths
+}
+
+/// Parses one path or one list in braces into `paths`, and returns the remaining tokens.
+fn parse_tree<'t, 'a>(
+    tokens: &'t [&'a str],
+    mut prefix: Vec<&'a str>,
+    paths: &mut Vec<Vec<&'a str>>,
+) -> &'t [&'a str] {
+    match tokens {
+        ["{", list @ ..] => {
+            let mut rest = list;
+            loop {
+                rest = match rest {
+                    [] => return rest,
+                    ["}", after @ ..] => return after,
+                    [",", after @ ..] | ["as", _, after @ ..] => after,
+                    _ => parse_tree(rest, prefix.clone(), paths),
+                };
+            }
+        }
+        [name, "::", rest @ ..] => {
+            prefix.push(name);
+            parse_tree(rest, prefix, paths)
+        }
+        [name, rest @ ..] => {
+            prefix.push(name);
+            paths.push(prefix);
+            rest
+        }
+        [] => tokens,
+    }
+}
+
+/// Splits `code` into words, `::` and single punctuation characters.
+fn tokenize(code: &str) -> Vec<&str> {
+    let (mut rest, mut tokens) = (code.trim_start(), Vec::new());
+    while let Some(first) = rest.chars().next() {
+        let length = match rest.find(|c| !is_word_character(c)).unwrap_or(rest.len()) {
+            0 if rest.starts_with("::") => 2,
+            0 => first.len_utf8(),
+            length => length,
+        };
+        tokens.push(&rest[..length]);
+        rest = rest[length..].trim_start();
+    }
+    tokens
+}
+
+fn is_word(token: &str) -> bool {
+    token.starts_with(is_word_character)
+}
+
+fn is_word_character(character: char) -> bool {
+    character.is_alphanumeric() || character == '_'
+}
+
+/// The strongly connected components of `graph` that contain a cycle, in alphabetical order.
+fn cycles(graph: &Graph) -> Vec<Vec<String>> {
+    let reachable = |start: &String| {
+        let (mut found, mut stack) = (BTreeSet::new(), vec![start.clone()]);
+        while let Some(module) = stack.pop() {
+            let imports = graph.get(&module).into_iter().flatten();
+            stack.extend(imports.filter(|import| found.insert((*import).clone())).cloned());
+        }
+        found
+    };
+    let component = |module: &String| -> Vec<String> {
+        reachable(module).into_iter().filter(|other| reachable(other).contains(module)).collect()
+    };
+    let components: BTreeSet<_> = graph.keys().map(component).filter(|found| !found.is_empty()).collect();
+    components.into_iter().collect()
+}
+
+fn cycles_among(files: &[(&str, &str)], groups: &[&str]) -> Vec<Vec<String>> {
+    let path = |name: &str| name.split("::").map(str::to_owned).collect();
+    let modules = files.iter().map(|(name, code)| (path(name), (*code).to_owned())).collect();
+    cycles(&sibling_imports(&modules, groups))
+}
+
+#[test]
+fn cycles_are_found_through_every_form_of_path() {
+    let files = [
+        ("a", "use super::b::X;"),
+        ("b", "fn f() { crate::c::d::g::<u8>() }"),
+        ("c", "use d::Y;"),
+        ("c::d", "use super::super::{a::{self, Y as _}, Z};"),
+        ("e", "use crate::a;"),
+    ];
+    assert_eq!(cycles_among(&files, &[]), [["a", "b", "c"]]);
+    let nested = [("a", ""), ("a::b", "use crate::a::c::X;"), ("a::c", "use super::{X, b::*};")];
+    assert_eq!(cycles_among(&nested, &[]), [["a::b", "a::c"]]);
+}
+
+#[test]
+fn parents_and_other_crates_form_no_cycle() {
+    let files = [("a", "use b::X; use other::c;"), ("a::b", "use super::Y;"), ("c", "use crate::a::b;")];
+    assert!(cycles_among(&files, &[]).is_empty());
+}
+
+#[test]
+fn files_of_a_group_are_checked_one_by_one() {
+    let mut files = [("a", "use crate::g::x;"), ("g", ""), ("g::x", ""), ("g::y", "use crate::a;")];
+    assert_eq!(cycles_among(&files, &[]), [["a", "g"]]);
+    assert!(cycles_among(&files, &["g"]).is_empty());
+    files[2].1 = "use super::y;";
+    assert_eq!(cycles_among(&files, &["g"]), [["a", "g::x", "g::y"]]);
 }

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use tests::installed::{runs, skip};
 use tests::sources::{
-    core_files, files_in, first_words, is_test_module, production_code, read, relative, root, sources,
+    core_files, files_in, first_words, is_test_module, production_code, read, relative, root, rust_files,
+    sources,
 };
 
 /// Which crates of the workspace a crate may depend on.
@@ -51,6 +52,9 @@ const SECOND_NAMES: [(&str, &str); 7] = [
 
 /// Lines above which a file must be in [`LONG_FILES`].
 const LINES_MAX: usize = 500;
+
+/// Maximum number of Rust files directly in one folder.
+const FILES_PER_FOLDER_MAX: usize = 20;
 
 /// Files that are longer, and why.
 const LONG_FILES: [(&str, &str); 2] = [
@@ -153,6 +157,16 @@ fn files_are_short_or_have_a_reason() {
     for (name, _) in LONG_FILES {
         assert!(long.contains(name), "{name} is not that long any more");
     }
+}
+
+#[test]
+fn no_folder_has_too_many_source_files() {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for path in rust_files(&root()) {
+        *counts.entry(relative(path.parent().expect("a file is in a folder"))).or_default() += 1;
+    }
+    counts.retain(|_, count| *count > FILES_PER_FOLDER_MAX);
+    assert!(counts.is_empty(), "more than {FILES_PER_FOLDER_MAX} Rust files; add subfolders: {counts:?}");
 }
 
 #[test]

@@ -8,13 +8,15 @@ mod table;
 pub use args::MembersArgs;
 pub(super) use args::command;
 
+use crate::admin_client::progress;
 pub(crate) use crate::admin_client::{OperatorClient, request_from_any_node};
 use crate::commands::output::print_line;
 use crate::commands::runtime;
 use crate::config::replica_count;
 use crate::config::{Config, Source};
 use crate::error::Failure;
-use crate::transport::tls::{Keys, SecureNet};
+use crate::transport::SecureNet;
+use crate::transport::tls::Keys;
 use crate::transport::{Net, TokioNet};
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
@@ -167,15 +169,5 @@ fn done(change: &Change) -> String {
             "the replica count is {count}; once all replicas are in place, {}",
             replica_count::fault_tolerance(usize::from(*count))
         ),
-    }
-}
-
-/// Describes the progress of rebalancing.
-pub(crate) fn progress(directory: &Directory) -> String {
-    match directory.to_move() {
-        0 if directory.is_at_rest() => "everything is where it should be".to_owned(),
-        0 => "nothing is left to move, and who leaves is about to be gone".to_owned(),
-        1 => "1 replica is still to move".to_owned(),
-        moves => format!("{moves} replicas are still to move"),
     }
 }

@@ -8,7 +8,7 @@ use crate::commands::members::OperatorClient;
 use crate::config::Config;
 use crate::error::Failure;
 use crate::storage::dir_lock::{DataDirError, DirLock};
-use crate::transport::tls::HANDSHAKES_MAX;
+use crate::transport::HANDSHAKES_MAX;
 use broker_core::ids::NodeId;
 use broker_core::membership::Directory;
 use std::fmt::{self, Write as _};

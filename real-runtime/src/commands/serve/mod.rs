@@ -37,8 +37,9 @@ use crate::os::systemd;
 use crate::peer::Secret;
 use crate::peer::handshake::Identity;
 use crate::storage::StorageError;
+use crate::transport::HANDSHAKES_MAX;
 use crate::transport::io_threads::IoThreads;
-use crate::transport::tls::{HANDSHAKES_MAX, Keys};
+use crate::transport::tls::Keys;
 use crate::transport::{Net, Stream, TokioNet};
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
@@ -269,7 +270,7 @@ where
     }
     // Parking is optional: without it, idle clients merely use more memory.
     #[cfg(any(target_os = "linux", target_os = "android"))]
-    if let Ok(shelf) = crate::transport::idle_poller::EpollIdleSockets::new() {
+    if let Ok(shelf) = crate::transport::idle_sockets::epoll::EpollIdleSockets::new() {
         spawn_local(ParkingTask::new(node.clone(), Box::new(shelf)));
     }
     let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));

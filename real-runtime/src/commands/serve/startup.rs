@@ -18,7 +18,8 @@ use crate::peer::Secret;
 use crate::storage::file_disk::FileDisk;
 use crate::transport::Net;
 use crate::transport::admission::Admission;
-use crate::transport::tls::{Keys, SecureNet, SecureStream};
+use crate::transport::tls::Keys;
+use crate::transport::{SecureNet, SecureStream};
 use tokio::task::spawn_local;
 
 /// Whether startup runs for `quorate serve` or for `quorate check`.

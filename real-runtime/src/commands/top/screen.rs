@@ -97,7 +97,7 @@ fn node_rows(state: &State, theme: Theme, room: usize) -> Vec<(Style, Vec<Value>
     }
     let row = |node: &Node| {
         let style = if node.is_working() { Style::new() } else { theme.bad() };
-        (style, table::node(state, node))
+        (style, table::node(&state.history, node))
     };
     nodes.into_iter().map(row).chain(more).collect()
 }

@@ -1,7 +1,7 @@
 //! Tables of nodes, clients and sessions, for the screen and for plain text.
 
-use super::report::{Client, Node, Report, Session};
-use super::state::State;
+use super::history::History;
+use super::report::{Client, Cluster, Node, Report, Session};
 use super::value::Value;
 
 /// The title and layout of a column.
@@ -72,14 +72,13 @@ pub(super) const SESSIONS: [Column; 8] = [
 ];
 
 /// The table row of a node.
-pub(super) fn node(state: &State, node: &Node) -> Vec<Value> {
-    let rate = |count: fn(&Report) -> u64| {
-        state.history.rate(node.node, count).map_or(Value::Nothing, Value::PerSecond)
-    };
+pub(super) fn node(history: &History<Cluster>, node: &Node) -> Vec<Value> {
+    let rate =
+        |count: fn(&Report) -> u64| history.rate(node.node, count).map_or(Value::Nothing, Value::PerSecond);
     let report = node.report.as_ref();
     let known = |value: fn(&Report) -> Value| report.map_or(Value::Nothing, value);
     // 1,000 ms of CPU time per second is 100% of one core.
-    let cpu = state.history.rate(node.node, |report| report.cpu_ms);
+    let cpu = history.rate(node.node, |report| report.cpu_ms);
     vec![
         Value::Count(u64::from(node.node)),
         Value::text(&standing(node)),

@@ -10,7 +10,7 @@ use ratatui::text::Span;
 /// Renders the whole state with all rows. Each column is as wide as its contents.
 pub(super) fn text(state: &State) -> String {
     let nodes = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes);
-    let nodes: Vec<_> = nodes.map(|node| table::node(state, node)).collect();
+    let nodes: Vec<_> = nodes.map(|node| table::node(&state.history, node)).collect();
     let lines =
         [summary::standing(state), summary::load(state), summary::tolerance(state)].into_iter().flatten();
     let mut parts: Vec<String> = lines.collect();

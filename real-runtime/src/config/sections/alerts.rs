@@ -1,8 +1,8 @@
 //! The `[alerts]` section: alert thresholds and the webhook.
 
 use crate::config::Config;
+use crate::config::bounds::InvalidOption;
 use crate::config::bounds::{complaint, within};
-use crate::config::file::InvalidOption;
 use crate::config::schema::section;
 use crate::config::webhook_url::WebhookUrl;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,6 @@
 //! The `[protection]` section: limits that keep one client from overloading the node.
 
 use crate::config::schema::section;
-use crate::transport::admission::AdmissionLimits;
 use broker_core::api::RateLimits;
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +30,15 @@ section! {
         /// Maximum bytes per second from one client, enforced like `publishes_per_second_max`.
         pub bytes_per_second_max: u32,
     }
+}
+
+/// Per-address connection limits. 0 means unlimited.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AdmissionLimits {
+    /// Maximum number of open connections per IP address.
+    pub per_address_max: u32,
+    /// Maximum number of new connections per second per IP address.
+    pub per_second_max: u32,
 }
 
 impl ProtectionOptions {

@@ -1,8 +1,8 @@
 //! The `[websocket]` section: listeners for MQTT over WebSocket.
 
 use crate::config::Config;
+use crate::config::bounds::InvalidOption;
 use crate::config::bounds::complaint;
-use crate::config::file::InvalidOption;
 use crate::config::schema::section;
 use crate::util::address::Address;
 use serde::{Deserialize, Serialize};

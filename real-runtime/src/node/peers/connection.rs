@@ -1,6 +1,6 @@
 //! One connection with a member: its socket, its send queue, and its I/O task.
 
-use crate::node::admin::serve_admin;
+use crate::node::admin_connection::serve_admin;
 use crate::node::outbox::Outbox;
 use crate::node::read_budget::ReadBudget;
 use crate::node::{Node, SharedNode};

@@ -13,4 +13,4 @@ mod watch;
 mod webhook;
 
 pub(crate) use tracker::{AlertTracker, Notice};
-pub(crate) use watch::watch;
+pub(crate) use watch::{AlertHost, watch};

@@ -1,34 +1,48 @@
 //! Evaluates the alert rules periodically and sends the notifications.
 
-use super::Notice;
 use super::rules::{RuleInput, judge};
 use super::tracker::State;
 use super::webhook::Webhook;
+use super::{AlertTracker, Notice};
 use crate::config::Config;
-use crate::node::SharedNode;
 use crate::os::host_stats::Machine;
-use crate::transport::Stream;
 use crate::transport::tls::Keys;
 use crate::util::clock;
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
+use broker_core::view::NodeView;
+use broker_core::view::health::Health;
 use serde_json::json;
+use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::rc::Rc;
 use tokio::time::sleep;
 
 /// The evaluation interval. An evaluation visits every queue, so it is not free.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const MINUTE: Duration = Duration::from_secs(60);
 
+/// The node on which the alert rules are evaluated.
+pub(crate) trait AlertHost {
+    /// The metrics that the rules need, without those that are expensive to collect.
+    fn alert_metrics(&self) -> (NodeView, Health);
+    /// The current time on the core's clock.
+    fn now(&self) -> Instant;
+    /// The alerts raised on this node.
+    fn alert_tracker(&mut self) -> &mut AlertTracker;
+    /// Publishes a message that originates from the node itself.
+    fn announce(&mut self, topic: &str, text: String);
+}
+
 /// Returns an async function that monitors a node for alerts and never returns.
 ///
 /// # Errors
 /// If the configured webhook is unusable.
-pub(crate) fn watch<S: Stream>(
+pub(crate) fn watch<H: AlertHost>(
     config: &Config,
     keys: Keys,
-) -> Result<impl AsyncFnOnce(SharedNode<S>) + use<S>, String> {
+) -> Result<impl AsyncFnOnce(Rc<RefCell<H>>) + use<H>, String> {
     let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
     let sender = match &config.cluster {
         Some(cluster) => format!("quorate {}, node {own}", cluster.name),
@@ -36,12 +50,12 @@ pub(crate) fn watch<S: Stream>(
     };
     let (options, data) = (config.alerts.clone(), config.data.clone());
     let webhook = options.webhook.as_deref().map(|url| Webhook::new(url, sender)).transpose()?;
-    Ok(async move |node: SharedNode<S>| {
+    Ok(async move |node: Rc<RefCell<H>>| {
         let (mut refusals, mut drops) = (RecentCount::new(), RecentCount::new());
         loop {
             sleep(LOOK_EVERY).await;
             let mut node = node.borrow_mut();
-            let (view, health) = (node.concerns(), node.health());
+            let (view, health) = node.alert_metrics();
             let now = node.now();
             let codes = [ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized];
             let refused = codes.iter().filter_map(|code| view.counters.refused.get(&code.code()));
@@ -55,7 +69,7 @@ pub(crate) fn watch<S: Stream>(
             };
             let up = &facts.health.reachable;
             let times = (now, clock::wall().as_millis());
-            let news = node.ledger().judge(judge(own, &facts, &options), own, up, times);
+            let news = node.alert_tracker().judge(judge(own, &facts, &options), own, up, times);
             for notice in &news {
                 tell(notice);
                 node.announce(&format!("$SYS/alerts/{}", notice.alert), json!(notice).to_string());

@@ -1,11 +1,10 @@
 //! An in-memory ring buffer of recent log lines, for remote monitoring.
 
-use super::subscriber::name_of;
 use crate::util::escape::plain;
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields as _;
@@ -91,6 +90,13 @@ fn text_of(fields: impl RecordFields) -> String {
     // Writing to a `String` cannot fail. If a value fails to format, keep the partial text.
     let _ = DefaultFields::new().format_fields(Writer::new(&mut text), fields);
     plain(&text).into_owned()
+}
+
+/// The explicit name of an event, such as `limit_reached`. `None` for unnamed events, such as those
+/// from libraries.
+pub(super) fn name_of(metadata: &Metadata<'static>) -> Option<&'static str> {
+    // `tracing` names an unnamed event after its source location: `event src/main.rs:7`.
+    Some(metadata.name()).filter(|name| !name.contains(' '))
 }
 
 #[cfg(test)]

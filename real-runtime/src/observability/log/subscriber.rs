@@ -1,13 +1,13 @@
 //! Writes log lines to standard error, as human-readable text or as JSON.
 
-use super::recent::Recent;
+use super::recent::{Recent, name_of};
 use crate::config::{LogFormat, LogLevel, LogOptions};
 use crate::util::escape::{escape_json, plain};
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use tracing::{Event, Metadata, Subscriber};
+use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{Format, Full, Json, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, format, layer};
@@ -63,13 +63,6 @@ pub fn change(options: &LogOptions) {
 /// Builds the filter for `level`. Each log area in the configuration is a `tracing` target.
 fn targets(level: LogLevel) -> Targets {
     Targets::new().with_default(level.rest()).with_targets(level.areas())
-}
-
-/// The explicit name of an event, such as `limit_reached`. `None` for unnamed events, such as those
-/// from libraries.
-pub(super) fn name_of(metadata: &Metadata<'static>) -> Option<&'static str> {
-    // `tracing` names an unnamed event after its source location: `event src/main.rs:7`.
-    Some(metadata.name()).filter(|name| !name.contains(' '))
 }
 
 /// Formats an event as text or JSON, depending on the current setting.

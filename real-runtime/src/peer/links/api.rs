@@ -1,12 +1,15 @@
 //! The types that [`Links`](super::Links) exchanges with its driver.
 
-use super::established::SILENCE_MAX;
 use crate::peer::frames::FrameTooLong;
 use crate::peer::handshake::HandshakeError;
 use broker_core::ids::NodeId;
 use bytes::Bytes;
 use std::fmt;
 use std::io;
+use std::time::Duration;
+
+/// An inbound connection on which nothing arrives for this long is closed.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Identifies a connection within one process. A later connection has a higher number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,15 +4,12 @@
 //! read in that time as well, so that its end is noticed and a dead connection is not paired later.
 //! Frames that arrive early are held until the link is up.
 
-use super::api::{Ending, Interest};
+use super::api::{Ending, Interest, SILENCE_MAX};
 use crate::peer::frames::Splitter;
 use crate::peer::handshake::HandshakeOutcome;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
-
-/// An inbound connection on which nothing arrives for this long is closed.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// How often a keep-alive is sent on an outbound connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);

@@ -23,9 +23,9 @@ mod member;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use api::{Action, ConnectionId, Ending, Interest, Release};
 #[cfg(test)]
-pub(crate) use established::SILENCE_MAX;
+pub(crate) use api::SILENCE_MAX;
+pub(crate) use api::{Action, ConnectionId, Ending, Interest, Release};
 
 use super::handshake::{
     Exchange, HANDSHAKE_TIMEOUT, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Step,

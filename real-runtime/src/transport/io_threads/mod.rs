@@ -13,24 +13,23 @@
 //! Offloading is transparent to the connection: its end of the pipe behaves like the socket, and
 //! delegates to the socket once that is back. A pipe is bounded like a socket buffer, so
 //! backpressure from a slow client is preserved. Wake-ups between threads are batched over several
-//! pipes ([`wake_queue`]).
+//! pipes (`offload/wake_queue.rs`).
 
 mod balance;
 mod pick;
-mod pipe;
 mod pump;
 mod transfer;
-mod wake_queue;
 
-pub use pipe::OffloadedSocket;
+pub use super::stream::OffloadedSocket;
 pub(crate) use transfer::settle;
 
-use crate::node::OffloadPool;
-use crate::transport::tls::SecureStream;
+use crate::transport::offload::OffloadPool;
+use crate::transport::offload::pipe::{End, PIPE_BYTES_MAX, Pipe, Side, SocketInTransit, lock};
+use crate::transport::offload::wake_queue::{Line, Mailbox, WakeDispatcher};
+use crate::transport::stream::SecureStream;
 use balance::{Balance, LOOK_EVERY, Move, Way};
 use broker_core::time::Instant;
 use pick::Picker;
-use pipe::{End, PIPE_BYTES_MAX, Pipe, Side, lock};
 use pump::{Pump, Scratch};
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::RefCell;
@@ -47,8 +46,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::spawn_local;
-use transfer::{SocketInTransit, replace_with_proxy};
-use wake_queue::{Line, Mailbox, WakeDispatcher};
+use transfer::{Socket, replace_with_proxy};
 
 /// How often an I/O thread publishes its CPU time.
 const CPU_REPORT_INTERVAL: Duration = Duration::from_millis(10);
@@ -67,8 +65,8 @@ pub struct IoThreads {
 
 /// The node thread's handle to one I/O thread.
 struct IoThread {
-    line: Rc<Line>,
-    tray: Arc<Mailbox>,
+    line: Rc<Line<Socket>>,
+    tray: Arc<Mailbox<Socket>>,
     used_ns: Arc<AtomicU64>,
     /// Selects which of this thread's sockets to move back.
     picker: Picker,
@@ -203,12 +201,12 @@ impl Drop for IoThread {
 }
 
 /// Main loop of an I/O thread: serves offloaded sockets until the node's thread closes the queue.
-async fn serve(from_core: Arc<Mailbox>, to_core: Arc<Mailbox>, used_ns: Arc<AtomicU64>) {
+async fn serve(from_core: Arc<Mailbox<Socket>>, to_core: Arc<Mailbox<Socket>>, used_ns: Arc<AtomicU64>) {
     let line = Line::new(Side::Socket, to_core);
     let scratch: Scratch = Rc::new(RefCell::new(vec![0; PIPE_BYTES_MAX].into()));
     let welcome = {
         let line = line.clone();
-        move |pipe: Arc<Pipe>, unpack: SocketInTransit| match unpack() {
+        move |pipe: Arc<Pipe<Socket>>, unpack: SocketInTransit<Socket>| match unpack() {
             Ok(socket) => {
                 spawn_local(Pump::new(socket, pipe, line.clone(), scratch.clone()));
             }

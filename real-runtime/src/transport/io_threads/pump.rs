@@ -1,9 +1,8 @@
 //! Copies bytes between an offloaded socket and its pipe, on an I/O thread.
 
-use super::pipe::{End, Pipe, Side, Way, lock};
-use super::transfer::pack;
-use super::wake_queue::Line;
-use crate::transport::tls::SecureStream;
+use super::transfer::{Socket, pack};
+use crate::transport::offload::pipe::{End, Pipe, Side, Way, lock};
+use crate::transport::offload::wake_queue::Line;
 use bytes::{Buf as _, Bytes};
 use std::cell::RefCell;
 use std::future::Future;
@@ -14,15 +13,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
-use tokio::net::TcpStream;
 
 /// Maximum number of reads per poll before the task yields to other sockets.
 const READS_A_POLL: usize = 4;
 
 /// The read buffer that all sockets of a thread share.
 pub(super) type Scratch = Rc<RefCell<Box<[u8]>>>;
-
-type Socket = SecureStream<TcpStream>;
 
 /// The task that serves one offloaded socket.
 pub(super) struct Pump {
@@ -33,15 +29,20 @@ pub(super) struct Pump {
 
 /// The socket's end of a pipe.
 struct PipeEnd {
-    pipe: Arc<Pipe>,
-    line: Rc<Line>,
+    pipe: Arc<Pipe<Socket>>,
+    line: Rc<Line<Socket>>,
     scratch: Scratch,
     /// Bytes taken from the pipe but not yet written to the socket.
     writing: Bytes,
 }
 
 impl Pump {
-    pub(super) fn new(socket: Socket, pipe: Arc<Pipe>, line: Rc<Line>, scratch: Scratch) -> Self {
+    pub(super) fn new(
+        socket: Socket,
+        pipe: Arc<Pipe<Socket>>,
+        line: Rc<Line<Socket>>,
+        scratch: Scratch,
+    ) -> Self {
         Pump { socket: Some(socket), end: PipeEnd { pipe, line, scratch, writing: Bytes::new() } }
     }
 

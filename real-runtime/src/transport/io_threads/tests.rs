@@ -2,8 +2,9 @@ use super::{IoThread, IoThreads, Move, OffloadPool as _, PIPE_BYTES_MAX, SecureS
 use crate::commands::certs;
 use crate::commands::certs::CertsArgs;
 use crate::config::Config;
-use crate::node::{IdleSockets as _, ParkOutcome};
-use crate::transport::tls::{Keys, SecureNet, trust};
+use crate::transport::SecureNet;
+use crate::transport::tls::{Keys, trust};
+use crate::transport::{IdleSockets as _, ParkOutcome};
 use crate::transport::{Listener as _, TokioNet};
 use crate::util::tasks::run;
 use broker_core::ids::ConnId;
@@ -164,7 +165,7 @@ fn socket_migrates_back_and_forth_under_traffic() {
 fn idle_offloaded_socket_is_recalled_and_parked() {
     run(async {
         let (_client, stream, _threads) = moved().await;
-        let mut shelf = crate::transport::idle_poller::EpollIdleSockets::new().expect("a file");
+        let mut shelf = crate::transport::idle_sockets::epoll::EpollIdleSockets::new().expect("a file");
         let ParkOutcome::NotYet(mut stream) = shelf.put(ConnId(1), stream) else { panic!("it is elsewhere") };
         let is_back = poll_fn(|context| {
             let reading = Pin::new(&mut stream).poll_read(context, &mut ReadBuf::new(&mut [0]));

@@ -1,21 +1,22 @@
 //! Moves a socket between threads. A socket is registered with one thread's runtime, so it must be
 //! deregistered and registered again.
 
-use super::pipe::OffloadedSocket;
 use crate::transport::admission::Permit;
-use crate::transport::tls::{Accepted, SecureStream};
+use crate::transport::offload::pipe::SocketInTransit;
+use crate::transport::stream::{OffloadedSocket, SecureStream};
+use crate::transport::tls::Accepted;
 use socket2::{Domain, Type};
 use std::io;
 use tokio::net::TcpStream;
 
-/// A socket in transit. Calling the closure registers it with the calling thread's runtime.
-pub(super) type SocketInTransit = Box<dyn FnOnce() -> io::Result<SecureStream<TcpStream>> + Send>;
+/// The stream type that can be offloaded.
+pub(super) type Socket = SecureStream<TcpStream>;
 
 /// Deregisters a stream for transfer, and returns its admission permit (`Permit`) separately. Returns
 /// the stream as the error if its kind cannot migrate or no file descriptor is available.
 pub(super) fn pack(
     stream: SecureStream<TcpStream>,
-) -> Result<(SocketInTransit, Option<Permit>), SecureStream<TcpStream>> {
+) -> Result<(SocketInTransit<Socket>, Option<Permit>), SecureStream<TcpStream>> {
     match stream {
         SecureStream::Plain(socket, seat) => {
             let socket = socket.into_std();
@@ -41,7 +42,7 @@ pub(super) fn pack(
 pub(super) fn replace_with_proxy(
     stream: &mut SecureStream<TcpStream>,
     distant: OffloadedSocket,
-) -> Option<SocketInTransit> {
+) -> Option<SocketInTransit<Socket>> {
     let before = std::mem::replace(stream, SecureStream::Distant(distant, None));
     match pack(before) {
         Ok((parcel, seat)) => {

@@ -3,7 +3,7 @@
 
 use super::client_of;
 use crate::config::Network;
-use crate::transport::tls::handshakes::{HandshakeLimits, Upgrades};
+use crate::transport::handshake_pool::{HandshakeLimits, Upgrades};
 use crate::transport::{Listener, Stream};
 use std::fmt;
 use std::io;

@@ -129,7 +129,7 @@ impl Keys {
     }
 
     /// Registers `disconnect` to be called if a reload rejects `certificate`.
-    pub(super) fn on_rejection(&self, certificate: &PeerCertificate, disconnect: Box<dyn FnOnce()>) {
+    pub(crate) fn on_rejection(&self, certificate: &PeerCertificate, disconnect: Box<dyn FnOnce()>) {
         self.certified.borrow_mut().on_rejection(certificate, disconnect);
     }
 
@@ -141,7 +141,7 @@ impl Keys {
     }
 
     /// The connector for dialling other members. `None` if the cluster does not use TLS.
-    pub(super) fn to_members(&self) -> Option<TlsConnector> {
+    pub(crate) fn to_members(&self) -> Option<TlsConnector> {
         self.files.borrow().members.as_ref().map(|(_, dial)| TlsConnector::from(dial.clone()))
     }
 }

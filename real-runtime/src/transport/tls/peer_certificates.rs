@@ -63,12 +63,12 @@ impl PeerCertificate {
     }
 
     /// Wakes `reader` when the certificate is rejected.
-    pub(super) fn wake_on_rejection(&self, reader: &Waker) {
+    pub(crate) fn wake_on_rejection(&self, reader: &Waker) {
         self.reader.register(reader);
     }
 
     /// Fails once the certificate is rejected.
-    pub(super) fn check(&self) -> io::Result<()> {
+    pub(crate) fn check(&self) -> io::Result<()> {
         match self.is_rejected.load(Ordering::Acquire) {
             true => {
                 Err(io::Error::new(io::ErrorKind::PermissionDenied, "its certificate is no longer accepted"))

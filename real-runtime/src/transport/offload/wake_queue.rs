@@ -1,8 +1,7 @@
 //! The wake queue between two threads, which lists the pipes that need the other side's attention.
 //! Wake-ups are batched, and skipped while an earlier one is still pending.
 
-use super::pipe::{Pipe, Side, lock};
-use super::transfer::SocketInTransit;
+use super::pipe::{Pipe, Side, SocketInTransit, lock};
 use std::cell::RefCell;
 use std::fmt;
 use std::future::Future;
@@ -16,20 +15,20 @@ use std::task::{Context, Poll, Waker};
 const WAKE_BATCH_MAX: usize = 16;
 
 /// A thread's mailbox for ready pipes and migrating sockets.
-pub(super) struct Mailbox {
-    state: Mutex<TrayState>,
+pub(crate) struct Mailbox<S> {
+    state: Mutex<TrayState<S>>,
 }
 
-struct TrayState {
-    rung: Vec<Arc<Pipe>>,
-    sockets: Vec<(Arc<Pipe>, SocketInTransit)>,
+struct TrayState<S> {
+    rung: Vec<Arc<Pipe<S>>>,
+    sockets: Vec<(Arc<Pipe<S>>, SocketInTransit<S>)>,
     is_closed: bool,
     /// Wakes the receiving thread's [`WakeDispatcher`].
     waker: Waker,
 }
 
-impl Mailbox {
-    pub(super) fn new() -> Arc<Mailbox> {
+impl<S> Mailbox<S> {
+    pub(crate) fn new() -> Arc<Mailbox<S>> {
         let (rung, sockets) = (Vec::new(), Vec::new());
         let state = TrayState { rung, sockets, is_closed: false, waker: Waker::noop().clone() };
         Arc::new(Mailbox { state: Mutex::new(state) })
@@ -37,7 +36,7 @@ impl Mailbox {
 
     /// Updates the mailbox. Wakes the receiving thread only if the mailbox was empty, since a
     /// wake-up is already pending otherwise.
-    fn leave(&self, change: impl FnOnce(&mut TrayState)) {
+    fn leave(&self, change: impl FnOnce(&mut TrayState<S>)) {
         let mut state = lock(&self.state);
         let is_known = !state.rung.is_empty() || !state.sockets.is_empty();
         change(&mut state);
@@ -48,33 +47,33 @@ impl Mailbox {
     }
 
     /// Hands a socket to the receiving thread.
-    pub(super) fn send_socket(&self, pipe: Arc<Pipe>, socket: SocketInTransit) {
+    pub(crate) fn send_socket(&self, pipe: Arc<Pipe<S>>, socket: SocketInTransit<S>) {
         self.leave(|state| state.sockets.push((pipe, socket)));
     }
 
     /// Closes the mailbox, which ends the receiving thread's `WakeDispatcher`.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.leave(|state| state.is_closed = true);
     }
 }
 
 /// One thread's sending end of the wake queue.
-pub(super) struct Line {
+pub(crate) struct Line<S> {
     side: Side,
-    to_other: Arc<Mailbox>,
+    to_other: Arc<Mailbox<S>>,
     /// Ready pipes collected in the current batch, not yet handed to the other thread.
-    told: RefCell<Vec<Arc<Pipe>>>,
+    told: RefCell<Vec<Arc<Pipe<S>>>>,
     courier: RefCell<Waker>,
 }
 
-impl Line {
-    pub(super) fn new(side: Side, to_other: Arc<Mailbox>) -> Rc<Line> {
+impl<S> Line<S> {
+    pub(crate) fn new(side: Side, to_other: Arc<Mailbox<S>>) -> Rc<Line<S>> {
         let (told, courier) = (RefCell::default(), RefCell::new(Waker::noop().clone()));
         Rc::new(Line { side, to_other, told, courier })
     }
 
     /// Queues a wake-up for the other side of `pipe`.
-    pub(super) fn tell(&self, pipe: &Arc<Pipe>) {
+    pub(crate) fn tell(&self, pipe: &Arc<Pipe<S>>) {
         if !pipe.ring(self.side.other()) {
             return;
         }
@@ -89,7 +88,7 @@ impl Line {
     }
 
     /// Hands the current batch of ready pipes to the other thread.
-    pub(super) fn flush_wakeups(&self) {
+    pub(crate) fn flush_wakeups(&self) {
         let mut told = self.told.borrow_mut();
         if !told.is_empty() {
             self.to_other.leave(|state| state.rung.append(&mut told));
@@ -99,14 +98,14 @@ impl Line {
 
 /// The task on each thread that sends the outgoing batch and wakes the tasks of incoming ready
 /// pipes. Tasks run in wake order, so it runs after all tasks that contribute to the batch.
-pub(super) struct WakeDispatcher<F> {
-    pub(super) line: Rc<Line>,
-    pub(super) from_other: Arc<Mailbox>,
+pub(crate) struct WakeDispatcher<S, F> {
+    pub(crate) line: Rc<Line<S>>,
+    pub(crate) from_other: Arc<Mailbox<S>>,
     /// Callback for each incoming socket.
-    pub(super) welcome: F,
+    pub(crate) welcome: F,
 }
 
-impl<F: FnMut(Arc<Pipe>, SocketInTransit) + Unpin> Future for WakeDispatcher<F> {
+impl<S, F: FnMut(Arc<Pipe<S>>, SocketInTransit<S>) + Unpin> Future for WakeDispatcher<S, F> {
     type Output = ();
 
     /// Ready when the other thread has closed the mailbox.
@@ -130,7 +129,7 @@ impl<F: FnMut(Arc<Pipe>, SocketInTransit) + Unpin> Future for WakeDispatcher<F> 
     }
 }
 
-impl fmt::Debug for Line {
+impl<S> fmt::Debug for Line<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Line").field("side", &self.side).finish_non_exhaustive()
     }
@@ -142,7 +141,7 @@ mod tests {
 
     #[test]
     fn full_batch_is_handed_over_before_the_turn_ends() {
-        let tray = Mailbox::new();
+        let tray = Mailbox::<()>::new();
         let line = Line::new(Side::Core, tray.clone());
         for told in 1..=3 * WAKE_BATCH_MAX {
             line.tell(&Pipe::new());

@@ -1,19 +1,24 @@
-//! Answers admin API requests about this node.
+//! Read-only queries about this node: the single-node part of the admin API, and the input of the
+//! metrics and alerts.
+
+pub(crate) mod request;
+mod trace_buffers;
 
 use super::Node;
-use crate::admin_api::request::ApiRequest;
-use crate::admin_api::trace_buffers::Traces;
 #[cfg(not(madsim))]
-use crate::observability::alerts::AlertTracker;
+use crate::observability::alerts::{AlertHost, AlertTracker};
 use crate::observability::log::{Line, recent};
+use crate::observability::node_metrics::NodeMetrics;
 use crate::os::host_stats::Machine;
 use crate::transport::Stream;
 use crate::util::clock;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
-use broker_core::view::{LATENCY_BOUNDS_US, Latency, ListQuery, NodeView, SessionView, TraceFilter, View};
+use broker_core::view::{LATENCY_BOUNDS_US, Latency, ListQuery, SessionView, TraceFilter, View};
+use request::ApiRequest;
 use serde_json::{Value, json};
 use std::path::PathBuf;
+use trace_buffers::Traces;
 
 /// State that the node keeps for the admin API.
 #[derive(Debug, Default)]
@@ -23,19 +28,6 @@ pub(super) struct AdminState {
     traces: Traces,
     #[cfg(not(madsim))]
     ledger: AlertTracker,
-}
-
-/// A snapshot of all of a node's metrics.
-#[derive(Debug)]
-pub(crate) struct NodeMetrics {
-    /// The core's metrics.
-    pub(crate) view: NodeView,
-    /// Histogram of fsync latency.
-    pub(crate) synced: Latency,
-    /// CPU, memory and disk usage.
-    pub(crate) machine: Machine,
-    /// Process uptime in seconds.
-    pub(crate) uptime_s: u64,
 }
 
 impl<S: Stream> Node<S> {
@@ -52,11 +44,6 @@ impl<S: Stream> Node<S> {
             machine: Machine::look(&self.looked.data),
             uptime_s: self.clock.now().saturating_since(Instant::ZERO).as_secs(),
         }
-    }
-
-    /// The metrics that alerts need, without those that are expensive to collect.
-    pub(crate) fn concerns(&self) -> NodeView {
-        self.broker.view().map(View::concerns).unwrap_or_default()
     }
 
     /// The health of the cluster as this node observes it.
@@ -136,22 +123,9 @@ impl<S: Stream> Node<S> {
         json!([])
     }
 
-    /// The alerts raised on this node.
-    #[cfg(not(madsim))]
-    pub(crate) fn ledger(&mut self) -> &mut AlertTracker {
-        &mut self.looked.ledger
-    }
-
     /// The current time on the core's clock.
     pub(crate) fn now(&self) -> Instant {
         self.clock.now()
-    }
-
-    /// Publishes a message that originates from the node itself.
-    pub(crate) fn announce(&mut self, topic: &str, text: String) {
-        let now = self.clock.now();
-        self.broker.announce(now, topic, text);
-        self.mark();
     }
 
     fn read_trace(&mut self, of: &TraceFilter, after: u64) -> Result<Value, String> {
@@ -168,6 +142,27 @@ impl<S: Stream> Node<S> {
         if !traces.is_empty() && traces.add(self.broker.take_traced(), clock::wall().as_millis(), now) {
             self.broker.trace(traces.wanted());
         }
+    }
+}
+
+#[cfg(not(madsim))]
+impl<S: Stream> AlertHost for Node<S> {
+    fn alert_metrics(&self) -> (broker_core::view::NodeView, Health) {
+        (self.broker.view().map(View::concerns).unwrap_or_default(), self.health())
+    }
+
+    fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    fn alert_tracker(&mut self) -> &mut AlertTracker {
+        &mut self.looked.ledger
+    }
+
+    fn announce(&mut self, topic: &str, text: String) {
+        let now = self.clock.now();
+        self.broker.announce(now, topic, text);
+        self.mark();
     }
 }
 

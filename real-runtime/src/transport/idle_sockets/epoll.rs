@@ -1,11 +1,10 @@
-//! Parks the sockets of idle clients ([`node::Shelf`](crate::node::IdleSockets)) to save memory. Only the
-//! file descriptor and connection ID are kept, and a separate epoll instance reports which sockets
-//! become readable.
+//! Holds parked sockets on Linux. Only the file descriptor and the connection ID are kept, and a
+//! separate epoll instance reports which sockets become readable.
 
-use crate::node::{IdleSockets, ParkOutcome};
+use super::{IdleSockets, ParkOutcome};
+use crate::transport::SecureStream;
 use crate::transport::admission::Permit;
 use crate::transport::io_threads;
-use crate::transport::tls::SecureStream;
 use broker_core::ids::ConnId;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};

@@ -2,7 +2,7 @@
 //! by invitation.
 
 use super::{Node, SharedNode};
-use crate::admin_api::request::ApiRequest;
+use crate::node::inspect::request::ApiRequest;
 use crate::peer::admin_protocol::{
     AdminRequest, AdminResponse, JoinBundle, decode, encode, has_name, is_feasible,
 };

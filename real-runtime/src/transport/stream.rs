@@ -1,17 +1,16 @@
 //! The stream type that covers all transports.
 
-use super::peer_certificates::PeerCertificate;
 use crate::transport::Stream;
 use crate::transport::admission::Permit;
-use crate::transport::io_threads::OffloadedSocket;
+use crate::transport::offload::proxy::SocketProxy;
+use crate::transport::tls::{Accepted, PeerCertificate};
 use crate::transport::websocket::WebSocketTransport;
-use std::fmt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_rustls::{client, server};
+use tokio::net::TcpStream;
+use tokio_rustls::client;
 
 /// A plaintext, TLS or WebSocket connection.
 #[derive(Debug)]
@@ -28,15 +27,8 @@ pub enum SecureStream<S> {
     Distant(OffloadedSocket, Option<Permit>),
 }
 
-/// An accepted TLS connection and the peer's identity.
-pub struct Accepted<S> {
-    pub(crate) stream: server::TlsStream<S>,
-    /// The user name from the client's certificate, if it presented one.
-    pub(crate) user: Option<Box<str>>,
-    /// Set if the peer has presented a certificate.
-    pub(crate) peer_certificate: Option<Arc<PeerCertificate>>,
-    pub(crate) seat: Option<Permit>,
-}
+/// The proxy stream for a TCP or TLS socket that is offloaded to an I/O thread.
+pub type OffloadedSocket = SocketProxy<SecureStream<TcpStream>>;
 
 impl<S: Stream> SecureStream<S> {
     /// The user authenticated by the client's certificate.
@@ -136,12 +128,5 @@ impl<S: Stream> AsyncWrite for SecureStream<S> {
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         delegate!(self, stream => stream.poll_shutdown(context))
-    }
-}
-
-impl<S> fmt::Debug for Accepted<S> {
-    /// Omits the TLS session state.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Accepted").field("user", &self.user).field("seat", &self.seat).finish_non_exhaustive()
     }
 }

@@ -14,9 +14,9 @@
 //! To avoid repeatedly parking a client that sends occasionally, the idle threshold is much longer
 //! once a client has been active after its CONNECT.
 
-use super::link::{Link, LinkTask};
+use super::link::{Link, LinkTask, Seen};
 use super::{Node, SharedNode};
-use crate::transport::Stream;
+use crate::transport::{IdleSockets, ParkOutcome, Stream};
 use crate::util::deadline_timer::DeadlineTimer;
 use broker_core::api::Input;
 use broker_core::ids::ConnId;
@@ -34,29 +34,6 @@ const NEW_IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Interval of idle checks for all other connections.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
-
-/// Holds parked sockets and detects when they become readable.
-pub trait IdleSockets<S> {
-    /// Tries to park a socket.
-    fn put(&mut self, conn: ConnId, stream: S) -> ParkOutcome<S>;
-    /// Unparks a socket, if it is parked here. An error means that the operating system lacks the
-    /// resources to register it again.
-    fn take(&mut self, conn: ConnId) -> Option<std::io::Result<S>>;
-    /// Polls for the next parked socket that is readable or closed.
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<ConnId>;
-}
-
-/// The outcome of an attempt to park a socket.
-pub enum ParkOutcome<S> {
-    /// The socket is parked.
-    Done,
-    /// The socket cannot be parked and is returned.
-    Refused(S),
-    /// The socket cannot be parked yet and is returned. Retry later.
-    NotYet(S),
-    /// An operating system error has closed the socket.
-    Lost,
-}
 
 /// A node's parked sockets, and the idle-check schedule of its active connections.
 pub(super) struct Silent<S> {
@@ -84,17 +61,6 @@ impl<S: Stream> Silent<S> {
             }
         }
     }
-}
-
-/// A connection's activity since the last idle check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Seen {
-    /// The connection has not been checked yet.
-    New,
-    /// Bytes were received or sent.
-    Something,
-    /// No activity.
-    Nothing,
 }
 
 /// The task that parks idle sockets and unparks readable ones.
