@@ -87,8 +87,8 @@ pub struct PartitionPolicy {
 
 impl PartitionPolicy {
     /// Uses the same policy for all kinds of request.
-    pub const fn all(service: Availability) -> Self {
-        PartitionPolicy { register: service, publish: service, subscribe: service, unsubscribe: service }
+    pub const fn all(policy: Availability) -> Self {
+        PartitionPolicy { register: policy, publish: policy, subscribe: policy, unsubscribe: policy }
     }
 }
 
@@ -405,8 +405,8 @@ pub trait Broker {
     /// the end of an event-loop turn whenever the value has changed. When space is low the core
     /// refuses new data; the driver may have to queue, in order, writes that the core accepted
     /// before the report.
-    fn set_room(&mut self, now: Instant, room: DiskSpace) {
-        let _ = (now, room);
+    fn set_room(&mut self, now: Instant, space: DiskSpace) {
+        let _ = (now, space);
     }
     /// Reports that a snapshot was discarded for lack of disk space. The core takes another one
     /// later.
@@ -432,8 +432,8 @@ pub trait Broker {
         None
     }
     /// Replaces the set of packet trace filters.
-    fn trace(&mut self, wanted: Vec<TraceFilter>) {
-        let _ = wanted;
+    fn trace(&mut self, filters: Vec<TraceFilter>) {
+        let _ = filters;
     }
     /// Takes the packets traced since the last call. The trace buffer is bounded.
     fn take_traced(&mut self) -> TraceBatch {

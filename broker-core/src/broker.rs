@@ -40,10 +40,10 @@ const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(1);
 /// A broker node.
 pub struct Node {
     id: NodeId,
-    opened: Instant,
+    started: Instant,
     /// The shard time at startup. On a cluster member, where each shard has its own clock, the
     /// wall-clock time at startup.
-    time_at_opening: WallTime,
+    time_at_start: WallTime,
     now: Instant,
     gateway: Gateway,
     routing: Box<dyn Architecture>,
@@ -76,14 +76,14 @@ impl fmt::Display for OpenError {
             OpenError::Snapshot(error) => error.fmt(f),
             OpenError::Record(error) => error.fmt(f),
             OpenError::AsyncMember => f.write_str(
-                "a member of a cluster has to wait for its disk, or a power loss takes what a quorum was counted for; set \
-                 durability = \"sync\"",
+                "a cluster member cannot use asynchronous durability, because a power loss could erase \
+                 entries that counted towards a quorum; set durability = \"sync\"",
             ),
             OpenError::Member(error) => error.fmt(f),
             OpenError::Gap { expected, found } => {
                 write!(
                     f,
-                    "record {expected} of the log is missing, the next one is {found}; restore the data folder"
+                    "WAL record {expected} is missing (the next record is {found}); restore the data directory"
                 )
             }
         }
@@ -100,21 +100,21 @@ pub fn open(setup: Setup, recovered: Recovered, now: Instant) -> Result<Node, Op
     open_as(FeatureLevel::NEWEST, setup, recovered, now)
 }
 
-/// Opens a node that behaves like a build whose highest feature level is `program`: it reads,
+/// Opens a node that behaves like a build whose highest feature level is `max_level`: it reads,
 /// writes and sends no newer formats. The simulator uses this to test mixed-version clusters.
 ///
 /// # Errors
 /// As for [`open`], and if the data has a higher feature level.
 pub fn open_as(
-    program: FeatureLevel,
+    max_level: FeatureLevel,
     setup: Setup,
     recovered: Recovered,
     now: Instant,
 ) -> Result<Node, OpenError> {
     let wall = setup.wall;
     let mut node = match setup.cluster.clone() {
-        Some(cluster) => open_member(program, setup, cluster, &recovered, now),
-        None => open_standalone(program, setup, recovered, now),
+        Some(cluster) => open_member(max_level, setup, cluster, &recovered, now),
+        None => open_standalone(max_level, setup, recovered, now),
     }?;
     node.set_wall(now, wall);
     Ok(node)
@@ -135,17 +135,17 @@ pub fn open_federated(
     let founders = setup.cluster.as_ref().map(|cluster| cluster.founders.keys().copied().collect());
     let peers: Vec<NodeId> = founders.unwrap_or_default();
     let peers = peers.into_iter().filter(|node| *node != own).collect();
-    let StandaloneParts { routing, mut gateway, time_at_opening } =
+    let StandaloneParts { routing, mut gateway, time_at_start } =
         open_standalone_parts(FeatureLevel::NEWEST, setup, recovered, now)?;
     let routing = Federated::new(own, routing, federation, peers, &limits, &mut gateway);
     let routing = Box::new(routing);
-    let mut node = Node { id: own, opened: now, time_at_opening, now, gateway, routing };
+    let mut node = Node { id: own, started: now, time_at_start, now, gateway, routing };
     node.set_wall(now, wall);
     Ok(node)
 }
 
 fn open_member(
-    program: FeatureLevel,
+    max_level: FeatureLevel,
     setup: Setup,
     cluster: ClusterSetup,
     recovered: &Recovered,
@@ -154,7 +154,7 @@ fn open_member(
     if setup.durability == Durability::Async {
         return Err(OpenError::AsyncMember);
     }
-    let parts = PacketIdRanges::of(cluster.shards);
+    let id_ranges = PacketIdRanges::of(cluster.shards);
     let member = MemberSetup {
         node: setup.node,
         cluster,
@@ -162,50 +162,50 @@ fn open_member(
         limits: QueueLimits::from(&setup.limits),
         snapshot_log_bytes: setup.snapshot_log_bytes,
     };
-    let mut routing = Ownership::open_as(program, member, recovered, now).map_err(OpenError::Member)?;
+    let mut routing = Ownership::open_as(max_level, member, recovered, now).map_err(OpenError::Member)?;
     let rng = Rng::from_seed(setup.seed).fork("gateway").fork(&format!("{}.{}", setup.node, routing.life()));
-    let mut gateway = Gateway::new(setup.limits, parts, rng);
+    let mut gateway = Gateway::new(setup.limits, id_ranges, rng);
     gateway.set_time(now, setup.wall);
     routing.tell_driver(&mut gateway);
     setup.report_every.into_iter().for_each(|period| gateway.report_every(setup.node, period));
     let (id, routing) = (setup.node, Box::new(routing));
-    Ok(Node { id, opened: now, time_at_opening: setup.wall, now, gateway, routing })
+    Ok(Node { id, started: now, time_at_start: setup.wall, now, gateway, routing })
 }
 
 fn open_standalone(
-    program: FeatureLevel,
+    max_level: FeatureLevel,
     setup: Setup,
     recovered: Recovered,
     now: Instant,
 ) -> Result<Node, OpenError> {
     let id = setup.node;
-    let StandaloneParts { routing, gateway, time_at_opening } =
-        open_standalone_parts(program, setup, recovered, now)?;
-    Ok(Node { id, opened: now, time_at_opening, now, gateway, routing: Box::new(routing) })
+    let StandaloneParts { routing, gateway, time_at_start } =
+        open_standalone_parts(max_level, setup, recovered, now)?;
+    Ok(Node { id, started: now, time_at_start, now, gateway, routing: Box::new(routing) })
 }
 
 /// The components of a standalone broker, which is also the basis of a federated node.
 struct StandaloneParts {
     routing: Centralized,
     gateway: Gateway,
-    time_at_opening: WallTime,
+    time_at_start: WallTime,
 }
 
 fn open_standalone_parts(
-    program: FeatureLevel,
+    max_level: FeatureLevel,
     setup: Setup,
     recovered: Recovered,
     now: Instant,
 ) -> Result<StandaloneParts, OpenError> {
     let (mut last, mut log_bytes, mut snapshot_bytes) = (Lsn(0), 0, 0);
-    let mut machine = match recovered.snapshot {
+    let mut state = match recovered.snapshot {
         Some(snapshot) => {
             if snapshot.upto.0 > COUNTER_MAX {
                 return Err(OpenError::Snapshot(SnapshotError::Malformed));
             }
             last = snapshot.upto;
             snapshot_bytes = snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum();
-            ShardState::check_snapshot(program, &snapshot.chunks).map_err(OpenError::Snapshot)?;
+            ShardState::check_snapshot(max_level, &snapshot.chunks).map_err(OpenError::Snapshot)?;
             ShardState::restore_standalone(&snapshot.chunks).map_err(OpenError::Snapshot)?
         }
         None => ShardState::standalone(),
@@ -217,33 +217,34 @@ fn open_standalone_parts(
         if record.lsn != last.next() {
             return Err(OpenError::Gap { expected: last.next(), found: record.lsn });
         }
-        let entry = local::decode_as(program, record).map_err(OpenError::Record)?;
-        machine.apply(&entry, &mut effects);
-        dropped.extend(effects.drain(..).filter_map(still_to_tell));
+        let entry = local::decode_as(max_level, record).map_err(OpenError::Record)?;
+        state.apply(&entry, &mut effects);
+        dropped.extend(effects.drain(..).filter_map(replay_event));
         last = record.lsn;
         log_bytes += record.body.len() as u64;
     }
-    let (sessions, messages) = machine.counts();
-    let time_at_opening = machine.clock().time_at_start(machine.time(), setup.wall);
+    let (sessions, messages) = state.counts();
+    let time_at_start = state.clock().time_at_start(state.time(), setup.wall);
     let queue_limits = QueueLimits::from(&setup.limits);
     // Fork by log position so that a restart does not repeat random numbers: an assigned client
     // identifier must not collide with that of a stored session.
     let rng = Rng::from_seed(setup.seed).fork("gateway").fork(&last.to_string());
     let mut gateway = Gateway::new(setup.limits, PacketIdRanges::of(1), rng);
-    gateway.set_time(now, time_at_opening);
+    gateway.set_time(now, time_at_start);
     gateway.event(Event::Recovered { entries, last, sessions: sessions as u64, messages: messages as u64 });
     dropped.into_iter().for_each(|event| gateway.record(event));
-    let opened = StandaloneState { machine, last, log_bytes, snapshot_bytes };
-    let mut routing = Centralized::new_as(program, opened, setup.durability, setup.snapshot_log_bytes, now);
+    let standalone = StandaloneState { machine: state, last, log_bytes, snapshot_bytes };
+    let mut routing =
+        Centralized::new_as(max_level, standalone, setup.durability, setup.snapshot_log_bytes, now);
     routing.boot(queue_limits, &mut gateway);
     setup.report_every.into_iter().for_each(|period| gateway.report_every(setup.node, period));
-    Ok(StandaloneParts { routing, gateway, time_at_opening })
+    Ok(StandaloneParts { routing, gateway, time_at_start })
 }
 
 /// Returns the event to emit for an effect of WAL replay. No clients are connected yet, so only
 /// message drops matter: the previous process may have crashed before applying the entry and
 /// reporting the drop. If it did not, the drop is reported twice.
-fn still_to_tell(effect: Effect) -> Option<Event> {
+fn replay_event(effect: Effect) -> Option<Event> {
     match effect {
         Effect::Dropped { client_id, message, reason } => Some(drop_event(client_id, &message, reason)),
         _ => None,
@@ -273,34 +274,34 @@ impl Node {
         self.gateway.limit_rates(rates);
     }
 
-    /// Returns the state machine of each shard that this node replicates, for inspection and
+    /// Returns the state of each shard that this node replicates, for inspection and
     /// comparison.
-    pub fn machines(&self) -> Vec<&ShardState> {
+    pub fn shard_states(&self) -> Vec<&ShardState> {
         self.routing.machines()
     }
 
     /// Returns the boot epoch of a cluster member, which increases at each start on the same data.
     /// Always 0 for a standalone node.
-    pub fn life(&self) -> u64 {
+    pub fn boot_epoch(&self) -> u64 {
         self.routing.life()
     }
 
     /// Sets whether clients without a user name may connect (on by default). If not, an existing
     /// anonymous session is claimed by the first user who resumes it.
-    pub fn let_anonymous_in(&mut self, allowed: bool) {
-        self.gateway.let_anonymous_in(allowed);
+    pub fn allow_anonymous(&mut self, allowed: bool) {
+        self.gateway.allow_anonymous(allowed);
     }
 
     /// Advances the clock to `now`, never backwards, and detects a suspension of the process.
     fn advance_to(&mut self, now: Instant) {
         let before = self.now;
         self.now = before.max(now);
-        self.gateway.set_time(self.now, self.time_at_opening + self.now.saturating_since(self.opened));
+        self.gateway.set_time(self.now, self.time_at_start + self.now.saturating_since(self.started));
         if now.saturating_since(before) >= SUSPENSION_THRESHOLD {
-            let awaited = self.gateway.deadline().map_or(now, |(deadline, _)| deadline.max(before));
-            let late = now.saturating_since(awaited);
+            let due_at = self.gateway.deadline().map_or(now, |(deadline, _)| deadline.max(before));
+            let late = now.saturating_since(due_at);
             if late >= SUSPENSION_THRESHOLD {
-                self.gateway.stood_still(late);
+                self.gateway.on_suspended(late);
             }
         }
     }
@@ -311,10 +312,10 @@ impl Node {
         if !self.gateway.take_report_due() {
             return;
         }
-        let led = self.routing.led();
-        self.gateway.tell_monitors(led);
+        let totals = self.routing.led();
+        self.gateway.publish_broker_statistics(totals);
         if !self.routing.is_reporting() {
-            let messages = self.gateway.report(led);
+            let messages = self.gateway.report(totals);
             self.routing.report(messages, &self.gateway);
         }
     }
@@ -350,16 +351,16 @@ impl Broker for Node {
                 self.report();
             }
             Input::ClientOpened { conn, peer } => self.gateway.open(conn, peer),
-            Input::ClientBytes { conn, bytes } => self.gateway.bytes(conn, bytes),
-            Input::ClientSent { conn, bytes } => self.gateway.sent(conn, bytes),
-            Input::ClientClosed { conn } => self.gateway.lost(conn),
+            Input::ClientBytes { conn, bytes } => self.gateway.on_bytes(conn, bytes),
+            Input::ClientSent { conn, bytes } => self.gateway.on_sent(conn, bytes),
+            Input::ClientClosed { conn } => self.gateway.on_connection_lost(conn),
             Input::Authenticated { conn, decision } => self.gateway.authenticated(conn, decision),
             Input::Persisted { write } => self.routing.on_persisted(write, &mut self.gateway),
             Input::SnapshotStored { .. } => self.routing.on_snapshot(true),
             Input::PeerUp { peer } => self.routing.on_peer_up(peer, &mut self.gateway),
             Input::PeerFrame { peer, frame } => self.routing.on_peer_frame(peer, &frame, &mut self.gateway),
             Input::PeerDown { peer } => {
-                self.gateway.forget_refusals(peer);
+                self.gateway.clear_peer_problems(peer);
                 self.routing.on_peer_down(peer, &mut self.gateway);
             }
             Input::ChangeMembers { request, change } => {
@@ -413,9 +414,9 @@ impl Broker for Node {
         self.gateway.deadline()
     }
 
-    fn set_room(&mut self, now: Instant, room: DiskSpace) {
+    fn set_room(&mut self, now: Instant, space: DiskSpace) {
         self.now = self.now.max(now);
-        self.routing.set_room(self.now, room, &mut self.gateway);
+        self.routing.set_room(self.now, space, &mut self.gateway);
     }
 
     fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
@@ -442,8 +443,8 @@ impl Broker for Node {
     }
 
     fn states(&self) -> BTreeMap<ShardId, String> {
-        let machines = self.machines().into_iter();
-        machines.map(|machine| (machine.shard(), format!("{machine:#?}"))).collect()
+        let states = self.shard_states().into_iter();
+        states.map(|state| (state.shard(), format!("{state:#?}"))).collect()
     }
 
     fn directory(&self) -> Option<&Directory> {
@@ -461,8 +462,8 @@ impl Broker for Node {
         Some(self)
     }
 
-    fn trace(&mut self, wanted: Vec<TraceFilter>) {
-        self.gateway.trace(wanted);
+    fn trace(&mut self, filters: Vec<TraceFilter>) {
+        self.gateway.trace(filters);
     }
 
     fn take_traced(&mut self) -> TraceBatch {
@@ -480,22 +481,21 @@ impl View for Node {
     }
 
     fn concerns(&self) -> NodeView {
-        let fullest =
-            |machine: &ShardState| ShardStats { fullest: machine.fullest(), ..ShardStats::default() };
+        let fullest = |state: &ShardState| ShardStats { fullest: state.fullest(), ..ShardStats::default() };
         let shards = self.routing.shards(self.id, fullest);
         NodeView { shards, counters: self.gateway.counters(), ..NodeView::default() }
     }
 
-    fn clients(&self, wanted: &ListQuery, order: ClientOrder) -> ListPage<ClientView> {
-        self.gateway.clients_view(wanted, order)
+    fn clients(&self, query: &ListQuery, order: ClientOrder) -> ListPage<ClientView> {
+        self.gateway.clients_view(query, order)
     }
 
-    fn sessions(&self, wanted: &ListQuery) -> ListPage<SessionView> {
-        architecture::sessions(&self.routing.led_machines(), wanted)
+    fn sessions(&self, query: &ListQuery) -> ListPage<SessionView> {
+        architecture::sessions(&self.routing.led_machines(), query)
     }
 
-    fn topics(&self, wanted: &ListQuery) -> TopicsView {
-        architecture::topics(&self.routing.led_machines(), self.gateway.clean_filters(), wanted)
+    fn topics(&self, query: &ListQuery) -> TopicsView {
+        architecture::topics(&self.routing.led_machines(), self.gateway.clean_filters(), query)
     }
 
     fn health(&self) -> Option<Health> {
@@ -503,6 +503,6 @@ impl View for Node {
     }
 
     fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString> {
-        self.routing.led_machines().into_iter().find(|machine| machine.shard() == shard)?.user_of(client)
+        self.routing.led_machines().into_iter().find(|state| state.shard() == shard)?.user_of(client)
     }
 }

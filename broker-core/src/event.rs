@@ -156,7 +156,7 @@ pub enum Event {
     GatewayDropped {
         /// The shard.
         shard: ShardId,
-        /// The node that is the gateway.
+        /// The node whose gateway has lost its lease.
         node: NodeId,
     },
     /// A WAL write is durable.

@@ -127,9 +127,9 @@ pub fn is_node(client_id: &str) -> bool {
 /// from `publisher`. A message never returns to the node that forwarded it. In a full mesh it is
 /// not forwarded a second time at all, because the origin sends it to every node directly.
 pub fn is_second_hop(subscriber: &str, publisher: &str) -> bool {
-    let tells_all =
+    let is_mesh_peer =
         |client_id: &str| client_id.strip_prefix(NODE_ID_PREFIX).is_some_and(|name| name.starts_with("node"));
-    (subscriber == publisher && is_node(subscriber)) || (tells_all(subscriber) && tells_all(publisher))
+    (subscriber == publisher && is_node(subscriber)) || (is_mesh_peer(subscriber) && is_mesh_peer(publisher))
 }
 
 #[cfg(test)]

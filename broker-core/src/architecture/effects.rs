@@ -7,7 +7,7 @@ use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::gateway::inbound::acknowledge::Answer;
-use crate::gateway::outbound::deliver::{drop_event, limit_behind};
+use crate::gateway::outbound::deliver::{drop_event, limit_for_drop};
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Effect, ShardState, Verdict};
 
@@ -32,7 +32,7 @@ pub(super) fn carry_out(effects: &mut Vec<Effect>, gateway: &mut Gateway) -> boo
             Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
             Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
             Effect::Dropped { client_id, message, reason } => {
-                if let Some(limit) = limit_behind(reason) {
+                if let Some(limit) = limit_for_drop(reason) {
                     let client_id = client_id.clone().or(Some(message.publisher.clone()));
                     gateway.event(Event::LimitReached { limit, client_id });
                 }

@@ -5,7 +5,7 @@ use bytestring::ByteString;
 /// The placeholder for the user name in a prefix.
 const USER: &str = "%u";
 /// Maximum characters of a client-supplied string that appear in an error message.
-const SHOWN_CHARS: usize = 64;
+const ESCAPED_CHARS_MAX: usize = 64;
 
 /// Restricts the client identifiers that a user may use. Effective only if user names are
 /// authenticated.
@@ -24,11 +24,11 @@ pub enum ClientIds {
 
 /// The effective identifier of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Name {
+pub(crate) enum ResolvedId {
     /// Use this identifier.
     Given(ByteString),
     /// The broker generates an identifier with this prefix.
-    MadeUp(String),
+    Assigned(String),
 }
 
 impl ClientIds {
@@ -37,52 +37,58 @@ impl ClientIds {
     ///
     /// # Errors
     /// If the policy refuses the client. The string gives the reason.
-    pub(crate) fn name(&self, client_id: &ByteString, user: Option<&ByteString>) -> Result<Name, String> {
+    pub(crate) fn resolve(
+        &self,
+        client_id: &ByteString,
+        user: Option<&ByteString>,
+    ) -> Result<ResolvedId, String> {
         let prefixes = match self {
-            ClientIds::Any if client_id.is_empty() => return Ok(Name::MadeUp(String::new())),
-            ClientIds::Any => return Ok(Name::Given(client_id.clone())),
+            ClientIds::Any if client_id.is_empty() => return Ok(ResolvedId::Assigned(String::new())),
+            ClientIds::Any => return Ok(ResolvedId::Given(client_id.clone())),
             ClientIds::UserName => {
-                let given = user.filter(|user| !user.is_empty()).cloned().map(Name::Given);
+                let given = user.filter(|user| !user.is_empty()).cloned().map(ResolvedId::Given);
                 return given.ok_or_else(|| "it gives no user name to be its client identifier".to_owned());
             }
             ClientIds::Prefixed(prefixes) => prefixes,
         };
-        let mut own = prefixes.iter().filter_map(|prefix| match user {
+        let mut expanded = prefixes.iter().filter_map(|prefix| match user {
             Some(user) => Some(prefix.replace(USER, user)),
             None => Some(prefix.clone()).filter(|prefix| !prefix.contains(USER)),
         });
         let name = if client_id.is_empty() {
-            own.next().map(Name::MadeUp)
+            expanded.next().map(ResolvedId::Assigned)
         } else {
-            own.any(|prefix| client_id.starts_with(&prefix)).then(|| Name::Given(client_id.clone()))
+            expanded
+                .any(|prefix| client_id.starts_with(&prefix))
+                .then(|| ResolvedId::Given(client_id.clone()))
         };
         name.ok_or_else(|| {
-            let whose =
-                user.map_or_else(|| "without a user name".to_owned(), |user| format!("of `{}`", shown(user)));
-            format!("a client {whose} may not have the identifier `{}`", shown(client_id))
+            let whose = user
+                .map_or_else(|| "without a user name".to_owned(), |user| format!("of `{}`", escaped(user)));
+            format!("a client {whose} may not have the identifier `{}`", escaped(client_id))
         })
     }
 }
 
 /// Truncates and escapes a client-supplied string, to prevent log injection.
-fn shown(text: &str) -> String {
-    let mut shown: String = text.chars().take(SHOWN_CHARS).flat_map(char::escape_debug).collect();
-    if text.chars().nth(SHOWN_CHARS).is_some() {
-        shown.push_str("...");
+fn escaped(text: &str) -> String {
+    let mut escaped: String = text.chars().take(ESCAPED_CHARS_MAX).flat_map(char::escape_debug).collect();
+    if text.chars().nth(ESCAPED_CHARS_MAX).is_some() {
+        escaped.push_str("...");
     }
-    shown
+    escaped
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ByteString, ClientIds, Name};
+    use super::{ByteString, ClientIds, ResolvedId};
 
-    fn name(ids: &ClientIds, client_id: &str, user: Option<&str>) -> Result<Name, String> {
-        ids.name(&client_id.into(), user.map(ByteString::from).as_ref())
+    fn name(ids: &ClientIds, client_id: &str, user: Option<&str>) -> Result<ResolvedId, String> {
+        ids.resolve(&client_id.into(), user.map(ByteString::from).as_ref())
     }
 
-    fn given(client_id: &str) -> Result<Name, String> {
-        Ok(Name::Given(client_id.into()))
+    fn given(client_id: &str) -> Result<ResolvedId, String> {
+        Ok(ResolvedId::Given(client_id.into()))
     }
 
     #[test]
@@ -101,8 +107,8 @@ mod tests {
         assert_eq!(name(&ids, "alice:1", Some("alice")), given("alice:1"));
         assert_eq!(name(&ids, "guest-1", Some("alice")), given("guest-1"));
         assert_eq!(name(&ids, "guest-1", None), given("guest-1"));
-        assert_eq!(name(&ids, "", Some("alice")), Ok(Name::MadeUp("alice:".to_owned())));
-        assert_eq!(name(&ids, "", None), Ok(Name::MadeUp("guest-".to_owned())));
+        assert_eq!(name(&ids, "", Some("alice")), Ok(ResolvedId::Assigned("alice:".to_owned())));
+        assert_eq!(name(&ids, "", None), Ok(ResolvedId::Assigned("guest-".to_owned())));
         let refused =
             [("bob:1", Some("alice")), ("alice", Some("alice")), ("%u:1", None), ("%u:1", Some("u"))];
         for (client_id, user) in refused {
@@ -114,7 +120,7 @@ mod tests {
     #[test]
     fn client_input_is_escaped_and_truncated_in_errors() {
         let ids = ClientIds::Prefixed(vec!["%u:".to_owned()]);
-        let why = name(&ids, "x\nok", Some(&"a".repeat(1_000))).expect_err("not its own");
+        let why = name(&ids, "x\nok", Some(&"a".repeat(1_000))).expect_err("the identifier lacks the prefix");
         assert!(why.contains("`x\\nok`") && why.contains("aaa...`") && why.len() < 200, "{why}");
     }
 }

@@ -9,7 +9,7 @@ mod client_ids;
 
 pub use crate::base::password::Password;
 pub use client_ids::ClientIds;
-pub(crate) use client_ids::Name;
+pub(crate) use client_ids::ResolvedId;
 
 use crate::base::ids::ConnId;
 use crate::topic::{TopicFilter, TopicName};

@@ -35,20 +35,20 @@ impl Versions {
     /// If the table has no version for feature level 1.
     pub(crate) fn of(self, level: FeatureLevel) -> u8 {
         // `max_by_key` returns the last of equal elements, so reverse to get the oldest version.
-        let able = self.0.iter().rev().filter(|(_, since)| *since <= level).max_by_key(|(_, since)| *since);
-        able.expect("every type begins at the first level").0
+        let usable = self.0.iter().rev().filter(|(_, since)| *since <= level).max_by_key(|(_, since)| *since);
+        usable.expect("every type has a version at feature level 1").0
     }
 
-    /// Whether a build that supports feature levels up to `program` can read `version`.
-    pub(crate) fn is_readable_by(self, program: FeatureLevel, version: u8) -> bool {
-        self.0.iter().any(|(known, since)| *known == version && *since <= program)
+    /// Whether a build that supports feature levels up to `max_level` can read `version`.
+    pub(crate) fn is_readable_by(self, max_level: FeatureLevel, version: u8) -> bool {
+        self.0.iter().any(|(known, since)| *known == version && *since <= max_level)
     }
 
-    /// The newest version readable by a build that supports feature levels up to `program`. Used in
+    /// The newest version readable by a build that supports feature levels up to `max_level`. Used in
     /// error messages.
-    pub(crate) fn newest(self, program: FeatureLevel) -> u8 {
-        let known = self.0.iter().rfind(|(_, since)| *since <= program);
-        known.expect("every type begins at the first level").0
+    pub(crate) fn newest(self, max_level: FeatureLevel) -> u8 {
+        let known = self.0.iter().rfind(|(_, since)| *since <= max_level);
+        known.expect("every type has a version at feature level 1").0
     }
 }
 
@@ -67,14 +67,18 @@ impl fmt::Display for FormatError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             FormatError::Version(version) => {
-                write!(f, "it has version {version}, which this program does not read; use a newer program")
+                write!(
+                    f,
+                    "format version {version} is not supported by this build; upgrade to a newer release"
+                )
             }
             FormatError::Level(level) => write!(
                 f,
-                "the cluster uses level {level}, and this program knows levels up to {}; use a newer program",
+                "the cluster uses feature level {level}, but this build supports levels up to {}; upgrade to a \
+                 newer release",
                 FeatureLevel::NEWEST
             ),
-            FormatError::Malformed => f.write_str("it cannot be decoded"),
+            FormatError::Malformed => f.write_str("the data is malformed and cannot be decoded"),
         }
     }
 }
@@ -116,15 +120,15 @@ impl Flavor for VecFlavor<'_> {
 
 /// Encodes `value`, prefixed with its version byte.
 pub(crate) fn encode<T: Serialize>(version: u8, value: &T) -> Bytes {
-    put(&[version], value)
+    encode_with_prefix(&[version], value)
 }
 
 /// Encodes a value of an originally unversioned type, prefixed with `MARK` and the version. Version
 /// [`UNMARKED`] has no prefix.
 pub(crate) fn encode_marked<T: Serialize>(version: u8, value: &T) -> Bytes {
     match version {
-        UNMARKED => put(&[], value),
-        version => put(&[MARK[0], MARK[1], version], value),
+        UNMARKED => encode_with_prefix(&[], value),
+        version => encode_with_prefix(&[MARK[0], MARK[1], version], value),
     }
 }
 
@@ -156,9 +160,9 @@ thread_local! {
     static SOURCE: RefCell<Bytes> = const { RefCell::new(Bytes::new()) };
 }
 
-fn put<T: Serialize>(begin: &[u8], value: &T) -> Bytes {
+fn encode_with_prefix<T: Serialize>(prefix: &[u8], value: &T) -> Bytes {
     let mut written = SCRATCH.take();
-    written.extend_from_slice(begin);
+    written.extend_from_slice(prefix);
     append(value, &mut written);
     if written.len() > SCRATCH_BYTES_MAX {
         // Drop the excess capacity, because the caller may keep the bytes for a long time.

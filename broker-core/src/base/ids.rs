@@ -21,7 +21,7 @@ macro_rules! number {
             /// On overflow.
             #[must_use]
             pub fn next(self) -> Self {
-                $name(self.0.checked_add(1).expect(concat!(stringify!($name), " numbers ran out")))
+                $name(self.0.checked_add(1).expect(concat!(stringify!($name), " overflowed")))
             }
         }
 
@@ -94,7 +94,7 @@ impl Incarnation {
 
     /// The shard that holds the session.
     pub fn shard(self) -> ShardId {
-        ShardId(u16::try_from(self.0 >> Self::SHARD_SHIFT).expect("16 bits are left"))
+        ShardId(u16::try_from(self.0 >> Self::SHARD_SHIFT).expect("only 16 bits remain after the shift"))
     }
 }
 

@@ -19,7 +19,7 @@ pub struct LazyBox<T>(Option<Box<T>>);
 
 impl<T> LazyBox<T> {
     /// An empty box, without an allocation.
-    pub const fn nothing() -> Self {
+    pub const fn empty() -> Self {
         LazyBox(None)
     }
 }

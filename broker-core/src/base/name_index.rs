@@ -9,10 +9,10 @@ use std::hash::{DefaultHasher, Hasher as _};
 pub(crate) struct NameIndex(BTreeSet<(u64, u64)>);
 
 impl NameIndex {
-    /// Returns the first ID that is stored under the hash of `name` and that `has_it` confirms.
-    pub(crate) fn find(&self, name: &str, has_it: impl Fn(u64) -> bool) -> Option<u64> {
+    /// Returns the first ID that is stored under the hash of `name` and that `is_match` confirms.
+    pub(crate) fn find(&self, name: &str, is_match: impl Fn(u64) -> bool) -> Option<u64> {
         let hash = hash(name);
-        self.0.range((hash, 0)..=(hash, u64::MAX)).map(|(_, number)| *number).find(|number| has_it(*number))
+        self.0.range((hash, 0)..=(hash, u64::MAX)).map(|(_, number)| *number).find(|number| is_match(*number))
     }
 
     /// Indexes `number` under `name`. Returns false if the entry already exists.
@@ -47,7 +47,7 @@ mod tests {
         let mut by_name = NameIndex::default();
         assert!((0..).zip(names).all(|(number, name)| by_name.insert(name, number)));
         assert_eq!(by_name.find("b", |_| true), Some(1));
-        assert_eq!(by_name.find("a", |number| number > 0), Some(2), "the other one is not meant");
+        assert_eq!(by_name.find("a", |number| number > 0), Some(2), "the predicate rejects ID 0");
         assert_eq!(by_name.find("c", |_| true), None);
         assert!(by_name.remove("a", 2) && !by_name.remove("a", 2));
         assert_eq!((by_name.find("a", |number| number > 0), by_name.len()), (None, 2));

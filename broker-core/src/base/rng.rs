@@ -41,8 +41,9 @@ impl Rng {
     /// # Panics
     /// If `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "an empty range has no member to draw");
-        u64::try_from((u128::from(self.next_u64()) * u128::from(bound)) >> 64).expect("below a u64 bound")
+        assert!(bound > 0, "the bound must be greater than 0");
+        u64::try_from((u128::from(self.next_u64()) * u128::from(bound)) >> 64)
+            .expect("the result is below a u64 bound")
     }
 
     /// A number in `low..=high`.
@@ -68,7 +69,7 @@ impl Rng {
     /// If `items` is empty.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
         let index = self.below(items.len() as u64);
-        &items[usize::try_from(index).expect("an index fits")]
+        &items[usize::try_from(index).expect("the index is below the slice length")]
     }
 }
 

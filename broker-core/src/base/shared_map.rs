@@ -69,7 +69,7 @@ impl<K, V> SharedMap<K, V> {
 
     /// All entries, in order.
     pub(crate) fn iter(&self) -> Iter<'_, K, V> {
-        let mut iter = Iter { above: Vec::new(), leaf: [].iter() };
+        let mut iter = Iter { ancestors: Vec::new(), leaf: [].iter() };
         iter.descend(&self.root);
         iter
     }
@@ -81,7 +81,7 @@ impl<K, V> SharedMap<K, V> {
 
     /// Iterates from the first key for which `order` does not return [`Ordering::Less`].
     pub(crate) fn iter_from(&self, order: impl Fn(&K) -> Ordering) -> Iter<'_, K, V> {
-        let mut iter = Iter { above: Vec::new(), leaf: [].iter() };
+        let mut iter = Iter { ancestors: Vec::new(), leaf: [].iter() };
         let mut node = &*self.root;
         loop {
             match node {
@@ -91,9 +91,9 @@ impl<K, V> SharedMap<K, V> {
                     return iter;
                 }
                 MapNode::Inner(children) => {
-                    let place = place_of(children, &order);
-                    iter.above.push(children[place + 1..].iter());
-                    node = &children[place].1;
+                    let index = child_index(children, &order);
+                    iter.ancestors.push(children[index + 1..].iter());
+                    node = &children[index].1;
                 }
             }
         }
@@ -119,9 +119,9 @@ impl<K, V> SharedMap<K, V> {
                     return entries
                         .binary_search_by(|(key, _)| order(key))
                         .ok()
-                        .map(|place| &entries[place].1);
+                        .map(|index| &entries[index].1);
                 }
-                MapNode::Inner(children) => node = &children[place_of(children, &order)].1,
+                MapNode::Inner(children) => node = &children[child_index(children, &order)].1,
             }
         }
     }
@@ -129,7 +129,7 @@ impl<K, V> SharedMap<K, V> {
     /// Returns a cursor over the current entries. It does not borrow the map and does not see later
     /// changes.
     pub(crate) fn walk(&self) -> Walk<K, V> {
-        Walk { way: vec![(self.root.clone(), 0)] }
+        Walk { path: vec![(self.root.clone(), 0)] }
     }
 }
 
@@ -152,12 +152,12 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         loop {
             match node {
                 MapNode::Leaf(entries) => {
-                    let place = entries.binary_search_by(|(other, _)| other.cmp(key)).ok()?;
-                    return Some(&mut entries[place].1);
+                    let index = entries.binary_search_by(|(other, _)| other.cmp(key)).ok()?;
+                    return Some(&mut entries[index].1);
                 }
                 MapNode::Inner(children) => {
-                    let place = place_of(children, &|other| other.cmp(key));
-                    node = Rc::make_mut(&mut children[place].1);
+                    let index = child_index(children, &|other| other.cmp(key));
+                    node = Rc::make_mut(&mut children[index].1);
                 }
             }
         }
@@ -169,7 +169,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         if !self.contains_key(key) {
             self.insert(key.clone(), make());
         }
-        self.get_mut(key).expect("it is there, or was just made")
+        self.get_mut(key).expect("the key exists or was just inserted")
     }
 
     /// Inserts a value for `key`, and returns the previous value.
@@ -201,7 +201,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 }
 
 /// The index of the child whose key range contains the key that `order` searches for.
-fn place_of<K, V>(children: &[Child<K, V>], order: &impl Fn(&K) -> Ordering) -> usize {
+fn child_index<K, V>(children: &[Child<K, V>], order: &impl Fn(&K) -> Ordering) -> usize {
     children[1..].partition_point(|(key, _)| order(key).is_le())
 }
 
@@ -213,16 +213,16 @@ fn insert<K: Ord + Clone, V: Clone>(
 ) -> (Option<V>, Option<Child<K, V>>) {
     match Rc::make_mut(node) {
         MapNode::Leaf(entries) => match entries.binary_search_by(|(other, _)| other.cmp(&key)) {
-            Ok(place) => (Some(mem::replace(&mut entries[place].1, value)), None),
-            Err(place) => {
-                let right = insert_at(entries, place, (key, value));
+            Ok(index) => (Some(mem::replace(&mut entries[index].1, value)), None),
+            Err(index) => {
+                let right = insert_at(entries, index, (key, value));
                 (None, right.map(|right| (right[0].0.clone(), Rc::new(MapNode::Leaf(right)))))
             }
         },
         MapNode::Inner(children) => {
-            let place = place_of(children, &|other| other.cmp(&key));
-            let (before, split) = insert(&mut children[place].1, key, value);
-            let right = split.and_then(|child| insert_at(children, place + 1, child));
+            let index = child_index(children, &|other| other.cmp(&key));
+            let (before, split) = insert(&mut children[index].1, key, value);
+            let right = split.and_then(|child| insert_at(children, index + 1, child));
             (before, right.map(|right| (right[0].0.clone(), Rc::new(MapNode::Inner(right)))))
         }
     }
@@ -230,18 +230,18 @@ fn insert<K: Ord + Clone, V: Clone>(
 
 /// Inserts an item into a node. If the node is full, splits it and returns the right part. An item
 /// appended at the end forms the right part alone, so that ascending inserts leave full nodes.
-fn insert_at<T>(items: &mut Vec<T>, place: usize, item: T) -> Option<Vec<T>> {
+fn insert_at<T>(items: &mut Vec<T>, index: usize, item: T) -> Option<Vec<T>> {
     if items.len() < WIDTH_MAX {
-        items.insert(place, item);
+        items.insert(index, item);
         return None;
     }
-    if place == items.len() {
+    if index == items.len() {
         return Some(vec![item]);
     }
     let mut right = items.split_off(WIDTH_MAX / 2);
-    match place.checked_sub(items.len()) {
-        Some(place) if place > 0 => right.insert(place, item),
-        _ => items.insert(place, item),
+    match index.checked_sub(items.len()) {
+        Some(index) if index > 0 => right.insert(index, item),
+        _ => items.insert(index, item),
     }
     Some(right)
 }
@@ -250,15 +250,15 @@ fn insert_at<T>(items: &mut Vec<T>, place: usize, item: T) -> Option<Vec<T>> {
 fn remove<K: Ord + Clone, V: Clone>(node: &mut Rc<MapNode<K, V>>, key: &K) -> Option<V> {
     match Rc::make_mut(node) {
         MapNode::Leaf(entries) => {
-            let place = entries.binary_search_by(|(other, _)| other.cmp(key)).ok()?;
-            Some(entries.remove(place).1)
+            let index = entries.binary_search_by(|(other, _)| other.cmp(key)).ok()?;
+            Some(entries.remove(index).1)
         }
         MapNode::Inner(children) => {
-            let place = place_of(children, &|other| other.cmp(key));
-            let value = remove(&mut children[place].1, key)?;
-            match children[place].1.width() {
-                0 => drop(children.remove(place)),
-                1..WIDTH_MIN => join(children, place.saturating_sub(1)),
+            let index = child_index(children, &|other| other.cmp(key));
+            let value = remove(&mut children[index].1, key)?;
+            match children[index].1.width() {
+                0 => drop(children.remove(index)),
+                1..WIDTH_MIN => merge_with_next(children, index.saturating_sub(1)),
                 _ => {}
             }
             Some(value)
@@ -266,15 +266,15 @@ fn remove<K: Ord + Clone, V: Clone>(node: &mut Rc<MapNode<K, V>>, key: &K) -> Op
     }
 }
 
-/// Merges the child at `place` with its right sibling, if there is one and the merged node would be
+/// Merges the child at `index` with its right sibling, if there is one and the merged node would be
 /// at most three quarters full.
-fn join<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, place: usize) {
-    let [(_, left), (_, right), ..] = &children[place..] else { return };
+fn merge_with_next<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, index: usize) {
+    let [(_, left), (_, right), ..] = &children[index..] else { return };
     if left.width() + right.width() > WIDTH_MAX * 3 / 4 {
         return;
     }
-    let (key, right) = children.remove(place + 1);
-    match (Rc::make_mut(&mut children[place].1), Rc::unwrap_or_clone(right)) {
+    let (key, right) = children.remove(index + 1);
+    match (Rc::make_mut(&mut children[index].1), Rc::unwrap_or_clone(right)) {
         (MapNode::Leaf(entries), MapNode::Leaf(more)) => entries.extend(more),
         (MapNode::Inner(children), MapNode::Inner(mut more)) => {
             // The first child's separator was unused and may be stale, so replace it with the
@@ -282,7 +282,7 @@ fn join<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, place: usize) {
             more[0].0 = key;
             children.extend(more);
         }
-        _ => unreachable!("all leaves are equally far from the root"),
+        _ => unreachable!("all leaves are at the same depth"),
     }
 }
 
@@ -298,7 +298,7 @@ impl<K, V> MapNode<K, V> {
 /// An iterator over the entries in key order.
 pub(crate) struct Iter<'m, K, V> {
     /// For each ancestor of the current leaf, the children that are still to be visited.
-    above: Vec<slice::Iter<'m, Child<K, V>>>,
+    ancestors: Vec<slice::Iter<'m, Child<K, V>>>,
     leaf: slice::Iter<'m, (K, V)>,
 }
 
@@ -311,7 +311,7 @@ impl<'m, K, V> Iter<'m, K, V> {
                 MapNode::Inner(children) => {
                     let mut children = children.iter();
                     let Some((_, first)) = children.next() else { return };
-                    self.above.push(children);
+                    self.ancestors.push(children);
                     node = first;
                 }
             }
@@ -327,9 +327,9 @@ impl<'m, K, V> Iterator for Iter<'m, K, V> {
             if let Some((key, value)) = self.leaf.next() {
                 return Some((key, value));
             }
-            match self.above.last_mut()?.next() {
+            match self.ancestors.last_mut()?.next() {
                 Some((_, node)) => self.descend(node),
-                None => drop(self.above.pop()),
+                None => drop(self.ancestors.pop()),
             }
         }
     }
@@ -338,16 +338,16 @@ impl<'m, K, V> Iterator for Iter<'m, K, V> {
 /// A cursor over a point-in-time view of a map. See [`SharedMap::walk`].
 pub(crate) struct Walk<K, V> {
     /// The path from the root: each node, with the index of its next entry or child.
-    way: Vec<(Rc<MapNode<K, V>>, usize)>,
+    path: Vec<(Rc<MapNode<K, V>>, usize)>,
 }
 
 impl<K, V> Walk<K, V> {
     /// Calls `visit` with the next entry. Returns `None` at the end.
     pub(crate) fn next<T>(&mut self, visit: impl FnOnce(&K, &V) -> T) -> Option<T> {
         loop {
-            let (node, place) = self.way.last_mut()?;
-            let at = *place;
-            *place += 1;
+            let (node, index) = self.path.last_mut()?;
+            let at = *index;
+            *index += 1;
             let child = match &**node {
                 MapNode::Leaf(entries) => match entries.get(at) {
                     Some((key, value)) => return Some(visit(key, value)),
@@ -356,8 +356,8 @@ impl<K, V> Walk<K, V> {
                 MapNode::Inner(children) => children.get(at).map(|(_, child)| child.clone()),
             };
             match child {
-                Some(child) => self.way.push((child, 0)),
-                None => drop(self.way.pop()),
+                Some(child) => self.path.push((child, 0)),
+                None => drop(self.path.pop()),
             }
         }
     }

@@ -41,8 +41,8 @@ impl<T> SharedQueue<T> {
 
     /// The item at `index`, where 0 is the front.
     pub(crate) fn get(&self, index: usize) -> Option<&T> {
-        let (block, place) = self.place(index);
-        self.blocks.get(block)?.get(place)
+        let (block, offset) = self.locate(index);
+        self.blocks.get(block)?.get(offset)
     }
 
     /// Iterates over the items from front to back.
@@ -56,11 +56,11 @@ impl<T> SharedQueue<T> {
     }
 
     /// Maps an item index to its block and its index within that block.
-    fn place(&self, index: usize) -> (usize, usize) {
+    fn locate(&self, index: usize) -> (usize, usize) {
         let first = self.blocks.front().map_or(0, |block| block.len());
         match index.checked_sub(first) {
             None => (0, index),
-            Some(behind) => (1 + behind / BLOCK, behind % BLOCK),
+            Some(rest) => (1 + rest / BLOCK, rest % BLOCK),
         }
     }
 }
@@ -87,14 +87,14 @@ impl<T: Clone> SharedQueue<T> {
     }
 
     /// Removes and returns the item at the front, if it satisfies the predicate.
-    pub(crate) fn pop_front_if(&mut self, is_such: impl FnOnce(&T) -> bool) -> Option<T> {
-        self.front().is_some_and(is_such).then(|| self.pop_front()).flatten()
+    pub(crate) fn pop_front_if(&mut self, predicate: impl FnOnce(&T) -> bool) -> Option<T> {
+        self.front().is_some_and(predicate).then(|| self.pop_front()).flatten()
     }
 
     /// A mutable reference to the item at `index`.
     pub(crate) fn get_mut(&mut self, index: usize) -> Option<&mut T> {
-        let (block, place) = self.place(index);
-        Rc::make_mut(self.blocks.get_mut(block)?).get_mut(place)
+        let (block, offset) = self.locate(index);
+        Rc::make_mut(self.blocks.get_mut(block)?).get_mut(offset)
     }
 }
 
@@ -167,8 +167,8 @@ mod tests {
                 match what {
                     0 | 1 => assert_eq!(queue.pop_front(), model.pop_front()),
                     2 => {
-                        let place = step % (model.len() + 1);
-                        let (ours, theirs) = (queue.get_mut(place), model.get_mut(place));
+                        let offset = step % (model.len() + 1);
+                        let (ours, theirs) = (queue.get_mut(offset), model.get_mut(offset));
                         assert_eq!(ours.as_deref(), theirs.as_deref());
                         ours.into_iter().chain(theirs).for_each(|item| *item = step);
                     }
@@ -179,12 +179,12 @@ mod tests {
                 }
             };
             before.iter().enumerate().for_each(|what| change(&mut queue, &mut model, what));
-            let (copy, kept) = (queue.clone(), model.clone());
+            let (copy, model_copy) = (queue.clone(), model.clone());
             after.iter().enumerate().for_each(|what| change(&mut queue, &mut model, what));
-            for (queue, model) in [(&queue, &model), (&copy, &kept)] {
+            for (queue, model) in [(&queue, &model), (&copy, &model_copy)] {
                 prop_assert_eq!((queue.len(), queue.front()), (model.len(), model.front()));
                 prop_assert_eq!(queue.iter().collect::<Vec<_>>(), model.iter().collect::<Vec<_>>());
-                (0..=model.len()).for_each(|place| assert_eq!(queue.get(place), model.get(place)));
+                (0..=model.len()).for_each(|offset| assert_eq!(queue.get(offset), model.get(offset)));
             }
         }
     }

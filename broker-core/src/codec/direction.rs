@@ -4,8 +4,7 @@ use super::error::DecodeError;
 use super::packet::Packet;
 use super::reason::ReasonCode;
 
-/// Checks that a client is allowed to send `packet`. Packet ordering is checked by the session
-/// layer.
+/// Checks that a client is allowed to send `packet`. Packet ordering is checked by the gateway.
 ///
 /// # Errors
 /// 0x82 for a packet type, property or reason code that only servers may send.

@@ -31,12 +31,12 @@ impl Frame {
     /// If the fixed header is malformed, or its remaining length does not match the length of
     /// `bytes`.
     pub fn whole(bytes: &Bytes) -> Result<Self, DecodeError> {
-        let head = Head::parse(bytes, PACKET_BYTES_MAX, false)?
+        let header = FixedHeader::parse(bytes, PACKET_BYTES_MAX, false)?
             .ok_or(DecodeError::malformed("fixed header", "ends beyond the bytes"))?;
-        if head.frame_bytes() != bytes.len() {
+        if header.frame_bytes() != bytes.len() {
             return Err(DecodeError::malformed("remaining length", "is not what follows it"));
         }
-        Ok(head.frame(bytes.clone()))
+        Ok(header.frame(bytes.clone()))
     }
 
     /// The packet's type.
@@ -62,7 +62,7 @@ pub struct Framer {
     /// Skip validating the flags of packets other than PUBLISH.
     ignores_flags: bool,
     /// The buffered start of a frame that spans chunks.
-    begun: LazyBox<Vec<u8>>,
+    partial: LazyBox<Vec<u8>>,
     /// Received bytes that have not been parsed yet.
     chunk: Bytes,
 }
@@ -71,7 +71,7 @@ impl Framer {
     /// A framer that refuses packets of more than `packet_bytes_max` bytes, fixed header included,
     /// with 0x95.
     pub fn new(packet_bytes_max: u32) -> Self {
-        Framer { packet_bytes_max, ignores_flags: false, begun: LazyBox::default(), chunk: Bytes::new() }
+        Framer { packet_bytes_max, ignores_flags: false, partial: LazyBox::default(), chunk: Bytes::new() }
     }
 
     /// Stops validating the flags of packets other than PUBLISH. Needed for MQTT 3.1, where a
@@ -100,12 +100,12 @@ impl Framer {
     /// If the fixed header is malformed (0x81) or the packet is too large (0x95). The stream cannot
     /// recover: every further call returns the same error.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, DecodeError> {
-        if !self.begun.is_empty() {
+        if !self.partial.is_empty() {
             return self.finish_partial_frame();
         }
-        match self.head(&self.chunk)? {
-            Some(head) if head.frame_bytes() <= self.chunk.len() => {
-                Ok(Some(head.frame(self.chunk.split_to(head.frame_bytes()))))
+        match self.header(&self.chunk)? {
+            Some(header) if header.frame_bytes() <= self.chunk.len() => {
+                Ok(Some(header.frame(self.chunk.split_to(header.frame_bytes()))))
             }
             None if self.chunk.is_empty() => {
                 // Even an empty slice would keep the read buffer alive.
@@ -113,7 +113,7 @@ impl Framer {
                 Ok(None)
             }
             _ => {
-                self.begun = LazyBox::new(std::mem::take(&mut self.chunk).to_vec());
+                self.partial = LazyBox::new(std::mem::take(&mut self.chunk).to_vec());
                 Ok(None)
             }
         }
@@ -121,56 +121,56 @@ impl Framer {
 
     /// The number of buffered bytes that have not been returned as a frame.
     pub fn held_bytes(&self) -> usize {
-        self.begun.len() + self.chunk.len()
+        self.partial.len() + self.chunk.len()
     }
 
     /// The capacity allocated for a partial frame: at most twice the bytes received of that frame.
     pub fn reserved_bytes(&self) -> usize {
-        self.begun.capacity()
+        self.partial.capacity()
     }
 
-    fn head(&self, bytes: &[u8]) -> Result<Option<Head>, DecodeError> {
-        Head::parse(bytes, self.packet_bytes_max, self.ignores_flags)
+    fn header(&self, bytes: &[u8]) -> Result<Option<FixedHeader>, DecodeError> {
+        FixedHeader::parse(bytes, self.packet_bytes_max, self.ignores_flags)
     }
 
     fn finish_partial_frame(&mut self) -> Result<Option<Frame>, DecodeError> {
         loop {
-            let head = self.head(&self.begun)?;
+            let header = self.header(&self.partial)?;
             // While the fixed header is incomplete, take one byte at a time.
-            let wanted = head.as_ref().map_or(1, |head| head.frame_bytes() - self.begun.len());
-            match head {
-                Some(head) if wanted == 0 => {
-                    return Ok(Some(head.frame(self.begun.take().into())));
+            let needed = header.as_ref().map_or(1, |header| header.frame_bytes() - self.partial.len());
+            match header {
+                Some(header) if needed == 0 => {
+                    return Ok(Some(header.frame(self.partial.take().into())));
                 }
                 _ if self.chunk.is_empty() => return Ok(None),
-                _ => self.take(wanted),
+                _ => self.take(needed),
             }
         }
     }
 
-    /// Moves up to `wanted` bytes from the current chunk to the partial frame.
-    fn take(&mut self, wanted: usize) {
-        let taken = wanted.min(self.chunk.len());
-        let begun = &mut *self.begun;
-        if begun.capacity() - begun.len() < taken {
+    /// Moves up to `needed` bytes from the current chunk to the partial frame.
+    fn take(&mut self, needed: usize) {
+        let taken = needed.min(self.chunk.len());
+        let partial = &mut *self.partial;
+        if partial.capacity() - partial.len() < taken {
             // Double the capacity to amortize many small chunks, but cap it at the frame's size so
             // that the finished buffer has no excess.
-            begun.reserve_exact(taken.max(begun.len().min(wanted)));
+            partial.reserve_exact(taken.max(partial.len().min(needed)));
         }
-        begun.extend_from_slice(&self.chunk[..taken]);
+        partial.extend_from_slice(&self.chunk[..taken]);
         self.chunk.advance(taken);
     }
 }
 
 /// A parsed fixed header.
-struct Head {
+struct FixedHeader {
     packet_type: PacketType,
     flags: u8,
-    head_bytes: usize,
+    header_bytes: usize,
     body_bytes: usize,
 }
 
-impl Head {
+impl FixedHeader {
     /// Parses a fixed header. Returns `None` if it is incomplete.
     fn parse(bytes: &[u8], packet_bytes_max: u32, ignores_flags: bool) -> Result<Option<Self>, DecodeError> {
         let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
@@ -180,25 +180,26 @@ impl Head {
         else {
             return Ok(None);
         };
-        let head = Head { packet_type, flags, head_bytes: 1 + length_bytes, body_bytes: body as usize };
-        if head.frame_bytes() > packet_bytes_max as usize {
+        let header =
+            FixedHeader { packet_type, flags, header_bytes: 1 + length_bytes, body_bytes: body as usize };
+        if header.frame_bytes() > packet_bytes_max as usize {
             return Err(DecodeError {
                 reason: ReasonCode::PacketTooLarge,
                 what: "packet",
                 why: "is larger than accepted",
             });
         }
-        Ok(Some(head))
+        Ok(Some(header))
     }
 
     fn frame_bytes(&self) -> usize {
-        self.head_bytes + self.body_bytes
+        self.header_bytes + self.body_bytes
     }
 
     /// Builds the frame from `bytes`, which must be exactly this header and its body.
     fn frame(&self, mut bytes: Bytes) -> Frame {
         debug_assert_eq!(bytes.len(), self.frame_bytes());
-        bytes.advance(self.head_bytes);
+        bytes.advance(self.header_bytes);
         Frame { packet_type: self.packet_type, flags: self.flags, body: bytes }
     }
 }
@@ -209,7 +210,7 @@ fn first_byte(byte: u8, ignores_flags: bool) -> Result<(PacketType, u8), DecodeE
     let flags = byte & 0x0F;
     let packet_type =
         PacketType::new(byte >> 4).ok_or(DecodeError::malformed("packet type", "is 0, which is reserved"))?;
-    if !ignores_flags && packet_type.flags().is_some_and(|wanted| wanted != flags) {
+    if !ignores_flags && packet_type.flags().is_some_and(|required| required != flags) {
         return Err(DecodeError::malformed("fixed header", "has other flags than its packet type demands"));
     }
     Ok((packet_type, flags))

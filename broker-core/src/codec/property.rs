@@ -13,7 +13,7 @@ use std::num::{NonZeroU16, NonZeroU32};
 pub const USER_PROPERTIES_MAX: usize = 1_024;
 
 macro_rules! property_ids {
-    ($($name:ident = $id:literal, $words:literal;)*) => {
+    ($($name:ident = $id:literal, $text:literal;)*) => {
         /// The type of a property. The discriminant is its wire identifier. \[MQTT-2.2.2.2\]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(u8)]
@@ -32,7 +32,7 @@ macro_rules! property_ids {
             /// The property's name in the specification.
             pub(super) fn name(self) -> &'static str {
                 match self {
-                    $(PropertyId::$name => $words,)*
+                    $(PropertyId::$name => $text,)*
                 }
             }
         }
@@ -76,11 +76,11 @@ impl PropertyId {
     }
 
     /// The error for a property that is not allowed in this packet type. \[MQTT-2.2.2.2\]
-    pub(super) fn foreign(self) -> DecodeError {
+    pub(super) fn not_allowed(self) -> DecodeError {
         DecodeError::malformed(self.name(), "does not belong into this packet")
     }
 
-    fn wrong(self, why: &'static str) -> DecodeError {
+    fn protocol_error(self, why: &'static str) -> DecodeError {
         DecodeError::protocol(self.name(), why)
     }
 }
@@ -122,7 +122,7 @@ impl Properties {
         let what = "property identifier";
         let id = PropertyId::new(self.reader.u8(what)?).ok_or(DecodeError::malformed(what, "is unknown"))?;
         if self.seen & id.bit() & !self.repeatable != 0 {
-            return Err(id.wrong("is there twice"));
+            return Err(id.protocol_error("is there twice"));
         }
         self.seen |= id.bit();
         self.current = id;
@@ -138,18 +138,18 @@ impl Properties {
     }
 
     pub(super) fn nonzero_u16(&mut self) -> Result<NonZeroU16, DecodeError> {
-        NonZeroU16::new(self.u16()?).ok_or(self.current.wrong("is 0"))
+        NonZeroU16::new(self.u16()?).ok_or(self.current.protocol_error("is 0"))
     }
 
     pub(super) fn nonzero_u32(&mut self) -> Result<NonZeroU32, DecodeError> {
-        NonZeroU32::new(self.u32()?).ok_or(self.current.wrong("is 0"))
+        NonZeroU32::new(self.u32()?).ok_or(self.current.protocol_error("is 0"))
     }
 
     pub(super) fn flag(&mut self) -> Result<bool, DecodeError> {
         match self.reader.u8(self.current.name())? {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(self.current.wrong("is neither 0 nor 1")),
+            _ => Err(self.current.protocol_error("is neither 0 nor 1")),
         }
     }
 
@@ -159,7 +159,7 @@ impl Properties {
 
     pub(super) fn subscription_id(&mut self) -> Result<u32, DecodeError> {
         match self.reader.varint(self.current.name())? {
-            0 => Err(self.current.wrong("is 0")), // [MQTT-3.8.2.1.2]
+            0 => Err(self.current.protocol_error("is 0")), // [MQTT-3.8.2.1.2]
             id => Ok(id),
         }
     }

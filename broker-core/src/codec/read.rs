@@ -11,7 +11,7 @@ use bytestring::ByteString;
 /// The largest Variable Byte Integer.
 pub(super) const VARINT_MAX: u32 = 268_435_455;
 
-const CUT_OFF: &str = "is cut off";
+const TRUNCATED: &str = "is cut off";
 
 /// Reads a Variable Byte Integer at the start of `bytes`. Returns its value and encoded length, or
 /// `None` if it is incomplete. \[MQTT-1.5.5\]
@@ -59,15 +59,15 @@ impl PacketReader {
     }
 
     pub(super) fn u8(&mut self, what: &'static str) -> Result<u8, DecodeError> {
-        self.rest.try_get_u8().map_err(|_| DecodeError::malformed(what, CUT_OFF))
+        self.rest.try_get_u8().map_err(|_| DecodeError::malformed(what, TRUNCATED))
     }
 
     pub(super) fn u16(&mut self, what: &'static str) -> Result<u16, DecodeError> {
-        self.rest.try_get_u16().map_err(|_| DecodeError::malformed(what, CUT_OFF))
+        self.rest.try_get_u16().map_err(|_| DecodeError::malformed(what, TRUNCATED))
     }
 
     pub(super) fn u32(&mut self, what: &'static str) -> Result<u32, DecodeError> {
-        self.rest.try_get_u32().map_err(|_| DecodeError::malformed(what, CUT_OFF))
+        self.rest.try_get_u32().map_err(|_| DecodeError::malformed(what, TRUNCATED))
     }
 
     pub(super) fn varint(&mut self, what: &'static str) -> Result<u32, DecodeError> {
@@ -76,7 +76,7 @@ impl PacketReader {
                 self.rest.advance(bytes);
                 Ok(value)
             }
-            Ok(None) => Err(DecodeError::malformed(what, CUT_OFF)),
+            Ok(None) => Err(DecodeError::malformed(what, TRUNCATED)),
             Err(why) => Err(DecodeError::malformed(what, why)),
         }
     }
@@ -84,7 +84,7 @@ impl PacketReader {
     /// Takes the next `len` bytes.
     pub(super) fn split(&mut self, len: usize, what: &'static str) -> Result<Bytes, DecodeError> {
         if len > self.rest.len() {
-            return Err(DecodeError::malformed(what, CUT_OFF));
+            return Err(DecodeError::malformed(what, TRUNCATED));
         }
         Ok(self.rest.split_to(len))
     }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 macro_rules! reasons {
-    ($($name:ident = $code:literal, $words:literal;)*) => {
+    ($($name:ident = $code:literal, $text:literal;)*) => {
         /// A reason code of MQTT 5.0 (section 2.4). 0x80 and above are failures.
         ///
         /// Serialized by variant index, not by code. The list contains every code of the
@@ -13,7 +13,7 @@ macro_rules! reasons {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[repr(u8)]
         pub enum ReasonCode {
-            $(#[doc = concat!(stringify!($code), ": ", $words, ".")] $name = $code,)*
+            $(#[doc = concat!(stringify!($code), ": ", $text, ".")] $name = $code,)*
         }
 
         impl ReasonCode {
@@ -29,9 +29,9 @@ macro_rules! reasons {
             }
 
             /// The reason's name, such as "protocol error".
-            pub fn words(self) -> &'static str {
+            pub fn name(self) -> &'static str {
                 match self {
-                    $(ReasonCode::$name => $words,)*
+                    $(ReasonCode::$name => $text,)*
                 }
             }
         }
@@ -180,6 +180,6 @@ impl ReasonCode {
 impl fmt::Display for ReasonCode {
     /// Formats like `0x82 protocol error`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:#04x} {}", self.code(), self.words())
+        write!(f, "{:#04x} {}", self.code(), self.name())
     }
 }

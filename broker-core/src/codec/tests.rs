@@ -131,7 +131,7 @@ fn mqtt_3_1_client_may_set_dup_on_subscribe() {
     let mut framer = Framer::new(1_000);
     framer.ignore_flags();
     framer.push(again);
-    let frame = framer.next_frame().expect("sound").expect("whole");
+    let frame = framer.next_frame().expect("a valid header").expect("a complete frame");
     assert!(matches!(decode(Version::V3, frame), Ok(Packet::Subscribe(_))));
 }
 
@@ -226,7 +226,7 @@ fn fit_removes_optional_ack_properties() {
     let mut message =
         Packet::Publish(publish(PublishProperties { user: properties.user, ..PublishProperties::default() }));
     let before = message.clone();
-    assert!(!fit(Version::V5, &mut message, 20), "a message's own properties are not ours to drop");
+    assert!(!fit(Version::V5, &mut message, 20), "the user properties of a PUBLISH must be preserved");
     assert_eq!(message, before);
 }
 
@@ -280,13 +280,14 @@ fn connect_debug_output_redacts_password() {
     let mut connect = Connect::new(Version::V5, "c");
     connect.password = Some(Password::new("hunter2"));
     let bytes = written(Version::V5, &Packet::Connect(Box::new(connect)));
-    let decoded = decode_connect(Frame::whole(&bytes).expect("a frame")).expect("what we wrote");
+    let decoded =
+        decode_connect(Frame::whole(&bytes).expect("a frame")).expect("the encoded CONNECT is valid");
     let printed = format!("{decoded:?}");
     assert!(printed.contains("password: Some(<hidden>)") && !printed.contains("hunter2"), "{printed}");
 }
 
 #[test]
-#[should_panic(expected = "an identifier goes with QoS 1 and 2")]
+#[should_panic(expected = "exactly QoS 1 and 2 have a packet identifier")]
 fn encoding_invalid_publish_panics() {
     let publish = Publish { qos: QoS::ExactlyOnce, ..Publish::new("a", "") };
     written(Version::V5, &Packet::Publish(publish));

@@ -27,7 +27,7 @@ pub(super) trait Sink: Sized {
     /// # Panics
     /// If `value` exceeds 268,435,455. The caller must limit the packet size.
     fn varint(&mut self, value: usize) {
-        assert!(value <= VARINT_MAX as usize, "{value} is no variable byte integer");
+        assert!(value <= VARINT_MAX as usize, "{value} exceeds the largest Variable Byte Integer");
         let mut left = value;
         while left > 0x7F {
             self.u8((left & 0x7F) as u8 | 0x80);
@@ -41,7 +41,7 @@ pub(super) trait Sink: Sized {
     /// # Panics
     /// If there are more than 65,535 bytes.
     fn bytes(&mut self, bytes: &[u8]) {
-        self.u16(u16::try_from(bytes.len()).expect("texts and binary data have at most 65,535 bytes"));
+        self.u16(u16::try_from(bytes.len()).expect("strings and binary data have at most 65,535 bytes"));
         self.slice(bytes);
     }
 

@@ -7,6 +7,7 @@
 #![allow(deprecated, reason = "this module defines and re-exports the deprecated items")]
 
 mod aliases;
+mod gateway_methods;
 pub(crate) mod modules;
 pub(crate) mod names;
 mod retained_store;

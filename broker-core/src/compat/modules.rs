@@ -69,7 +69,9 @@ pub mod session {
     }
 
     pub mod feed {
-        pub use crate::gateway::outbound::delivery_cursor::{INFLIGHT_MOST, PacketIdRanges as Parts};
+        pub use crate::gateway::outbound::delivery_cursor::{
+            INFLIGHT_CEILING as INFLIGHT_MOST, PacketIdRanges as Parts,
+        };
     }
 
     pub mod hub {
@@ -89,7 +91,7 @@ pub mod session {
     }
 
     pub mod outbound {
-        pub use crate::gateway::outbound::deliver::{drop_event, limit_behind};
+        pub use crate::gateway::outbound::deliver::{drop_event, limit_for_drop as limit_behind};
     }
 
     pub mod outbox {

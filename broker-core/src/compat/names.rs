@@ -87,6 +87,6 @@ pub(crate) mod topic {
 pub(crate) mod view {
     pub use crate::view::{
         ListPage as Found, ListQuery as Wanted, ShardStats as ShardHeld, TraceBatch as Traced,
-        TraceFilter as TraceOf,
+        TraceFilter as TraceOf, payload_preview as beginning,
     };
 }

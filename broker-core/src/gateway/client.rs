@@ -4,16 +4,21 @@
 use super::connect::refusal::ConnRefusal;
 use super::connected_client::ConnectedClient;
 use super::connection::{Conn, ConnState};
+use super::intent::Intent;
 use super::shared::Shared;
-use super::state::{Gateway, PROGRESS_DELAY};
-use super::stats::counters::Counts;
+use super::stats::counters::TrafficCounters;
 use crate::api::TimerKind;
 use crate::base::ids::ConnId;
 use crate::base::limits::Limits;
+use crate::base::time::Duration;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Packet;
-use crate::event::Event;
+use crate::event::{Event, IncidentKind};
+use crate::shard::ReadRules;
 use crate::view::Direction;
+
+/// The maximum delay before a subscriber's delivery progress is proposed to the log.
+const PROGRESS_DELAY: Duration = Duration::from_millis(100);
 
 /// One connection, borrowed together with the gateway's limits and shared state.
 pub(crate) struct Client<'g> {
@@ -23,31 +28,23 @@ pub(crate) struct Client<'g> {
     pub(crate) shared: &'g mut Shared,
 }
 
-impl Gateway {
-    /// Borrows the connection with this identifier, if it still exists.
-    pub(crate) fn client(&mut self, id: ConnId) -> Option<Client<'_>> {
-        let conn = self.conns.get_mut(&id)?;
-        Some(Client { id, conn, limits: &self.limits, shared: &mut self.shared })
-    }
-}
-
 impl Client<'_> {
     /// Returns the state of the connected client.
     ///
     /// # Panics
     /// If the connection is not open. Packets are handled only for open connections.
-    pub(crate) fn link(&mut self) -> &mut ConnectedClient {
-        self.conn.link_mut().expect("packets are taken from open connections only")
+    pub(crate) fn connected(&mut self) -> &mut ConnectedClient {
+        self.conn.connected_mut().expect("packets are handled only for open connections")
     }
 
     /// Returns the counters for this kind of connection: client or peer node.
-    pub(crate) fn counts(&mut self) -> &mut Counts {
-        self.shared.counts_of(self.conn.is_node)
+    pub(crate) fn traffic(&mut self) -> &mut TrafficCounters {
+        self.shared.stats.traffic(self.conn.is_peer)
     }
 
     /// Records an event.
     pub(crate) fn event(&mut self, event: Event) {
-        self.shared.event(event, self.conn.is_node);
+        self.shared.event(event, self.conn.is_peer);
     }
 
     /// Records that the client has reached a limit.
@@ -56,15 +53,23 @@ impl Client<'_> {
         self.event(Event::LimitReached { limit, client_id });
     }
 
+    /// Logs that a client was denied an operation.
+    pub(crate) fn log_denied(&mut self, why: &str) {
+        let event = self.conn.incident(self.id, IncidentKind::Denied, ReasonCode::NotAuthorized, why);
+        self.event(event);
+    }
+
     /// Sends a packet other than PUBLISH.
     ///
     /// # Errors
     /// If even its shortest form exceeds the client's Maximum Packet Size: such a client cannot be
     /// served. \[MQTT-3.1.2-24\]
     pub(crate) fn send(&mut self, packet: Packet) -> Result<(), ConnRefusal> {
-        let (ConnState::Open(link) | ConnState::Frozen(link)) = &self.conn.state else { return Ok(()) };
-        let version = link.version;
-        self.trace_packet(Direction::Out, &packet);
+        let (ConnState::Open(connected) | ConnState::Frozen(connected)) = &self.conn.state else {
+            return Ok(());
+        };
+        let version = connected.version;
+        self.shared.tracer.on_packet(self.conn, Direction::Out, &packet);
         self.mark_dirty();
         if self.conn.write(version, packet) {
             return Ok(());
@@ -74,23 +79,23 @@ impl Client<'_> {
     }
 
     /// Marks the connection for flushing at the end of the event-loop turn. Call this before
-    /// writing to its outbox.
+    /// writing to its send buffer.
     pub(crate) fn mark_dirty(&mut self) {
-        if self.conn.outbox.is_clean() {
+        if self.conn.send_buffer.is_clean() {
             self.shared.dirty.push(self.id);
         }
     }
 
     /// Schedules the connection for delivery, because its queue has new messages or its in-flight
     /// window or send buffer has free capacity again.
-    pub(crate) fn note_ready(&mut self) {
+    pub(crate) fn schedule_delivery(&mut self) {
         if !std::mem::replace(&mut self.conn.ready, true) {
             self.shared.ready.push(self.id);
         }
     }
 
     /// Schedules the connection's delivery progress to be proposed within [`PROGRESS_DELAY`].
-    pub(crate) fn note_progress(&mut self) {
+    pub(crate) fn schedule_progress(&mut self) {
         self.shared.progressed.push(self.id);
         if self.shared.timers.get(TimerKind::Progress).is_none() {
             self.shared.timers.set(TimerKind::Progress, self.shared.now + PROGRESS_DELAY);
@@ -99,8 +104,30 @@ impl Client<'_> {
 
     /// Proposes the connection's accumulated delivery progress, if any.
     pub(crate) fn propose_progress(&mut self) {
-        if let Some(link) = self.conn.link_mut() {
-            self.shared.intents.extend(link.take_progress());
+        if let Some(connected) = self.conn.connected_mut() {
+            self.shared.intents.extend(connected.take_progress());
+        }
+    }
+
+    /// Prepares for a shared subscription by reporting the client's read permissions to the shards
+    /// first.
+    pub(crate) fn join_group(&mut self) {
+        let connected = self.connected();
+        let is_first = !std::mem::replace(&mut connected.cold.has_joined_group, true);
+        // Shards assume that a new session may read everything.
+        if is_first && (connected.is_resumed || ReadRules::of(&connected.permissions).is_some()) {
+            self.report_read_rules();
+        }
+    }
+
+    /// Reports the client's read permissions to routing, if its session may have a shared
+    /// subscription.
+    pub(crate) fn report_read_rules(&mut self) {
+        let Some(connected) = self.conn.connected().filter(|_| !self.conn.is_peer) else { return };
+        let is_joining = connected.cold.has_joined_group;
+        if is_joining || connected.is_resumed {
+            let (conn, session, permissions) = (self.id, connected.session, connected.permissions.clone());
+            self.shared.intents.push_back(Intent::ReadRules { conn, session, permissions, is_joining });
         }
     }
 }

@@ -1,18 +1,24 @@
 //! The state of one connected client.
 
-use super::cold_state::ColdState;
+use super::flow_control::rate_limiter::RateLimiter;
 use super::hub::HubSubscription;
-use super::inbound::pending::HeldPackets;
+use super::inbound::order::InboundOrder;
+use super::inbound::refusal_order::UnconfirmedRefusals;
 use super::intent::Intent;
-use super::outbound::delivery_cursor::{Feeds, PacketIdRanges};
+use super::keep_alive::KeepAlive;
+use super::outbound::delivery_cursor::{DeliveryCursors, PacketIdRanges};
 pub use super::outbound::delivery_queues::Delivery;
 use super::outbound::delivery_queues::LocalQueue;
+use super::outbound::qos0_backlog::Qos0Backlog;
+use super::outbound::retained_barrier::RetainedBarrier;
 use super::outbound::window::Window;
+use super::topic_alias;
 use crate::auth::{Action, Permissions};
 use crate::base::ids::{PacketId, Position};
-use crate::base::lazy_box::LazyBox;
-use crate::base::time::{Duration, Instant};
+use crate::base::lazy_box::{Empty, LazyBox};
+use crate::base::limits::Limits;
 use crate::codec::packet::Version;
+use crate::message::Message;
 use crate::shard::{Attachment, Owner, SentUpto};
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
@@ -41,7 +47,7 @@ pub struct ClientLimits {
 pub struct ConnectedClient {
     /// Its client identifier.
     pub client_id: ByteString,
-    /// The user.
+    /// The user that the client has authenticated as.
     pub(crate) user: LazyBox<Owner>,
     /// Its session.
     pub session: Attachment,
@@ -53,22 +59,21 @@ pub struct ConnectedClient {
     pub expiry_s: u32,
     /// Whether CONNECT requested a non-zero session expiry, granted or not. Only then may
     /// DISCONNECT set a non-zero one. \[MQTT-3.14.2-2\]
-    pub(crate) asked_for_expiry: bool,
+    pub(crate) requested_expiry: bool,
     pub(crate) version: Version,
     pub(crate) permissions: Arc<Permissions>,
     /// The topic of its will.
     pub(crate) will: Option<Box<TopicName>>,
-    pub(crate) keep_alive_s: u16,
-    pub(crate) last_heard: Instant,
+    pub(crate) keep_alive: KeepAlive,
     pub(crate) limits: ClientLimits,
     /// The packet identifiers of a clean session's inbound QoS 2 publishes that await PUBREL.
-    pub(crate) inbound: LazyBox<BTreeSet<PacketId>>,
+    pub(crate) awaiting_pubrel: LazyBox<BTreeSet<PacketId>>,
     /// The number of inbound QoS 1 and 2 publishes that are not fully acknowledged.
     /// \[MQTT-4.9.0-2\]
-    pub(crate) unanswered: u32,
+    pub(crate) unacknowledged: u32,
     /// The number of this connection's packets that are waiting for a log entry to commit.
     pub(crate) uncommitted: u32,
-    pub(crate) order: LazyBox<HeldPackets>,
+    pub(crate) order: InboundOrder,
     /// Subscriptions of a clean session, except shared ones.
     pub(crate) subscriptions: LazyBox<BTreeMap<TopicFilter, HubSubscription>>,
     /// The in-flight window of a clean session's local queue, allocated on first use.
@@ -76,22 +81,15 @@ pub struct ConnectedClient {
     pub(crate) local_queue: LazyBox<LocalQueue>,
     /// The total size of the messages queued at this connection, including buffered QoS 0 messages.
     pub(crate) local_queue_bytes: u64,
-    pub(crate) rare: LazyBox<ColdState>,
+    pub(crate) cold: LazyBox<ColdState>,
     /// Delivery cursors into shard queues. A clean session has them only for shared subscriptions.
-    pub(crate) feeds: Feeds,
+    pub(crate) cursors: DeliveryCursors,
 }
 
 impl ConnectedClient {
-    /// Returns the keep-alive timeout, 1.5 times the keep alive, or `None` if keep alive is
-    /// disabled.
-    pub(crate) fn silence_max(&self) -> Option<Duration> {
-        let keep_alive = Duration::from_secs(u64::from(self.keep_alive_s));
-        (self.keep_alive_s > 0).then(|| keep_alive * 3 / 2)
-    }
-
     /// Returns the in-flight window of a clean session's local queue.
-    pub(crate) fn local(&mut self, parts: PacketIdRanges) -> &mut Window {
-        self.local.get_or_insert_with(|| Box::new(Window::new(parts.local(), Position(0), Position(0))))
+    pub(crate) fn local(&mut self, id_ranges: PacketIdRanges) -> &mut Window {
+        self.local.get_or_insert_with(|| Box::new(Window::new(id_ranges.local(), Position(0), Position(0))))
     }
 
     /// Whether the client has a will that it is no longer authorized to publish.
@@ -101,41 +99,91 @@ impl ConnectedClient {
 
     /// Whether the connection may have queued messages to send once its send buffer drains.
     pub(crate) fn has_queue(&mut self) -> bool {
-        !self.feeds.is_empty() || !self.local_queue.0.is_empty() || !self.rare.paced.is_empty()
+        !self.cursors.is_empty() || !self.local_queue.is_empty() || !self.cold.qos0_backlog.is_empty()
+    }
+
+    /// Whether the queue limits allow another `message` to be queued at this connection.
+    pub(crate) fn can_queue(&self, message: &Message, limits: &Limits) -> bool {
+        let bytes = self.local_queue_bytes + message.size();
+        let messages =
+            self.local_queue.len() + self.cold.retained_barrier.len() + self.cold.qos0_backlog.len();
+        messages < limits.queue_messages_max as usize && bytes <= limits.queue_bytes_max
+    }
+
+    /// Returns the user name, or `None` for an anonymous client.
+    pub(crate) fn user_name(&self) -> Option<&ByteString> {
+        match &*self.user {
+            Owner::User(name) => Some(name),
+            Owner::Anonymous => None,
+        }
     }
 
     /// How many more QoS 1 and 2 messages may be sent now.
     pub(crate) fn quota(&self) -> u16 {
         let local = self.local.as_deref();
-        let open_exactly = || local.map_or(0, Window::open_exactly) + self.feeds.open_exactly();
-        if self.version == Version::V3 && open_exactly() >= INFLIGHT_QOS2_MAX_V3 {
+        let in_flight_qos2 = || local.map_or(0, Window::in_flight_qos2) + self.cursors.in_flight_qos2();
+        if self.version == Version::V3 && in_flight_qos2() >= INFLIGHT_QOS2_MAX_V3 {
             return 0;
         }
-        self.limits.receive_max.saturating_sub(local.map_or(0, Window::open) + self.feeds.open())
+        self.limits.receive_max.saturating_sub(local.map_or(0, Window::in_flight) + self.cursors.in_flight())
     }
 
     /// Whether flow control allows sending the next message of a clean session's local queue.
     pub(crate) fn can_send_local(&self) -> bool {
-        self.quota() > 0 && self.local.as_deref().is_none_or(Window::has_room)
+        self.quota() > 0 && self.local.as_deref().is_none_or(Window::has_capacity)
     }
 
     /// Takes the accumulated delivery progress, as one intent for each shard.
     pub(crate) fn take_progress(&mut self) -> impl Iterator<Item = Intent> {
         let session = self.session;
-        let feeds = self.feeds.iter_mut().filter(|feed| !feed.progress.is_empty());
-        feeds.map(move |feed| {
-            let (shard, steps) = (feed.shard, std::mem::take(&mut feed.progress));
+        let cursors = self.cursors.iter_mut().filter(|cursor| !cursor.progress.is_empty());
+        cursors.map(move |cursor| {
+            let (shard, steps) = (cursor.shard, std::mem::take(&mut cursor.progress));
             Intent::Progress { session, shard, receipt: None, steps }
         })
     }
 
     /// How far the queue of each shard was sent, for `Detach`.
     pub(crate) fn sent(&self) -> SentUpto {
-        self.feeds.iter().map(|feed| (feed.shard, feed.window.next())).collect()
+        self.cursors.iter().map(|cursor| (cursor.shard, cursor.window.next())).collect()
     }
 
     /// Returns the number of delivery steps that may accumulate before they are proposed.
     pub(crate) fn progress_max(&self) -> usize {
         usize::from(self.limits.receive_max / 2) + 8
     }
+}
+
+/// The cold fields of a [`ConnectedClient`]. They are allocated lazily, so most clients pay for one
+/// pointer only.
+#[derive(Debug, Default)]
+pub(crate) struct ColdState {
+    pub(crate) aliases_in: LazyBox<topic_alias::Incoming>,
+    pub(crate) aliases_out: LazyBox<topic_alias::Outgoing>,
+    /// The client's subscriptions to `$SYS/broker/` statistics.
+    pub(crate) sys_filters: LazyBox<Vec<TopicFilter>>,
+    /// The filters in `sys_filters` that have not received their initial values yet.
+    pub(crate) new_sys_filters: LazyBox<Vec<TopicFilter>>,
+    /// The rate limiter state, allocated only if rate limits are set.
+    pub(crate) rate_limiter: LazyBox<RateLimiter>,
+    /// QoS 0 messages that wait for space in the send buffer.
+    pub(crate) qos0_backlog: LazyBox<Qos0Backlog>,
+    pub(crate) retained_barrier: LazyBox<RetainedBarrier>,
+    pub(crate) refusals: LazyBox<UnconfirmedRefusals>,
+    /// Whether the connection has asked for a shared subscription.
+    pub(crate) has_joined_group: bool,
+}
+
+impl Empty for ColdState {
+    const NOTHING: &'static Self = &ColdState {
+        aliases_in: LazyBox::empty(),
+        aliases_out: LazyBox::empty(),
+        sys_filters: LazyBox::empty(),
+        new_sys_filters: LazyBox::empty(),
+        rate_limiter: LazyBox::empty(),
+        qos0_backlog: LazyBox::empty(),
+        retained_barrier: LazyBox::empty(),
+        refusals: LazyBox::empty(),
+        has_joined_group: false,
+    };
 }

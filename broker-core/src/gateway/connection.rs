@@ -1,13 +1,17 @@
 //! A client connection and its lifecycle states.
 
+use super::connect::enhanced_auth::AuthState;
 use super::connected_client::ConnectedClient;
-use super::flow_control::pause_reasons::Pauses;
+use super::flow_control::backpressure::Pauses;
 use super::outbound::send_buffer::SendBuffer;
 use super::stats::counters::ConnCounters;
 use crate::auth::Permissions;
-use crate::base::lazy_box::{Empty, LazyBox};
-use crate::codec::packet::{Connect, Packet, Version};
-use crate::codec::{self, Dialect, Framer};
+use crate::base::lazy_box::LazyBox;
+use crate::base::limits::Limits;
+use crate::base::time::Instant;
+use crate::codec;
+use crate::codec::packet::{ConnAck, Connect, Disconnect, Packet, Version};
+use crate::codec::{Dialect, Framer, ReasonCode};
 use crate::topic::TopicName;
 use bytestring::ByteString;
 use std::sync::Arc;
@@ -44,16 +48,19 @@ pub(crate) struct Attaching {
     pub(crate) permissions: Arc<Permissions>,
 }
 
-/// A connection of a client or peer node.
+/// A connection of a client or peer node. In the federated architectures, a peer node is handled
+/// like a client, except that it is already authenticated, and that it is sent only PUBLISH and its
+/// acknowledgements.
 #[derive(Debug)]
 pub(crate) struct Conn {
+    /// The remote address.
     pub(crate) peer: Box<str>,
     /// The state of certificate or enhanced authentication.
-    pub(crate) proof: LazyBox<Proof>,
+    pub(crate) auth: LazyBox<AuthState>,
     /// Whether the other end is another node.
-    pub(crate) is_node: bool,
+    pub(crate) is_peer: bool,
     pub(crate) framer: Framer,
-    pub(crate) outbox: SendBuffer,
+    pub(crate) send_buffer: SendBuffer,
     /// The protocol version, once it is known.
     pub(crate) version: Option<Version>,
     pub(crate) dialect: Dialect,
@@ -66,82 +73,108 @@ pub(crate) struct Conn {
     pub(crate) packet_bytes_max: u32,
     /// Whether the connection is in the gateway's `ready` list, scheduled for delivery.
     pub(crate) ready: bool,
-    pub(crate) tally: ConnCounters,
-}
-
-/// Rarely needed authentication state: certificate identity and enhanced authentication.
-#[derive(Debug, Default)]
-pub(crate) struct Proof {
-    /// The user authenticated before CONNECT, by a client certificate.
-    pub(crate) user: Option<Box<str>>,
-    /// The enhanced authentication method, if one is used.
-    pub(crate) method: Option<ByteString>,
-    /// The enhanced authentication exchange in progress, if any.
-    pub(crate) exchange: Option<Exchange>,
-    /// The identity from a refused CONNECT, kept for logging.
-    pub(crate) refused_as: Option<Box<ClientName>>,
-}
-
-impl Empty for Proof {
-    const NOTHING: &'static Self = &Proof { user: None, method: None, exchange: None, refused_as: None };
-}
-
-/// An enhanced authentication exchange in progress.
-#[derive(Debug)]
-pub(crate) struct Exchange {
-    pub(crate) method: ByteString,
-    /// True while waiting for the client's next AUTH, false while waiting for the driver.
-    pub(crate) awaits_client: bool,
-}
-
-/// The client identifier and user name that a client has presented.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ClientName {
-    pub(crate) client_id: Option<ByteString>,
-    pub(crate) user: Option<ByteString>,
-}
-
-impl ClientName {
-    pub(crate) fn by(connect: &Connect) -> Self {
-        ClientName { client_id: Some(connect.client_id.clone()), user: connect.user_name.clone() }
-    }
+    pub(crate) counters: ConnCounters,
 }
 
 impl Conn {
+    /// Creates a connection that awaits CONNECT. `peer` is its remote address.
+    pub(crate) fn new(peer: String, is_peer: bool, limits: &Limits, now: Instant) -> Self {
+        Conn {
+            peer: peer.into(),
+            auth: LazyBox::default(),
+            is_peer,
+            framer: Framer::new(limits.packet_bytes_max),
+            send_buffer: SendBuffer::default(),
+            version: None,
+            dialect: Dialect::default(),
+            has_hung_up: false,
+            state: ConnState::AwaitingConnect,
+            pauses: Pauses::default(),
+            packet_bytes_max: u32::MAX,
+            ready: false,
+            counters: ConnCounters { since: now, ..ConnCounters::default() },
+        }
+    }
+
     /// The client identifier, once it is known.
     pub(crate) fn client_id(&self) -> Option<&ByteString> {
         match &self.state {
-            ConnState::Open(link) | ConnState::Frozen(link) => Some(&link.client_id),
+            ConnState::Open(connected) | ConnState::Frozen(connected) => Some(&connected.client_id),
             ConnState::Attaching(attaching) => Some(&attaching.connect.client_id),
             ConnState::Authenticating(_) | ConnState::AwaitingConnect | ConnState::Closing => None,
         }
     }
 
-    pub(crate) fn link(&self) -> Option<&ConnectedClient> {
+    pub(crate) fn connected(&self) -> Option<&ConnectedClient> {
         match &self.state {
-            ConnState::Open(link) => Some(link),
+            ConnState::Open(connected) => Some(connected),
             _ => None,
         }
     }
 
-    pub(crate) fn link_mut(&mut self) -> Option<&mut ConnectedClient> {
+    pub(crate) fn connected_mut(&mut self) -> Option<&mut ConnectedClient> {
         match &mut self.state {
-            ConnState::Open(link) => Some(link),
+            ConnState::Open(connected) => Some(connected),
             _ => None,
         }
     }
 
-    /// Appends a packet other than PUBLISH to the outbox. If it exceeds the client's Maximum Packet
+    /// Returns the client of a connection that is open or frozen.
+    pub(crate) fn established(&self) -> Option<&ConnectedClient> {
+        match &self.state {
+            ConnState::Open(connected) | ConnState::Frozen(connected) => Some(connected),
+            _ => None,
+        }
+    }
+
+    /// Whether the connection is waiting for the client's next AUTH before CONNACK.
+    pub(crate) fn awaits_client_auth(&self) -> bool {
+        matches!(self.state, ConnState::Authenticating(_)) && self.auth.awaits_client()
+    }
+
+    /// Whether the client has used up its burst allowance, so that further packets must wait.
+    pub(crate) fn is_rate_limited(&self, now: Instant) -> bool {
+        let connected = self.connected().filter(|_| !self.is_peer);
+        connected.is_some_and(|connected| connected.cold.rate_limiter.is_exceeded(now))
+    }
+
+    /// Returns the number of bytes buffered for the connection, inbound and outbound.
+    pub(crate) fn buffered_bytes(&self) -> u64 {
+        let queued = self.established().map_or(0, |connected| connected.local_queue_bytes);
+        queued + (self.send_buffer.bytes() + self.framer.held_bytes()) as u64
+    }
+
+    /// Appends a CONNACK with an error, if the protocol version is known and can express `reason`.
+    pub(crate) fn write_refusal(&mut self, reason: ReasonCode, why: &str) {
+        let Some(version) = self.version else { return };
+        if version == Version::V3 && reason.connack_v3().is_none() {
+            return;
+        }
+        let mut connack = ConnAck::new(false, reason);
+        connack.properties.reason_string = Some(ByteString::from(why));
+        self.write(version, Packet::ConnAck(connack));
+    }
+
+    /// Appends a DISCONNECT, if this is a connected MQTT 5.0 client. \[MQTT-3.14\]
+    pub(crate) fn write_disconnect(&mut self, reason: ReasonCode, why: &str) {
+        if self.established().is_some_and(|connected| connected.version == Version::V5) {
+            let mut disconnect = Disconnect::new(reason);
+            disconnect.properties.reason_string = Some(ByteString::from(why));
+            self.write(Version::V5, Packet::Disconnect(disconnect));
+        }
+    }
+
+    /// Appends a packet other than PUBLISH to the send buffer. If it exceeds the client's Maximum Packet
     /// Size, its user properties and reason string are omitted. Returns false if it is still too
     /// large.
     pub(crate) fn write(&mut self, version: Version, mut packet: Packet) -> bool {
-        if self.is_node && !is_sent_to_peers(&packet) {
+        if self.is_peer && !is_sent_to_peers(&packet) {
             return true;
         }
         let fits =
             self.packet_bytes_max == u32::MAX || codec::fit(version, &mut packet, self.packet_bytes_max);
         if fits {
-            codec::encode(version, &packet, self.outbox.packet());
+            codec::encode(version, &packet, self.send_buffer.packet());
         }
         fits
     }

@@ -56,21 +56,21 @@ impl HubSubscription {
         HubSubscription { subscription, passing: ShardSet::default(), queued: ShardSet::default() }
     }
 
-    /// Activates the subscription for messages from `shard` that arrive by `way`. Returns false if
+    /// Activates the subscription for messages from `shard` that arrive by `path`. Returns false if
     /// it was already active.
-    pub fn begin(&mut self, shard: ShardId, way: DeliveryPath) -> bool {
-        self.shards(way).insert(shard)
+    pub fn activate(&mut self, shard: ShardId, path: DeliveryPath) -> bool {
+        self.shards(path).insert(shard)
     }
 
-    fn counts(&self, shard: ShardId, way: DeliveryPath) -> bool {
-        match way {
+    fn is_active(&self, shard: ShardId, path: DeliveryPath) -> bool {
+        match path {
             DeliveryPath::Queued => self.queued.contains(shard),
             DeliveryPath::Passing => self.passing.contains(shard),
         }
     }
 
-    fn shards(&mut self, way: DeliveryPath) -> &mut ShardSet {
-        match way {
+    fn shards(&mut self, path: DeliveryPath) -> &mut ShardSet {
+        match path {
             DeliveryPath::Queued => &mut self.queued,
             DeliveryPath::Passing => &mut self.passing,
         }
@@ -84,8 +84,8 @@ impl Hub {
     }
 
     /// Adds or replaces a subscription.
-    pub fn subscribe(&mut self, conn: ConnId, filter: &TopicFilter, heard: HubSubscription) {
-        self.routes.insert(filter, conn, heard);
+    pub fn subscribe(&mut self, conn: ConnId, filter: &TopicFilter, entry: HubSubscription) {
+        self.routes.insert(filter, conn, entry);
     }
 
     /// Removes a subscription.
@@ -99,33 +99,33 @@ impl Hub {
     pub fn routes(
         &self,
         message: &Message,
-        (shard, way): (ShardId, DeliveryPath),
+        (shard, path): (ShardId, DeliveryPath),
         is_publisher: impl Fn(ConnId) -> bool,
         found: &mut Vec<Route>,
     ) {
-        let leaves_out =
+        let excludes =
             |conn, subscription: &Subscription| subscription.options.no_local && is_publisher(conn);
-        self.routes_without(message, (shard, way), leaves_out, found);
+        self.routes_without(message, (shard, path), excludes, found);
     }
 
-    /// Like `routes`, but skips the subscriptions for which `leaves_out` returns true.
+    /// Like `routes`, but skips the subscriptions for which `excludes` returns true.
     pub fn routes_without(
         &self,
         message: &Message,
-        (shard, way): (ShardId, DeliveryPath),
-        leaves_out: impl Fn(ConnId, &Subscription) -> bool,
+        (shard, path): (ShardId, DeliveryPath),
+        excludes: impl Fn(ConnId, &Subscription) -> bool,
         found: &mut Vec<Route>,
     ) {
         found.clear();
         if self.routes.is_empty() {
             return;
         }
-        self.routes.for_each_match(&message.topic, |conn, heard| {
-            if !heard.counts(shard, way) {
+        self.routes.for_each_match(&message.topic, |conn, entry| {
+            if !entry.is_active(shard, path) {
                 return;
             }
-            let subscription = &heard.subscription;
-            if leaves_out(*conn, subscription) {
+            let subscription = &entry.subscription;
+            if excludes(*conn, subscription) {
                 return;
             }
             found.push(Route {

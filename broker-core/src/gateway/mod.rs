@@ -3,26 +3,240 @@
 //!
 //! The gateway makes no durable decisions and acknowledges nothing on its own. It turns packets
 //! into [`Intent`]s and sends the responses that the routing layer confirms.
+//!
+//! [`Gateway`] composes one component for each concern, and each component owns its state. The
+//! `mod.rs` of each folder holds the gateway's methods that coordinate them.
+//!
+//! | Concern | For the node | For one connection |
+//! |---|---|---|
+//! | connections | `ConnectionTable` | `Conn`, `ConnectedClient`, `KeepAlive` |
+//! | `connect/` | `Admission`, `Successors` | `AuthState` |
+//! | `inbound/` | | `InboundOrder`, `UnconfirmedRefusals` |
+//! | `outbound/` | `FanOut` | `DeliveryCursors`, `Window`, `Qos0Backlog`, `RetainedBarrier`, `SendBuffer` |
+//! | `flow_control/` | `LoadShedder` | `Pauses`, `RateLimiter` |
+//! | `stats/` | `Stats`, `SysPublisher`, `PacketTracer` | `ConnCounters` |
 
 mod client;
-mod cold_state;
 pub mod connect;
 pub mod connected_client;
 mod connection;
-pub(crate) mod flow_control;
+mod connection_table;
+mod flow_control;
 pub mod hub;
 pub mod inbound;
 pub mod intent;
+mod keep_alive;
 pub mod outbound;
-mod peer_connection;
 mod permissions;
 mod shared;
-mod state;
-pub(crate) mod stats;
-mod timeouts;
+mod stats;
 pub mod topic_alias;
 
 pub use intent::Intent;
 pub use outbound::delivery_cursor::PacketIdRanges;
-pub use state::Gateway;
 pub use stats::counters::LeaderTotals;
+
+use self::client::Client;
+use self::connection::{Conn, ConnState};
+use self::connection_table::ConnectionTable;
+use self::keep_alive::Liveness;
+use self::shared::Shared;
+use crate::api::{Output, TimerKind};
+use crate::base::ids::ConnId;
+use crate::base::limits::Limits;
+use crate::base::rng::Rng;
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::base::timers::Timers;
+use crate::codec::ReasonCode;
+use crate::event::Event;
+use crate::gateway::connect::admission::Admission;
+use crate::gateway::connect::successors::Successors;
+use crate::gateway::outbound::fan_out::FanOut;
+use crate::gateway::stats::sys_topics::SysPublisher;
+use bytestring::ByteString;
+use std::collections::VecDeque;
+
+/// All client connections of a node and their shared state.
+#[derive(Debug)]
+pub struct Gateway {
+    limits: Limits,
+    shared: Shared,
+    conns: ConnectionTable,
+    admission: Admission,
+    successors: Successors,
+    fan_out: FanOut,
+    sys: SysPublisher,
+    /// Connections that are waiting to close, and whose pending packets may all be applied by now.
+    closing: VecDeque<ConnId>,
+    /// Whether the node is shutting down.
+    is_stopping: bool,
+}
+
+impl Gateway {
+    /// Creates a gateway without connections. `id_ranges` divides the packet identifier space among
+    /// the queues.
+    pub fn new(limits: Limits, id_ranges: PacketIdRanges, rng: Rng) -> Self {
+        Gateway {
+            limits,
+            shared: Shared::new(id_ranges),
+            conns: ConnectionTable::default(),
+            admission: Admission::new(rng),
+            successors: Successors::default(),
+            fan_out: FanOut::default(),
+            sys: SysPublisher::default(),
+            closing: VecDeque::new(),
+            is_stopping: false,
+        }
+    }
+
+    /// Sets the monotonic time and the shard time of the current event-loop turn.
+    pub fn set_time(&mut self, now: Instant, wall: WallTime) {
+        (self.shared.now, self.shared.wall) = (now, wall);
+    }
+
+    /// Returns the monotonic time of the current event-loop turn.
+    pub fn now(&self) -> Instant {
+        self.shared.now
+    }
+
+    /// Returns the shard time, the clock used for expiry, of the current event-loop turn.
+    pub fn wall(&self) -> WallTime {
+        self.shared.wall
+    }
+
+    /// When the current input arrived. `None` just after a suspension, because the input may have
+    /// waited in its socket for any part of that time.
+    pub(crate) fn arrival_time(&self) -> Option<Instant> {
+        self.shared.arrival_time()
+    }
+
+    /// Returns the timers of all connections and of the routing layer.
+    pub fn timers(&mut self) -> &mut Timers<TimerKind> {
+        &mut self.shared.timers
+    }
+
+    /// The next deadline.
+    pub fn deadline(&self) -> Option<(Instant, TimerKind)> {
+        self.shared.timers.next()
+    }
+
+    /// Handles all expired timers. Returns true if the routing layer's timer has expired too.
+    pub fn wake(&mut self) -> bool {
+        let mut expiry = false;
+        while let Some(kind) = self.shared.timers.pop_due(self.shared.now) {
+            match kind {
+                TimerKind::ConnectTimeout(id) => self.on_connect_timeout(id),
+                TimerKind::KeepAlive(id) => self.check_keep_alive(id),
+                TimerKind::Rate(id) => self.end_rate_pause(id),
+                TimerKind::Progress => self.propose_all_progress(),
+                TimerKind::Expiry => expiry = true,
+                TimerKind::Report => self.sys.on_timer(&mut self.shared),
+            }
+        }
+        expiry
+    }
+
+    /// Extends keep-alive and connect timeouts after the process was suspended for `time`, so that
+    /// the suspension does not count as client inactivity.
+    pub fn on_suspended(&mut self, time: Duration) {
+        self.shared.on_resumed();
+        for (id, conn) in self.conns.iter_mut() {
+            if let ConnState::Open(connected) = &mut conn.state {
+                connected.keep_alive.extend(time);
+            } else if let Some(end) = self.shared.timers.get(TimerKind::ConnectTimeout(id)) {
+                self.shared.timers.set(TimerKind::ConnectTimeout(id), end + time);
+            }
+        }
+    }
+
+    /// Records an event of this node, and counts it.
+    pub fn event(&mut self, event: Event) {
+        self.shared.event(event, false);
+    }
+
+    /// Emits an event without counting it, because another node or an earlier process has counted
+    /// it.
+    pub fn record(&mut self, event: Event) {
+        self.shared.out.push(Output::Event(event));
+    }
+
+    /// Queues an output for the driver.
+    pub fn output(&mut self, output: Output) {
+        self.shared.out.push(output);
+    }
+
+    /// Records that a client has reached a limit.
+    pub fn limit_reached(&mut self, limit: &'static str, id: ConnId) {
+        let client_id = self.conns.get(id).and_then(Conn::client_id).cloned();
+        self.event(Event::LimitReached { limit, client_id });
+    }
+
+    /// Flushes the bytes buffered for each connection in this event-loop turn, and moves all
+    /// outputs to `out`.
+    pub fn drain(&mut self, out: &mut Vec<Output>) {
+        let mut dirty = std::mem::take(&mut self.shared.dirty);
+        for id in dirty.drain(..) {
+            self.flush_send_buffer(id);
+        }
+        self.shared.dirty = dirty;
+        out.append(&mut self.shared.out);
+    }
+
+    /// Returns the number of open connections.
+    pub fn len(&self) -> usize {
+        self.conns.len()
+    }
+
+    /// Whether no connection is open.
+    pub fn is_empty(&self) -> bool {
+        self.conns.len() == 0
+    }
+
+    /// Whether a connection exists, open or not.
+    pub fn has(&self, id: ConnId) -> bool {
+        self.conns.get(id).is_some()
+    }
+
+    /// Whether a connection exists and has completed its handshake.
+    pub fn is_open(&self, id: ConnId) -> bool {
+        self.conns.connected(id).is_some()
+    }
+
+    /// Whether a connection with this client identifier is attaching.
+    pub fn has_attaching(&self, client_id: &ByteString) -> bool {
+        self.conns.attaching_of(client_id).next().is_some()
+    }
+
+    /// Whether a connection is still waiting for its attach to commit.
+    pub fn is_attaching(&self, id: ConnId) -> bool {
+        matches!(self.conns.state(id), Some(ConnState::Attaching(_)))
+    }
+
+    /// Whether the connection belongs to another node.
+    pub(crate) fn is_peer(&self, id: ConnId) -> bool {
+        self.conns.is_peer(id)
+    }
+
+    /// Borrows the connection with this identifier, if it still exists.
+    fn client(&mut self, id: ConnId) -> Option<Client<'_>> {
+        let conn = self.conns.get_mut(id)?;
+        Some(Client { id, conn, limits: &self.limits, shared: &mut self.shared })
+    }
+
+    /// Records an event of a connection, and counts it for a client or for a peer node.
+    fn event_of(&mut self, id: ConnId, event: Event) {
+        self.shared.event(event, self.conns.is_peer(id));
+    }
+
+    /// Closes a connection whose keep-alive timeout has passed; otherwise re-arms the timer.
+    fn check_keep_alive(&mut self, id: ConnId) {
+        let Some(Conn { state: ConnState::Open(connected), pauses, .. }) = self.conns.get(id) else { return };
+        match connected.keep_alive.check(self.shared.now, pauses.suspend_keep_alive()) {
+            Liveness::Disabled => {}
+            Liveness::AliveUntil(deadline) => self.shared.timers.set(TimerKind::KeepAlive(id), deadline),
+            Liveness::TimedOut => {
+                self.close(id, ReasonCode::KeepAliveTimeout, "it was silent for 1.5 times its keep alive");
+            }
+        }
+    }
+}

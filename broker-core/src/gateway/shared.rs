@@ -1,34 +1,35 @@
 //! The state shared by all connections of a node, which stays accessible while one connection is
 //! [borrowed](super::client::Client).
 
+use super::flow_control::memory_pressure::LoadShedder;
 use super::intent::Intent;
 use super::outbound::delivery_cursor::PacketIdRanges;
-use super::stats::counters::Counts;
-use super::stats::latency_sampler::Sample;
-use super::stats::trace_buffer::Trace;
-use crate::api::{MemoryPressure, Output, RateLimits, TimerKind};
+use super::stats::counters::Stats;
+use super::stats::packet_trace::PacketTracer;
+use crate::api::{Output, RateLimits, TimerKind};
 use crate::auth::AuthRequest;
 use crate::base::ids::ConnId;
-use crate::base::time::{Instant, WallTime};
+use crate::base::time::{Duration, Instant, WallTime};
 use crate::base::timers::Timers;
 use crate::event::Event;
-use crate::view::Latencies;
 use std::collections::VecDeque;
+
+/// Upper bound on the time that a resumed process needs to read its buffered input.
+const SOCKET_DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// The clock, timers, counters and work queues that all connections share.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    pub(crate) parts: PacketIdRanges,
+    pub(crate) id_ranges: PacketIdRanges,
     /// Whether clients may subscribe to filters that are wider than their read permissions.
     pub(crate) wide_subscriptions: bool,
     /// The per-client rate limits.
     pub(crate) rates: RateLimits,
-    /// The memory pressure that the driver last reported.
-    pub(crate) memory: MemoryPressure,
+    pub(crate) load_shedder: LoadShedder,
     pub(crate) now: Instant,
     pub(crate) wall: WallTime,
     /// When the process last resumed from a suspension.
-    pub(crate) resumed_at: Option<Instant>,
+    resumed_at: Option<Instant>,
     pub(crate) timers: Timers<TimerKind>,
     pub(crate) intents: VecDeque<Intent>,
     /// Connections with bytes to send.
@@ -40,22 +41,17 @@ pub(crate) struct Shared {
     pub(crate) out: Vec<Output>,
     /// Enhanced authentication steps for the driver to verify.
     pub(crate) auth_requests: Vec<AuthRequest>,
-    pub(crate) counts: Counts,
-    /// Counters for the connections of peer nodes.
-    pub(crate) node_counts: Counts,
-    pub(crate) latency: Latencies,
-    pub(crate) sample: Sample,
-    /// Set while packets are traced.
-    pub(crate) trace: Option<Box<Trace>>,
+    pub(crate) stats: Stats,
+    pub(crate) tracer: PacketTracer,
 }
 
 impl Shared {
-    pub(crate) fn new(parts: PacketIdRanges) -> Self {
+    pub(crate) fn new(id_ranges: PacketIdRanges) -> Self {
         Shared {
-            parts,
+            id_ranges,
             wide_subscriptions: false,
             rates: RateLimits::default(),
-            memory: MemoryPressure::default(),
+            load_shedder: LoadShedder::default(),
             now: Instant::ZERO,
             wall: WallTime::default(),
             resumed_at: None,
@@ -66,22 +62,27 @@ impl Shared {
             progressed: Vec::new(),
             out: Vec::new(),
             auth_requests: Vec::new(),
-            counts: Counts::default(),
-            node_counts: Counts::default(),
-            latency: Latencies::default(),
-            sample: Sample::default(),
-            trace: None,
+            stats: Stats::default(),
+            tracer: PacketTracer::default(),
         }
     }
 
-    /// Returns the counters for peer nodes if `is_node`, otherwise those for clients.
-    pub(crate) fn counts_of(&mut self, is_node: bool) -> &mut Counts {
-        if is_node { &mut self.node_counts } else { &mut self.counts }
+    /// Records an event, and counts it for a client or for another node.
+    pub(crate) fn event(&mut self, event: Event, is_peer: bool) {
+        self.stats.traffic(is_peer).record(&event);
+        self.out.push(Output::Event(event));
     }
 
-    /// Records an event, and counts it for a client or for another node.
-    pub(crate) fn event(&mut self, event: Event, is_node: bool) {
-        self.counts_of(is_node).note(&event);
-        self.out.push(Output::Event(event));
+    /// Records that the process has just resumed from a suspension.
+    pub(crate) fn on_resumed(&mut self) {
+        self.resumed_at = Some(self.now);
+    }
+
+    /// When the current input arrived. `None` just after a suspension, because the input may have
+    /// waited in its socket for any part of that time.
+    pub(crate) fn arrival_time(&self) -> Option<Instant> {
+        let now = self.now;
+        let is_buffered = |resumed_at| now.saturating_since(resumed_at) < SOCKET_DRAIN_TIME;
+        (!self.resumed_at.is_some_and(is_buffered)).then_some(now)
     }
 }

@@ -69,7 +69,7 @@ impl TopicFilter {
         let (mut filter, mut topic) = (self.filter.as_bytes().as_ref(), topic.as_str().as_bytes());
         loop {
             (filter, topic) = match (filter, topic) {
-                ([wanted, filter @ ..], [byte, topic @ ..]) if wanted == byte => (filter, topic),
+                ([pattern, filter @ ..], [byte, topic @ ..]) if pattern == byte => (filter, topic),
                 ([b'+', filter @ ..], _) => {
                     (filter, &topic[topic.iter().take_while(|byte| **byte != b'/').count()..])
                 }
@@ -139,12 +139,12 @@ mod tests {
             ("é/+", "é/x", true),
             ("A", "a", false),
         ];
-        for (wanted, topic, expected) in cases {
+        for (pattern, topic, expected) in cases {
             let topic = TopicName::parse(ByteString::from(topic)).expect("a valid name");
             assert_eq!(
-                filter(wanted).expect("a valid filter").matches(&topic),
+                filter(pattern).expect("a valid filter").matches(&topic),
                 expected,
-                "{wanted} ~ {topic}"
+                "{pattern} ~ {topic}"
             );
         }
     }

@@ -85,7 +85,7 @@ impl<T: Default> LevelTree<T> {
             }
             let parent = node.parent;
             let removed = self.nodes[parent.0 as usize].children.remove(name);
-            assert_eq!(removed, Some(at), "the names lead from the node to the root");
+            assert_eq!(removed, Some(at), "`names` must be the path from the node to the root");
             self.nodes[at.0 as usize].content = T::default();
             self.free.push(at);
             at = parent;
@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(tree.free.len(), 2);
 
         tree.make(["x", "y", "z"].into_iter());
-        assert_eq!((tree.nodes.len(), tree.free.len()), (6, 0), "numbers are used again");
+        assert_eq!((tree.nodes.len(), tree.free.len()), (6, 0), "freed indices are reused");
     }
 
     #[test]

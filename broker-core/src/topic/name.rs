@@ -34,7 +34,7 @@ impl TopicName {
     /// # Panics
     /// In debug builds, if `text` is not a valid topic name.
     pub(crate) fn of_parsed(text: ByteString) -> Self {
-        debug_assert!(TopicName::parse(text.clone()).is_ok(), "it was parsed before");
+        debug_assert!(TopicName::parse(text.clone()).is_ok(), "the topic name must already be validated");
         TopicName(text)
     }
 

@@ -35,16 +35,16 @@ impl<V> RetainedTopics<V> {
     pub fn for_each_match(&self, filter: &TopicFilter, mut visit: impl FnMut(&TopicName, &V)) {
         let mut levels: Vec<&str> = filter.levels().collect();
         let below = levels.pop_if(|last| *last == "#").is_some();
-        let wanted = Search { levels, below };
-        let mut from = wanted.beginning();
+        let search = Search { levels, below };
+        let mut from = search.lower_bound();
         let mut topics = self.topics.iter_from(|topic| by_levels(topic.0.as_str(), &from));
         while let Some((ByLevels(topic), value)) = topics.next() {
-            match wanted.judge(topic.as_str()) {
+            match search.step(topic.as_str()) {
                 SearchStep::Match => visit(topic, value),
                 SearchStep::None => return,
-                SearchStep::GoOnAt(beginning, rest) => {
+                SearchStep::SeekTo(prefix, rest) => {
                     from.clear();
-                    from.extend([beginning, rest]);
+                    from.extend([prefix, rest]);
                     self.topics.seek(&mut topics, |topic| by_levels(topic.0.as_str(), &from));
                 }
             }
@@ -105,8 +105,8 @@ impl PartialOrd for ByLevels {
 /// Compares two topics bytewise, except that `/` sorts before every other byte.
 fn by_levels(left: &str, right: &str) -> Ordering {
     let (left, right) = (left.as_bytes(), right.as_bytes());
-    let eights = left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0);
-    let same = 8 * eights.take_while(|(left, right)| left == right).count();
+    let words = left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0);
+    let same = 8 * words.take_while(|(left, right)| left == right).count();
     let (left, right) = (&left[same..], &right[same..]);
     let same = left.iter().zip(right).take_while(|(left, right)| left == right).count();
     match (left.get(same), right.get(same)) {
@@ -132,7 +132,7 @@ enum SearchStep<'s> {
     None,
     /// The topic does not match. Seek to the concatenation of the two strings; no earlier topic
     /// matches.
-    GoOnAt(&'s str, &'s str),
+    SeekTo(&'s str, &'s str),
 }
 
 /// Appended to a topic, this gives a key just past all its descendants, because `/` sorts first and
@@ -141,30 +141,30 @@ const AFTER_DESCENDANTS: &str = "\u{1}";
 
 impl Search<'_> {
     /// A lower bound on the matching topics: the filter's levels before the first wildcard.
-    fn beginning(&self) -> String {
+    fn lower_bound(&self) -> String {
         self.levels.iter().take_while(|level| **level != "+").copied().collect::<Vec<_>>().join("/")
     }
 
-    fn judge<'s>(&'s self, topic: &'s str) -> SearchStep<'s> {
-        // `at` is the start of the next level. `other` is the end of the last level matched by `+`.
-        let (mut at, mut other) = (0, None);
+    fn step<'s>(&'s self, topic: &'s str) -> SearchStep<'s> {
+        // `at` is the start of the next level. `wildcard_end` is the end of the last level matched by `+`.
+        let (mut at, mut wildcard_end) = (0, None);
         // A wildcard in the first level does not match `$...`. [MQTT-4.7.2-1]
         if topic.starts_with('$') && self.levels.first().is_none_or(|first| *first == "+") {
-            return SearchStep::GoOnAt(&topic[..end_of_level(topic, 0)], AFTER_DESCENDANTS);
+            return SearchStep::SeekTo(&topic[..end_of_level(topic, 0)], AFTER_DESCENDANTS);
         }
-        for wanted in &self.levels {
+        for expected in &self.levels {
             if at > topic.len() {
                 // The topic has too few levels. Its descendants may match, and they sort next.
-                return SearchStep::GoOnAt(topic, "/");
+                return SearchStep::SeekTo(topic, "/");
             }
             let end = end_of_level(topic, at);
-            if *wanted == "+" {
-                other = Some(end);
+            if *expected == "+" {
+                wildcard_end = Some(end);
             } else {
-                match topic[at..end].cmp(wanted) {
+                match topic[at..end].cmp(expected) {
                     Ordering::Equal => {}
-                    Ordering::Less => return SearchStep::GoOnAt(&topic[..at], wanted),
-                    Ordering::Greater => return SearchStep::behind(topic, other),
+                    Ordering::Less => return SearchStep::SeekTo(&topic[..at], expected),
+                    Ordering::Greater => return SearchStep::skip_subtree(topic, wildcard_end),
                 }
             }
             at = end + 1;
@@ -173,15 +173,15 @@ impl Search<'_> {
             SearchStep::Match
         } else {
             // The topic has too many levels, as do all other descendants of the matched prefix.
-            SearchStep::GoOnAt(&topic[..at - 1], AFTER_DESCENDANTS)
+            SearchStep::SeekTo(&topic[..at - 1], AFTER_DESCENDANTS)
         }
     }
 }
 
 impl<'s> SearchStep<'s> {
     /// Skips all descendants of the prefix `topic[..end]`. Ends the search if `end` is `None`.
-    fn behind(topic: &'s str, end: Option<usize>) -> Self {
-        end.map_or(SearchStep::None, |end| SearchStep::GoOnAt(&topic[..end], AFTER_DESCENDANTS))
+    fn skip_subtree(topic: &'s str, end: Option<usize>) -> Self {
+        end.map_or(SearchStep::None, |end| SearchStep::SeekTo(&topic[..end], AFTER_DESCENDANTS))
     }
 }
 

@@ -18,14 +18,14 @@ use std::mem;
 #[derive(Clone, Debug)]
 pub struct SubscriptionTrie<K, V> {
     exact: BTreeMap<Box<str>, Subscribers<K, V>>,
-    wild: LevelTree<Ending<K, V>>,
+    wildcard: LevelTree<NodeSubscribers<K, V>>,
     len: usize,
 }
 
 /// The subscriptions whose filter ends at a trie node. `+` is stored as an ordinary level, which is
 /// unambiguous because topic names cannot contain it.
 #[derive(Clone, Debug)]
-struct Ending<K, V> {
+struct NodeSubscribers<K, V> {
     /// Subscribers whose filter ends at this level.
     here: Subscribers<K, V>,
     /// Subscribers whose filter continues with `/#` (at the root: the filter `#`). They are stored
@@ -36,7 +36,7 @@ struct Ending<K, V> {
 impl<K: Ord, V> SubscriptionTrie<K, V> {
     /// An empty index.
     pub fn new() -> Self {
-        SubscriptionTrie { exact: BTreeMap::new(), wild: LevelTree::new(), len: 0 }
+        SubscriptionTrie { exact: BTreeMap::new(), wildcard: LevelTree::new(), len: 0 }
     }
 
     /// Subscribes `subscriber` to `filter`. Returns the previous options if the subscription
@@ -46,8 +46,8 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
         let subscribers = if path.is_exact() {
             self.exact_or_new(filter.as_str())
         } else {
-            let node = self.wild.make(path.levels());
-            self.wild.content_mut(node).at(path)
+            let node = self.wildcard.make(path.levels());
+            self.wildcard.content_mut(node).at(path)
         };
         let old = subscribers.insert(subscriber, options);
         self.len += usize::from(old.is_none());
@@ -65,9 +65,9 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
             }
             old
         } else {
-            let node = self.wild.find(path.levels())?;
-            let old = self.wild.content_mut(node).at(path).remove(subscriber)?;
-            self.wild.prune(node, path.levels_from_right(), Ending::is_empty);
+            let node = self.wildcard.find(path.levels())?;
+            let old = self.wildcard.content_mut(node).at(path).remove(subscriber)?;
+            self.wildcard.prune(node, path.levels_from_right(), NodeSubscribers::is_empty);
             old
         };
         self.len -= 1;
@@ -80,8 +80,8 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
         if path.is_exact() {
             return self.exact.get(filter.as_str())?.get(subscriber);
         }
-        let ending = &self.wild.node(self.wild.find(path.levels())?).content;
-        if path.hash { ending.below.get(subscriber) } else { ending.here.get(subscriber) }
+        let subscribers = &self.wildcard.node(self.wildcard.find(path.levels())?).content;
+        if path.hash { subscribers.below.get(subscriber) } else { subscribers.here.get(subscriber) }
     }
 
     /// Calls `visit` for each subscription that matches `topic`, so a subscriber with overlapping
@@ -91,11 +91,11 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
         if let Some(subscribers) = self.exact.get(topic.as_str()) {
             subscribers.for_each(&mut visit);
         }
-        let root = self.wild.node(ROOT);
+        let root = self.wildcard.node(ROOT);
         if root.children.is_empty() && root.content.is_empty() {
             return;
         }
-        let mut walk = Walk { tree: &self.wild, topic, at: ROOT, next: 0 };
+        let mut walk = Walk { tree: &self.wildcard, topic, at: ROOT, next: 0 };
         loop {
             walk.visit_node(&mut visit);
             if walk.down_literal() || walk.down_plus() {
@@ -172,7 +172,7 @@ impl<'f> Path<'f> {
     }
 }
 
-impl<K: Ord, V> Ending<K, V> {
+impl<K: Ord, V> NodeSubscribers<K, V> {
     fn at(&mut self, path: Path<'_>) -> &mut Subscribers<K, V> {
         if path.hash { &mut self.below } else { &mut self.here }
     }
@@ -182,16 +182,16 @@ impl<K: Ord, V> Ending<K, V> {
     }
 }
 
-impl<K, V> Default for Ending<K, V> {
+impl<K, V> Default for NodeSubscribers<K, V> {
     fn default() -> Self {
-        Ending { here: Subscribers::default(), below: Subscribers::default() }
+        NodeSubscribers { here: Subscribers::default(), below: Subscribers::default() }
     }
 }
 
 /// A depth-first traversal of the nodes that match a topic. Tries the literal child first, then
 /// `+`.
 struct Walk<'t, K, V> {
-    tree: &'t LevelTree<Ending<K, V>>,
+    tree: &'t LevelTree<NodeSubscribers<K, V>>,
     topic: &'t TopicName,
     at: NodeIndex,
     /// The offset of the next level in the topic; one past the topic's length if there is none.
@@ -207,12 +207,12 @@ enum Branch {
 
 impl<'t, K: Ord, V> Walk<'t, K, V> {
     fn visit_node(&self, visit: &mut impl FnMut(&K, &V)) {
-        let ending = &self.tree.node(self.at).content;
+        let subscribers = &self.tree.node(self.at).content;
         if self.wildcard_may_follow() {
-            ending.below.for_each(visit);
+            subscribers.below.for_each(visit);
         }
         if self.level().is_none() {
-            ending.here.for_each(visit);
+            subscribers.here.for_each(visit);
         }
     }
 
@@ -262,7 +262,7 @@ impl<'t, K: Ord, V> Walk<'t, K, V> {
 /// `BTreeMap` node allocates space for eleven entries.
 #[derive(Clone, Debug)]
 enum Subscribers<K, V> {
-    Few(Option<(K, V)>),
+    Inline(Option<(K, V)>),
     Many(BTreeMap<K, V>),
 }
 
@@ -270,8 +270,10 @@ impl<K: Ord, V> Subscribers<K, V> {
     fn insert(&mut self, subscriber: K, options: V) -> Option<V> {
         match self {
             Subscribers::Many(map) => map.insert(subscriber, options),
-            Subscribers::Few(Some((key, value))) if *key == subscriber => Some(mem::replace(value, options)),
-            Subscribers::Few(only) => {
+            Subscribers::Inline(Some((key, value))) if *key == subscriber => {
+                Some(mem::replace(value, options))
+            }
+            Subscribers::Inline(only) => {
                 match only.take() {
                     None => *only = Some((subscriber, options)),
                     Some(first) => *self = Subscribers::Many(BTreeMap::from([first, (subscriber, options)])),
@@ -283,11 +285,11 @@ impl<K: Ord, V> Subscribers<K, V> {
 
     fn remove(&mut self, subscriber: &K) -> Option<V> {
         match self {
-            Subscribers::Few(only) => only.take_if(|(key, _)| key == subscriber).map(|(_, value)| value),
+            Subscribers::Inline(only) => only.take_if(|(key, _)| key == subscriber).map(|(_, value)| value),
             Subscribers::Many(map) => {
                 let old = map.remove(subscriber);
                 if map.len() <= 1 {
-                    *self = Subscribers::Few(map.pop_first());
+                    *self = Subscribers::Inline(map.pop_first());
                 }
                 old
             }
@@ -296,7 +298,7 @@ impl<K: Ord, V> Subscribers<K, V> {
 
     fn get(&self, subscriber: &K) -> Option<&V> {
         match self {
-            Subscribers::Few(only) => {
+            Subscribers::Inline(only) => {
                 only.as_ref().filter(|(key, _)| key == subscriber).map(|(_, value)| value)
             }
             Subscribers::Many(map) => map.get(subscriber),
@@ -306,12 +308,12 @@ impl<K: Ord, V> Subscribers<K, V> {
 
 impl<K, V> Subscribers<K, V> {
     fn is_empty(&self) -> bool {
-        matches!(self, Subscribers::Few(None))
+        matches!(self, Subscribers::Inline(None))
     }
 
     fn for_each(&self, visit: &mut impl FnMut(&K, &V)) {
         match self {
-            Subscribers::Few(only) => only.iter().for_each(|(key, value)| visit(key, value)),
+            Subscribers::Inline(only) => only.iter().for_each(|(key, value)| visit(key, value)),
             Subscribers::Many(map) => map.iter().for_each(|(key, value)| visit(key, value)),
         }
     }
@@ -319,6 +321,6 @@ impl<K, V> Subscribers<K, V> {
 
 impl<K, V> Default for Subscribers<K, V> {
     fn default() -> Self {
-        Subscribers::Few(None)
+        Subscribers::Inline(None)
     }
 }

@@ -80,8 +80,8 @@ impl<T> ListPage<T> {
     }
 
     /// Maps each item, keeping the total.
-    pub fn map<U>(self, change: impl FnMut(T) -> U) -> ListPage<U> {
-        ListPage { total: self.total, first: self.first.into_iter().map(change).collect() }
+    pub fn map<U>(self, convert: impl FnMut(T) -> U) -> ListPage<U> {
+        ListPage { total: self.total, first: self.first.into_iter().map(convert).collect() }
     }
 }
 
@@ -99,10 +99,10 @@ mod tests {
 
     #[test]
     fn search_is_case_insensitive_substring_match() {
-        let wanted = |search: &str| ListQuery { search: search.to_owned(), limit: 1 };
-        assert!(wanted("ENS").includes(["sensor-1"]) && wanted("").includes(["x"]));
-        assert!(wanted("ß").includes(["Maß"]) && wanted("ÜBER").includes(["x", "über"]));
-        assert!(!wanted("sensor-11").includes(["sensor-1"]) && !wanted("x").includes([""]));
+        let query = |search: &str| ListQuery { search: search.to_owned(), limit: 1 };
+        assert!(query("ENS").includes(["sensor-1"]) && query("").includes(["x"]));
+        assert!(query("ß").includes(["Maß"]) && query("ÜBER").includes(["x", "über"]));
+        assert!(!query("sensor-11").includes(["sensor-1"]) && !query("x").includes([""]));
     }
 
     #[test]

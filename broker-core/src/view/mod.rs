@@ -31,11 +31,11 @@ pub trait View {
     /// leader, replica lag and fullest queue.
     fn concerns(&self) -> NodeView;
     /// The clients connected to this node, sorted by `order`.
-    fn clients(&self, wanted: &ListQuery, order: ClientOrder) -> ListPage<ClientView>;
+    fn clients(&self, query: &ListQuery, order: ClientOrder) -> ListPage<ClientView>;
     /// The sessions in the shards that this node leads, longest queue first.
-    fn sessions(&self, wanted: &ListQuery) -> ListPage<SessionView>;
+    fn sessions(&self, query: &ListQuery) -> ListPage<SessionView>;
     /// Retained messages and subscriptions.
-    fn topics(&self, wanted: &ListQuery) -> TopicsView;
+    fn topics(&self, query: &ListQuery) -> TopicsView;
     /// The health of the cluster as this node observes it. The cost does not depend on the number
     /// of sessions. `None` if the implementation does not track health.
     fn health(&self) -> Option<Health> {
@@ -236,14 +236,14 @@ pub struct TopicsView {
 }
 
 /// A preview of up to 100 bytes of `payload`, or `None` if those bytes are not UTF-8 text.
-pub fn beginning(payload: &[u8]) -> Option<String> {
-    const SHOWN_BYTES: usize = 100;
-    let shown = &payload[..payload.len().min(SHOWN_BYTES)];
-    match std::str::from_utf8(shown) {
+pub fn payload_preview(payload: &[u8]) -> Option<String> {
+    const PREVIEW_BYTES: usize = 100;
+    let preview = &payload[..payload.len().min(PREVIEW_BYTES)];
+    match std::str::from_utf8(preview) {
         Ok(text) => Some(text.to_owned()),
         // Truncation may have split a multi-byte character.
-        Err(error) if payload.len() > SHOWN_BYTES && error.error_len().is_none() => {
-            std::str::from_utf8(&shown[..error.valid_up_to()]).ok().map(str::to_owned)
+        Err(error) if payload.len() > PREVIEW_BYTES && error.error_len().is_none() => {
+            std::str::from_utf8(&preview[..error.valid_up_to()]).ok().map(str::to_owned)
         }
         Err(_) => None,
     }
@@ -251,16 +251,20 @@ pub fn beginning(payload: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::beginning;
+    use super::payload_preview;
 
     #[test]
-    fn only_text_is_shown_and_no_character_is_cut() {
-        assert_eq!(beginning(b"21.5").as_deref(), Some("21.5"));
-        assert_eq!(beginning(&[0xFF, 1]), None);
+    fn preview_is_text_only_and_ends_at_a_character_boundary() {
+        assert_eq!(payload_preview(b"21.5").as_deref(), Some("21.5"));
+        assert_eq!(payload_preview(&[0xFF, 1]), None);
         let long = "é".repeat(80);
-        assert_eq!(beginning(long.as_bytes()), Some("é".repeat(50)));
+        assert_eq!(payload_preview(long.as_bytes()), Some("é".repeat(50)));
         let odd = format!("x{long}");
-        assert_eq!(beginning(odd.as_bytes()), Some(format!("x{}", "é".repeat(49))));
-        assert_eq!(beginning("é".as_bytes().split_at(1).0), None, "half a character is no text");
+        assert_eq!(payload_preview(odd.as_bytes()), Some(format!("x{}", "é".repeat(49))));
+        assert_eq!(
+            payload_preview("é".as_bytes().split_at(1).0),
+            None,
+            "a partial character is not valid UTF-8"
+        );
     }
 }

@@ -17,7 +17,7 @@ impl TraceFilter {
     /// Whether a packet of `client` with this `topic` is selected.
     pub fn includes(&self, client: &str, topic: Option<&TopicName>) -> bool {
         match self {
-            TraceFilter::Client(wanted) => **wanted == *client,
+            TraceFilter::Client(client_id) => **client_id == *client,
             TraceFilter::Topic(filter) => topic.is_some_and(|topic| filter.matches(topic)),
         }
     }

@@ -1,7 +1,7 @@
 //! Lazy writes must not delay clients. In these tests the disk completes writes only up to the last
 //! urgent one.
 
-use super::bench::{Bench, ack, clean, durable, publish, subscribe};
+use super::harness::{Harness, ack, clean, durable, publish, subscribe};
 use broker_core::api::Durability;
 use broker_core::codec::packet::{Packet, QoS};
 use broker_core::limits::Limits;
@@ -11,33 +11,33 @@ const QOS1: QoS = QoS::AtLeastOnce;
 
 /// The packet identifier for a position in the shard's queue.
 fn id(position: u32) -> u16 {
-    u16::try_from(32_768 + position % 32_767).expect("an identifier of the upper part")
+    u16::try_from(32_768 + position % 32_767).expect("an identifier of the upper range")
 }
 
 /// Reconnects a client to a backlog of `messages` and acknowledges each one immediately. Returns
 /// how many it received before delivery stopped with no urgent write pending, and the number of
 /// syncs.
 fn catch_up(messages: u32, inflight_max: u16, durability: Durability) -> (u32, u32) {
-    let mut bench = Bench::with(Limits { inflight_max, ..Limits::default() }, durability);
-    bench.connect("sub", durable("s", 600));
-    bench.send("sub", subscribe("t", QOS1));
-    bench.lose("sub");
-    bench.connect("pub", clean("p"));
+    let mut harness = Harness::with(Limits { inflight_max, ..Limits::default() }, durability);
+    harness.connect("sub", durable("s", 600));
+    harness.send("sub", subscribe("t", QOS1));
+    harness.lose("sub");
+    harness.connect("pub", clean("p"));
     for _ in 0..messages {
-        bench.send("pub", publish("t", "x", QOS1, 1));
+        harness.send("pub", publish("t", "x", QOS1, 1));
     }
-    bench.connect("sub", durable("s", 600));
-    bench.disk_is_fast = false;
+    harness.connect("sub", durable("s", 600));
+    harness.disk_is_fast = false;
     let (mut received, mut syncs) = (0, 0);
     loop {
-        let timeline = bench.timeline();
-        let came = timeline.lines().filter(|line| line.starts_with("sub < PUBLISH")).count();
-        let came = u32::try_from(came).expect("few");
-        if came > 0 {
-            let acks = (received..received + came).map(|position| Packet::PubAck(ack(id(position))));
-            bench.send_all("sub", &acks.collect::<Vec<Packet>>());
-            received += came;
-        } else if bench.sync_if_urgent() {
+        let timeline = harness.timeline();
+        let arrived = timeline.lines().filter(|line| line.starts_with("sub < PUBLISH")).count();
+        let arrived = u32::try_from(arrived).expect("the count fits in a u32");
+        if arrived > 0 {
+            let acks = (received..received + arrived).map(|position| Packet::PubAck(ack(id(position))));
+            harness.send_all("sub", &acks.collect::<Vec<Packet>>());
+            received += arrived;
+        } else if harness.sync_if_urgent() {
             syncs += 1;
         } else {
             return (received, syncs);
@@ -58,35 +58,35 @@ fn backlog_drains_without_waiting_for_lazy_writes() {
 
 #[test]
 fn progress_write_is_lazy_when_queue_is_drained() {
-    let mut bench = Bench::new();
-    bench.connect("sub", durable("s", 600));
-    bench.send("sub", subscribe("t", QOS1));
-    bench.connect("pub", clean("p"));
+    let mut harness = Harness::new();
+    harness.connect("sub", durable("s", 600));
+    harness.send("sub", subscribe("t", QOS1));
+    harness.connect("pub", clean("p"));
     for _ in 0..250 {
-        bench.send("pub", publish("t", "x", QOS1, 1));
+        harness.send("pub", publish("t", "x", QOS1, 1));
     }
-    bench.disk_is_fast = false;
+    harness.disk_is_fast = false;
     let acks: Vec<Packet> = (0..250).map(|position| Packet::PubAck(ack(id(position)))).collect();
-    bench.send_all("sub", &acks);
-    assert!(!bench.sync_if_urgent(), "the client has all that there is");
+    harness.send_all("sub", &acks);
+    assert!(!harness.sync_if_urgent(), "the queue is drained");
 }
 
 #[test]
 fn puback_does_not_wait_for_earlier_lazy_write() {
-    let mut bench = Bench::new();
-    bench.connect("sub", durable("s", 600));
-    bench.send("sub", subscribe("t", QOS1));
-    bench.connect("pub", clean("p"));
-    bench.send("pub", publish("t", "first", QOS1, 1));
-    bench.disk_is_fast = false;
-    bench.send("pub", publish("t", "second", QOS1, 2));
-    bench.send("sub", Packet::PubAck(ack(id(0))));
-    bench.pass(Duration::from_millis(100));
+    let mut harness = Harness::new();
+    harness.connect("sub", durable("s", 600));
+    harness.send("sub", subscribe("t", QOS1));
+    harness.connect("pub", clean("p"));
+    harness.send("pub", publish("t", "first", QOS1, 1));
+    harness.disk_is_fast = false;
+    harness.send("pub", publish("t", "second", QOS1, 2));
+    harness.send("sub", Packet::PubAck(ack(id(0))));
+    harness.pass(Duration::from_millis(100));
     // This message has no subscriber and needs no log entry. Its PUBACK must still follow the
     // second one, and it is queued behind the lazily written delivery progress.
-    bench.send("pub", publish("nobody/hears", "third", QOS1, 3));
-    bench.timeline();
-    while bench.sync_if_urgent() {}
-    let timeline = bench.timeline();
+    harness.send("pub", publish("nobody/hears", "third", QOS1, 3));
+    harness.timeline();
+    while harness.sync_if_urgent() {}
+    let timeline = harness.timeline();
     assert!(timeline.contains("PUBACK id=2") && timeline.contains("PUBACK id=3"), "{timeline}");
 }

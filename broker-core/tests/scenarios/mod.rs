@@ -3,19 +3,19 @@
 //! Packet identifiers from 32768 up belong to messages from the shard's queue. Lower ones belong to
 //! a clean session's queue in the gateway.
 
-mod anything;
+mod arbitrary_packets;
+mod authorization;
 mod basics;
-mod bench;
 mod clocks;
+mod cve_regressions;
 mod devices;
-mod flow;
-mod known_flaws;
+mod enhanced_auth;
+mod flow_control;
+mod harness;
 mod lazy_writes;
 mod limits;
-mod proofs;
 mod refusals;
 mod refused_wills;
-mod rights;
 mod sessions;
-mod shared_rights;
+mod shared_authorization;
 mod views;

@@ -10,7 +10,7 @@ use super::sections::monitoring;
 use super::sections::tls;
 use super::sections::websocket;
 use broker_core::codec::PACKET_BYTES_MAX;
-use broker_core::gateway::outbound::delivery_cursor::INFLIGHT_MOST;
+use broker_core::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
 
 /// Lower bound of `limits.packet_bytes_max`. It easily fits a CONNECT with the longest client
 /// identifier that every broker must accept. \[MQTT-3.1.3-5\]
@@ -131,7 +131,7 @@ fn check_limits(config: &Config) -> Result<(), InvalidOption> {
     }
     let packet_bytes = u64::from(limits.packet_bytes_max);
     within("limits.packet_bytes_max", packet_bytes, PACKET_BYTES_MIN..=u64::from(PACKET_BYTES_MAX))?;
-    within("limits.inflight_max", u64::from(limits.inflight_max), 1..=u64::from(INFLIGHT_MOST))?;
+    within("limits.inflight_max", u64::from(limits.inflight_max), 1..=u64::from(INFLIGHT_CEILING))?;
     // MQTT 3.1.1 lets every client choose an identifier of 23 bytes. [MQTT-3.1.3-5]
     within("limits.client_id_bytes_max", u64::from(limits.client_id_bytes_max), 23..=u64::from(u16::MAX))?;
     // A message larger than the outbox would block its session forever. A message larger than the

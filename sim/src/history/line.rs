@@ -101,7 +101,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "0x{:02X}", self.0)?;
         let known = ReasonCode::new(self.0).filter(|_| self.0 >= 0x10);
-        known.iter().try_for_each(|reason| write!(f, " ({})", reason.words()))
+        known.iter().try_for_each(|reason| write!(f, " ({})", reason.name()))
     }
 }
 

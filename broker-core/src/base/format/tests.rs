@@ -9,7 +9,7 @@ use std::fmt::Debug;
 
 /// Golden files with the encodings introduced at each feature level. Existing lines must never
 /// change.
-const KEPT: [&str; 3] = [
+const GOLDEN_FILES: [&str; 3] = [
     include_str!("../../../tests/formats/9b8caab.txt"),
     include_str!("../../../tests/formats/level-2.txt"),
     include_str!("../../../tests/formats/level-3.txt"),
@@ -25,29 +25,30 @@ pub(crate) fn hold<T: Debug>(
     new: &[(&str, T)],
 ) {
     const CHANGED: &str = "the type has changed; give it a new version, as docs/compatibility.md says";
-    let lines = KEPT.iter().flat_map(|file| file.lines());
+    let lines = GOLDEN_FILES.iter().flat_map(|file| file.lines());
     let ours = lines.filter_map(|line| line.strip_prefix(kind)?.strip_prefix('\t'));
-    let mut held = 0;
+    let mut checked = 0;
     for line in ours {
         let [variant, hex, text] = line.splitn(3, '\t').collect::<Vec<_>>()[..] else {
             panic!("{kind} {line}")
         };
         let chunks: Vec<Bytes> = hex.split(',').map(bytes_of).collect();
         let value = decode(&chunks).unwrap_or_else(|| panic!("{kind} {variant} cannot be read: {CHANGED}"));
-        assert_eq!(hex_of(&encode(&value)), hex, "{kind} {variant} is written otherwise: {CHANGED}");
+        assert_eq!(hex_of(&encode(&value)), hex, "{kind} {variant} is encoded differently: {CHANGED}");
         let now = debug_with_original_names(&value);
         assert!(
             is_token_subsequence(text, &now),
             "{kind} {variant} was {text}, and is read as {now}: {CHANGED}"
         );
-        held += 1;
+        checked += 1;
     }
-    assert!(held > 0, "there is no {kind} in broker-core/tests/formats");
+    assert!(checked > 0, "there is no {kind} in broker-core/tests/formats");
     let line = |(name, value): &(&str, T)| {
         format!("{kind}\t{name}\t{}\t{}", hex_of(&encode(value)), debug_with_original_names(value))
     };
-    let is_kept = |line: &String| KEPT[1..].iter().flat_map(|file| file.lines()).any(|kept| kept == line);
-    let missing: Vec<String> = new.iter().map(line).filter(|line| !is_kept(line)).collect();
+    let is_stored =
+        |line: &String| GOLDEN_FILES[1..].iter().flat_map(|file| file.lines()).any(|stored| stored == line);
+    let missing: Vec<String> = new.iter().map(line).filter(|line| !is_stored(line)).collect();
     assert!(
         missing.is_empty(),
         "broker-core/tests/formats/level-3.txt lacks these lines. If it has others of the same name, {CHANGED}:\n{}",
@@ -166,7 +167,10 @@ fn small_field_does_not_pin_large_buffer() {
     let [small, large] = sharing(&source, || exactly::<[Value; 2]>(&source[1..]).expect("just written"));
     assert_eq!((&small.0[..], large.0.len()), (&[1; 10][..], 2 * PINNED_EXCESS_BYTES_MAX));
     assert!(!source.as_ptr_range().contains(&small.0.as_ptr()), "it is copied");
-    assert!(source.as_ptr_range().contains(&large.0.as_ptr()), "it is most of its source");
+    assert!(
+        source.as_ptr_range().contains(&large.0.as_ptr()),
+        "a field that fills most of its source is shared"
+    );
 }
 
 #[test]

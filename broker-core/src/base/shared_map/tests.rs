@@ -29,7 +29,7 @@ fn apply(map: &mut SharedMap<u16, u8>, model: &mut BTreeMap<u16, u8>, change: &C
         Change::Write(key, value) => {
             let (ours, theirs) = (map.get_mut(&key), model.get_mut(&key));
             assert_eq!(ours.as_deref(), theirs.as_deref());
-            ours.into_iter().chain(theirs).for_each(|held| *held = value);
+            ours.into_iter().chain(theirs).for_each(|stored| *stored = value);
         }
     }
 }
@@ -39,9 +39,9 @@ proptest! {
     fn matches_btree_map_and_clones_are_isolated(before in changes(), after in changes(), from in 0_u16..600) {
         let (mut map, mut model) = (SharedMap::new(), BTreeMap::new());
         before.iter().for_each(|change| apply(&mut map, &mut model, change));
-        let (copy, kept, mut walk) = (map.clone(), model.clone(), map.walk());
+        let (copy, model_copy, mut walk) = (map.clone(), model.clone(), map.walk());
         after.iter().for_each(|change| apply(&mut map, &mut model, change));
-        for (map, model) in [(&map, &model), (&copy, &kept)] {
+        for (map, model) in [(&map, &model), (&copy, &model_copy)] {
             prop_assert_eq!(map.len(), model.len());
             prop_assert_eq!(map.is_empty(), model.is_empty());
             prop_assert_eq!(map.iter().collect::<Vec<_>>(), model.iter().collect::<Vec<_>>());
@@ -50,7 +50,7 @@ proptest! {
             (0..600).for_each(|key| assert_eq!(map.get(&key), model.get(&key)));
         }
         let walked: Vec<_> = std::iter::from_fn(|| walk.next(|key, value| (*key, *value))).collect();
-        prop_assert_eq!(walked, kept.into_iter().collect::<Vec<_>>());
+        prop_assert_eq!(walked, model_copy.into_iter().collect::<Vec<_>>());
     }
 }
 

@@ -185,7 +185,7 @@ fn will_properties(body: &mut PacketReader) -> Result<WillProperties, DecodeErro
             PropertyId::ResponseTopic => properties.response_topic = Some(list.topic()?),
             PropertyId::CorrelationData => properties.correlation_data = Some(list.bytes()?),
             PropertyId::UserProperty => list.user(&mut properties.user)?,
-            foreign => return Err(foreign.foreign()),
+            other => return Err(other.not_allowed()),
         }
     }
     Ok(properties)
@@ -209,7 +209,7 @@ fn connect_properties(body: &mut PacketReader) -> Result<ConnectProperties, Deco
             PropertyId::UserProperty => list.user(&mut properties.user)?,
             PropertyId::AuthMethod => properties.auth_method = Some(list.string()?),
             PropertyId::AuthData => properties.auth_data = Some(list.bytes()?),
-            foreign => return Err(foreign.foreign()),
+            other => return Err(other.not_allowed()),
         }
     }
     if properties.auth_data.is_some() && properties.auth_method.is_none() {
@@ -250,7 +250,7 @@ fn conn_ack_properties(body: &mut PacketReader) -> Result<ConnAckProperties, Dec
             PropertyId::ServerReference => properties.server_reference = Some(list.string()?),
             PropertyId::AuthMethod => properties.auth_method = Some(list.string()?),
             PropertyId::AuthData => properties.auth_data = Some(list.bytes()?),
-            foreign => return Err(foreign.foreign()),
+            other => return Err(other.not_allowed()),
         }
     }
     Ok(properties)

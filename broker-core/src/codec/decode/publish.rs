@@ -47,7 +47,7 @@ fn publish_properties(body: &mut PacketReader) -> Result<PublishProperties, Deco
             PropertyId::ResponseTopic => extras.response_topic = Some(list.topic()?),
             PropertyId::CorrelationData => extras.correlation_data = Some(list.bytes()?),
             PropertyId::ContentType => extras.content_type = Some(list.string()?),
-            foreign => return Err(foreign.foreign()),
+            other => return Err(other.not_allowed()),
         }
     }
     properties.extras = extras.boxed();

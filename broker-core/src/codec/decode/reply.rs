@@ -59,7 +59,7 @@ pub(super) fn ack_properties(body: &mut PacketReader) -> Result<AckProperties, D
         match id {
             PropertyId::ReasonString => properties.reason_string = Some(list.string()?),
             PropertyId::UserProperty => list.user(&mut properties.user)?,
-            foreign => return Err(foreign.foreign()),
+            other => return Err(other.not_allowed()),
         }
     }
     Ok(properties)
@@ -91,7 +91,7 @@ fn disconnect_properties(body: &mut PacketReader) -> Result<DisconnectProperties
             PropertyId::ReasonString => properties.reason_string = Some(list.string()?),
             PropertyId::UserProperty => list.user(&mut properties.user)?,
             PropertyId::ServerReference => properties.server_reference = Some(list.string()?),
-            foreign => return Err(foreign.foreign()),
+            other => return Err(other.not_allowed()),
         }
     }
     Ok(properties)
@@ -106,7 +106,7 @@ fn auth_properties(body: &mut PacketReader) -> Result<AuthProperties, DecodeErro
             PropertyId::AuthData => properties.data = Some(list.bytes()?),
             PropertyId::ReasonString => properties.reason_string = Some(list.string()?),
             PropertyId::UserProperty => list.user(&mut properties.user)?,
-            foreign => return Err(foreign.foreign()),
+            other => return Err(other.not_allowed()),
         }
     }
     Ok(properties)

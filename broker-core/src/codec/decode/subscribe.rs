@@ -131,7 +131,7 @@ fn subscribe_properties(body: &mut PacketReader) -> Result<SubscribeProperties, 
         match id {
             PropertyId::SubscriptionId => properties.subscription_id = Some(list.subscription_id()?),
             PropertyId::UserProperty => list.user(&mut properties.user)?,
-            foreign => return Err(foreign.foreign()),
+            other => return Err(other.not_allowed()),
         }
     }
     Ok(properties)
@@ -143,7 +143,7 @@ fn user_properties(body: &mut PacketReader) -> Result<UserProperties, DecodeErro
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::UserProperty => list.user(&mut user)?,
-            foreign => return Err(foreign.foreign()),
+            other => return Err(other.not_allowed()),
         }
     }
     Ok(user)

@@ -47,26 +47,26 @@ pub fn fit(version: Version, packet: &mut Packet, bytes_max: u32) -> bool {
     if fits(packet) {
         return true;
     }
-    let Some((user, _)) = expendable(packet) else { return false };
+    let Some((user, _)) = removable_properties(packet) else { return false };
     user.clear();
     if fits(packet) {
         return true;
     }
-    if let Some((_, reason_string)) = expendable(packet) {
+    if let Some((_, reason_string)) = removable_properties(packet) {
         *reason_string = None;
     }
     fits(packet)
 }
 
 /// The properties that may be removed to shrink `packet`: user properties and reason string.
-fn expendable(packet: &mut Packet) -> Option<(&mut UserProperties, &mut Option<ByteString>)> {
+fn removable_properties(packet: &mut Packet) -> Option<(&mut UserProperties, &mut Option<ByteString>)> {
     match packet {
         Packet::ConnAck(ack) => Some((&mut ack.properties.user, &mut ack.properties.reason_string)),
         Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubRel(ack) | Packet::PubComp(ack) => {
-            Some(expendable_of_ack(&mut ack.properties))
+            Some(removable_ack_properties(&mut ack.properties))
         }
-        Packet::SubAck(ack) => Some(expendable_of_ack(&mut ack.properties)),
-        Packet::UnsubAck(ack) => Some(expendable_of_ack(&mut ack.properties)),
+        Packet::SubAck(ack) => Some(removable_ack_properties(&mut ack.properties)),
+        Packet::UnsubAck(ack) => Some(removable_ack_properties(&mut ack.properties)),
         Packet::Disconnect(end) => Some((&mut end.properties.user, &mut end.properties.reason_string)),
         Packet::Auth(auth) => Some((&mut auth.properties.user, &mut auth.properties.reason_string)),
         // The user properties of these packets belong to the application and must be preserved.
@@ -75,7 +75,9 @@ fn expendable(packet: &mut Packet) -> Option<(&mut UserProperties, &mut Option<B
     }
 }
 
-fn expendable_of_ack(properties: &mut AckProperties) -> (&mut UserProperties, &mut Option<ByteString>) {
+fn removable_ack_properties(
+    properties: &mut AckProperties,
+) -> (&mut UserProperties, &mut Option<ByteString>) {
     (&mut properties.user, &mut properties.reason_string)
 }
 

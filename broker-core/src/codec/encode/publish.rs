@@ -81,11 +81,15 @@ impl<'a> PublishHead<'a> {
     /// The first byte of the fixed header: packet type and flags. Asserts that the PUBLISH is
     /// valid.
     pub(super) fn first_byte(&self, version: Version) -> u8 {
-        assert_eq!(self.id.is_some(), self.qos > QoS::AtMostOnce, "an identifier goes with QoS 1 and 2");
-        assert!(!self.dup || self.qos > QoS::AtMostOnce, "QoS 0 is never sent again");
+        assert_eq!(
+            self.id.is_some(),
+            self.qos > QoS::AtMostOnce,
+            "exactly QoS 1 and 2 have a packet identifier"
+        );
+        assert!(!self.dup || self.qos > QoS::AtMostOnce, "DUP must not be set with QoS 0");
         assert!(
             !self.topic.is_empty() || (version == Version::V5 && self.topic_alias.is_some()),
-            "a topic, or an alias for it"
+            "a PUBLISH needs a topic name or a topic alias"
         );
         let flags = u8::from(self.dup) << 3 | (self.qos as u8) << 1 | u8::from(self.retain);
         PacketType::Publish.number() << 4 | flags

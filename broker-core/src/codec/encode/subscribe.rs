@@ -12,9 +12,9 @@ pub(super) fn subscribe<S: Sink>(version: Version, subscribe: &Subscribe, sink: 
     if version == Version::V5 {
         sink.properties(&subscribe.properties);
     }
-    for wanted in &subscribe.filters {
-        sink.bytes(wanted.filter.as_bytes());
-        sink.u8(options(version, wanted.options));
+    for requested in &subscribe.filters {
+        sink.bytes(requested.filter.as_bytes());
+        sink.u8(options(version, requested.options));
     }
 }
 

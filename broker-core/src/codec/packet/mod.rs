@@ -77,7 +77,7 @@ pub struct BadQoS;
 /// The type of a packet, by its number on the wire. \[MQTT-2.1.2\]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
-#[expect(missing_docs, reason = "the names are the norm's")]
+#[expect(missing_docs, reason = "the names are those of the MQTT specification")]
 pub enum PacketType {
     Connect = 1,
     ConnAck = 2,

@@ -1,10 +1,417 @@
 //! The lifecycle of a connection: CONNECT, authentication, session takeover and disconnect.
+//!
+//! This file holds the handshake:
+//!
+//! ```text
+//!   AwaitingConnect ──CONNECT──► Authenticating ──allowed──► Attaching ──committed, CONNACK──► Open
+//! ```
 
-pub(crate) mod disconnect;
-pub(crate) mod enhanced_auth;
-pub(crate) mod handshake;
-pub(crate) mod hang_up;
-pub(crate) mod refusal;
-pub(crate) mod session_owner;
+pub(super) mod admission;
+mod connack;
+mod disconnect;
+pub(super) mod enhanced_auth;
+pub(super) mod refusal;
 pub mod session_takeover;
-pub(crate) mod successors;
+pub(super) mod successors;
+
+use self::admission::{MQTT_3_1, check_connect};
+use self::refusal::{ClientName, ConnRefusal};
+use self::session_takeover::Attached;
+use crate::api::{Output, TimerKind};
+use crate::auth::{AuthAnswer, AuthRequest, ClientIds, Credentials, Decision, Permissions, ResolvedId};
+use crate::base::ids::ConnId;
+use crate::base::time::Duration;
+use crate::codec;
+use crate::codec::packet::{Connect, Packet, Version};
+use crate::codec::{Frame, ReasonCode};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::gateway::connection::{Attaching, Conn, ConnState};
+use crate::gateway::flow_control::backpressure::Pause;
+use crate::gateway::intent::Intent;
+use crate::replication::{Committed, Receipt, ResponseKind};
+use crate::shard::entry::Expected;
+use crate::shard::{Attach, Detach, Owner, SentUpto};
+use bytes::Bytes;
+use bytestring::ByteString;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+/// The number of connections accepted beyond `connections_max`, so that they can be refused with a
+/// CONNACK.
+const EXCESS_CONNECTIONS_MAX: usize = 64;
+
+impl Gateway {
+    /// Restricts client identifiers by user from now on.
+    pub fn bind_client_ids(&mut self, client_ids: ClientIds) {
+        self.admission.set_client_ids(client_ids);
+    }
+
+    /// Sets the authentication methods that clients may use.
+    pub fn offer_auth_methods(&mut self, methods: Vec<ByteString>) {
+        self.admission.set_auth_methods(methods);
+    }
+
+    /// Enables session ownership: a session belongs to the user who created it.
+    pub fn enable_session_ownership(&mut self) {
+        self.admission.enable_session_ownership();
+    }
+
+    /// Sets whether clients without a user name may connect. If not, an existing anonymous session
+    /// is claimed by the first user who connects to it.
+    pub fn allow_anonymous(&mut self, allowed: bool) {
+        self.admission.allow_anonymous(allowed);
+    }
+
+    /// Registers a connection that the driver has accepted.
+    pub fn open(&mut self, id: ConnId, peer: String) {
+        let full = self.conns.len() >= self.limits.connections_max as usize + EXCESS_CONNECTIONS_MAX;
+        if full {
+            self.event(Event::LimitReached { limit: "connections_max", client_id: None });
+        }
+        if full || self.is_stopping {
+            self.shared.out.push(Output::CloseClient { conn: id });
+            return;
+        }
+        self.add(id, peer, false);
+    }
+
+    /// Opens a connection for a peer node as if it had sent `connect`. Returns false if this node
+    /// is shutting down.
+    pub fn open_for_peer(&mut self, id: ConnId, connect: Connect) -> bool {
+        if self.is_stopping {
+            return false;
+        }
+        self.add(id, "another node".to_owned(), true);
+        if let Some(conn) = self.conns.get_mut(id) {
+            conn.version = Some(connect.version);
+            conn.state = ConnState::Authenticating(Box::new(connect));
+        }
+        self.authenticated(id, Decision::Allowed(Arc::new(Permissions::all())));
+        true
+    }
+
+    /// Adds a connection that awaits CONNECT, and starts its connect timeout.
+    fn add(&mut self, id: ConnId, peer: String, is_peer: bool) {
+        self.conns.insert(id, Conn::new(peer, is_peer, &self.limits, self.shared.now));
+        let timeout = Duration::from_millis(u64::from(self.limits.connect_timeout_ms));
+        self.shared.timers.set(TimerKind::ConnectTimeout(id), self.shared.now + timeout);
+    }
+
+    /// Records that the client has authenticated as `user` before CONNECT, with a certificate.
+    pub fn prove_user(&mut self, id: ConnId, user: &str) {
+        // A connection beyond the connection limit has already been closed.
+        if let Some(conn) = self.conns.get_mut(id) {
+            conn.auth.set_certificate_user(user);
+        }
+    }
+
+    /// Handles the first packet of a connection, which must be CONNECT. \[MQTT-3.1.0-1\]
+    pub(crate) fn on_connect(&mut self, id: ConnId, frame: Frame) -> Result<(), ConnRefusal> {
+        let connections = self.conns.len();
+        let conn = self.conns.get_mut(id).expect("the connection has just delivered a frame");
+        conn.version = codec::answer_version(&frame);
+        let dialect = codec::dialect(&frame);
+        conn.dialect = dialect;
+        if dialect.level == MQTT_3_1 {
+            conn.framer.ignore_flags();
+        }
+        let mut connect = codec::decode_connect(frame)?;
+        if let Some(user) = conn.auth.certificate_user() {
+            connect.user_name = Some(ByteString::from(user));
+        }
+        conn.packet_bytes_max = connect.properties.packet_bytes_max.map_or(u32::MAX, NonZeroU32::get);
+        if connections > self.limits.connections_max as usize {
+            return Err(ConnRefusal::limit("connections_max", ReasonCode::QuotaExceeded));
+        }
+        // Admit resuming clients even under memory pressure: draining their queues frees memory.
+        if connect.clean_start {
+            self.shared.load_shedder.check_new_session()?;
+        }
+        check_connect(&connect, dialect)?;
+        match connect.properties.auth_method.clone() {
+            Some(method) => self.begin_exchange(id, Box::new(connect), method),
+            None => self.request_authentication(id, Box::new(connect)),
+        }
+    }
+
+    /// Starts the exchange for a CONNECT that has an Authentication Method.
+    fn begin_exchange(
+        &mut self,
+        id: ConnId,
+        connect: Box<Connect>,
+        method: ByteString,
+    ) -> Result<(), ConnRefusal> {
+        self.admission.check_auth_method(&method)?;
+        let data = connect.properties.auth_data.clone().unwrap_or_default();
+        let Some(mut client) = self.client(id) else { return Ok(()) };
+        client.conn.state = ConnState::Authenticating(connect);
+        client.request_auth_step(method, data, true);
+        Ok(())
+    }
+
+    /// Handles a packet received during the exchange before CONNACK. Only AUTH and DISCONNECT are
+    /// valid.
+    pub(crate) fn on_early_auth(&mut self, id: ConnId, frame: Frame) -> Result<(), ConnRefusal> {
+        let packet = codec::decode(Version::V5, frame)?;
+        codec::check_from_client(&packet)?;
+        let Some(mut client) = self.client(id) else { return Ok(()) };
+        match packet {
+            Packet::Auth(auth) => client.on_auth(auth),
+            Packet::Disconnect(_) => {
+                self.close(id, ReasonCode::NORMAL_DISCONNECTION, "the client gave its authentication up");
+                Ok(())
+            }
+            _ => Err(ConnRefusal::violation(
+                ReasonCode::ProtocolError,
+                "another packet than AUTH before CONNACK",
+            )),
+        }
+    }
+
+    /// Takes the authentication steps that clients have sent since the last call.
+    pub fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
+        std::mem::take(&mut self.shared.auth_requests)
+    }
+
+    /// Handles the driver's response to an authentication step.
+    pub fn answer_auth(&mut self, id: ConnId, answer: AuthAnswer) {
+        let Some(mut client) = self.client(id) else { return };
+        let Some(method) = client.conn.auth.method_awaiting_driver() else { return };
+        let result = match answer {
+            AuthAnswer::Continue(data) => {
+                client.conn.auth.on_challenge();
+                client.send_auth(ReasonCode::ContinueAuthentication, method, data);
+                self.process(id);
+                if self.conns.get(id).is_some_and(|conn| conn.has_hung_up && conn.awaits_client_auth()) {
+                    self.remove_lost(id);
+                }
+                Ok(())
+            }
+            AuthAnswer::Proven { user, data } => {
+                client.conn.auth.on_success();
+                self.on_auth_success(id, &user, method, data)
+            }
+            AuthAnswer::Refused(why) => Err(ConnRefusal::with_private_reason(ReasonCode::NotAuthorized, why)),
+        };
+        if let Err(refusal) = result {
+            self.refuse(id, refusal);
+        }
+    }
+
+    /// Handles a successful authentication. For a connecting client, requests its permissions from
+    /// the driver next.
+    fn on_auth_success(
+        &mut self,
+        id: ConnId,
+        user: &str,
+        method: ByteString,
+        data: Bytes,
+    ) -> Result<(), ConnRefusal> {
+        let Some(conn) = self.conns.get_mut(id) else { return Ok(()) };
+        if conn.auth.certificate_user().is_some_and(|proven| proven != user) {
+            let why = "its certificate is of another user than its password";
+            return Err(ConnRefusal::with_private_reason(ReasonCode::NotAuthorized, why.to_owned()));
+        }
+        if let Some(connected) = conn.connected() {
+            if *connected.user != Owner::User(ByteString::from(user)) {
+                let why = "it proved again who it is, and is another user now";
+                return Err(ConnRefusal::violation(ReasonCode::NotAuthorized, why));
+            }
+            if let Some(mut client) = self.client(id) {
+                client.send_auth(ReasonCode::Success, method, data);
+            }
+            return Ok(());
+        }
+        // Another connection may have taken its session over meanwhile.
+        if !matches!(conn.state, ConnState::Authenticating(_)) {
+            return Ok(());
+        }
+        let ConnState::Authenticating(mut connect) = std::mem::replace(&mut conn.state, ConnState::Closing)
+        else {
+            return Ok(());
+        };
+        connect.user_name = Some(ByteString::from(user));
+        // CONNACK returns this data to the client.
+        connect.properties.auth_data = Some(data);
+        self.request_authentication(id, connect)
+    }
+
+    /// Asks the driver to authenticate the client and to look up its permissions.
+    fn request_authentication(&mut self, id: ConnId, connect: Box<Connect>) -> Result<(), ConnRefusal> {
+        let client_id = match self.admission.resolve_client_id(&connect, &self.limits)? {
+            ResolvedId::Given(client_id) => client_id,
+            ResolvedId::Assigned(_) => ByteString::new(),
+        };
+        let conn = self.conns.get_mut(id).expect("the connection has just delivered a frame");
+        let credentials = Credentials {
+            client_id,
+            user_name: connect.user_name.clone(),
+            password: connect.password.clone(),
+            peer: conn.peer.to_string(),
+        };
+        conn.state = ConnState::Authenticating(connect);
+        self.shared.out.push(Output::Authenticate { conn: id, credentials });
+        Ok(())
+    }
+
+    /// Handles the driver's authentication result.
+    pub fn authenticated(&mut self, id: ConnId, decision: Decision) {
+        let Some(decision) = self.successors.defer(&self.conns, id, decision) else { return };
+        let Some(conn) = self.conns.get_mut(id) else { return };
+        if !matches!(conn.state, ConnState::Authenticating(_)) {
+            return;
+        }
+        let ConnState::Authenticating(connect) = std::mem::replace(&mut conn.state, ConnState::Closing)
+        else {
+            return;
+        };
+        let name = ClientName::of(&connect);
+        let refusal = match decision {
+            Decision::Allowed(permissions) => match self.propose_attach(id, connect, permissions) {
+                Ok(()) => return,
+                Err(refusal) => refusal,
+            },
+            Decision::BadUserNameOrPassword => {
+                ConnRefusal::connect(ReasonCode::BadUserNameOrPassword, "the user name or password is wrong")
+            }
+            Decision::NotAuthorized => {
+                ConnRefusal::connect(ReasonCode::NotAuthorized, "this client may not connect")
+            }
+            Decision::Unavailable => {
+                ConnRefusal::connect(ReasonCode::ServerUnavailable, "authentication is not available")
+            }
+        };
+        if let Some(conn) = self.conns.get_mut(id) {
+            conn.auth.refused_as = Some(Box::new(name));
+        }
+        self.refuse(id, refusal);
+    }
+
+    /// Admits an authenticated client, and proposes to attach it to its session.
+    fn propose_attach(
+        &mut self,
+        id: ConnId,
+        connect: Box<Connect>,
+        permissions: Arc<Permissions>,
+    ) -> Result<(), ConnRefusal> {
+        let (attaching, will) =
+            self.admission.admit(connect, permissions, self.conns.is_peer(id), &self.limits)?;
+        let connect = &attaching.connect;
+        let claim = self.admission.claim(connect);
+        let attach = Attach {
+            client_id: connect.client_id.clone(),
+            clean_start: connect.clean_start,
+            expiry_s: attaching.expiry_s,
+            window: attaching.receive_max,
+            will,
+            old: self.freeze(&connect.client_id, &claim),
+            expected: Expected::Anything,
+        };
+        self.conns.index_attaching(id, connect);
+        let conn = self.conns.get_mut(id).expect("the connection has just been authenticated");
+        conn.state = ConnState::Attaching(Box::new(attaching));
+        let receipt = Receipt::new(id, ResponseKind::ConnAck);
+        self.shared.intents.push_back(Intent::Attach { receipt, claim, attach: Box::new(attach) });
+        Ok(())
+    }
+
+    /// Handles a committed attach: sends CONNACK and opens the connection.
+    pub fn confirm_attach(&mut self, receipt: Receipt, committed: Committed, attached: &Attached<'_>) {
+        let present = attached.present;
+        let id = receipt.conn();
+        assert_eq!(
+            receipt.spend(committed),
+            ResponseKind::ConnAck,
+            "the response to an attach must be CONNACK"
+        );
+        let attaching = match self.conns.get_mut(id) {
+            Some(Conn { state: state @ ConnState::Attaching(_), .. }) => {
+                std::mem::replace(state, ConnState::Closing)
+            }
+            _ => ConnState::Closing,
+        };
+        let ConnState::Attaching(attaching) = attaching else {
+            // The connection closed before CONNACK.
+            self.detach_unsent(attached);
+            return;
+        };
+        self.conns.unindex_attaching(id, &attaching.connect);
+        self.shared.timers.clear(TimerKind::ConnectTimeout(id));
+        if !self.send_connack(id, &attaching, present) {
+            self.detach_unsent(attached);
+            let (code, why) = (ReasonCode::PacketTooLarge.code(), "CONNACK is too large for it".to_owned());
+            let peer = self.conns.get(id).map(|conn| conn.peer.to_string()).unwrap_or_default();
+            self.event_of(id, Event::Refused { conn: id, peer, code, why: why.clone() });
+            self.close(id, ReasonCode::PacketTooLarge, &why);
+            return;
+        }
+        let connected = attaching.to_connected(attached, &self.limits, &self.shared);
+        let event = Event::Connected {
+            conn: id,
+            client_id: connected.client_id.clone(),
+            protocol: self.conns.get(id).map_or(connected.version.level(), |conn| conn.dialect.level),
+            session_present: present,
+        };
+        self.event_of(id, event);
+        self.conns.index(id, &connected);
+        if let Some(timeout) = connected.keep_alive.timeout() {
+            self.shared.timers.set(TimerKind::KeepAlive(id), self.shared.now + timeout);
+        }
+        if let Some(mut client) = self.client(id) {
+            client.conn.state = ConnState::Open(Box::new(connected));
+            client.schedule_delivery();
+            client.report_read_rules();
+        }
+        self.successors.on_changed(id);
+        self.pause(id, Pause::Handshake, false);
+        self.process(id);
+        self.apply_rate_limit(id);
+        if self.conns.get(id).is_some_and(|conn| conn.has_hung_up) {
+            self.on_connection_lost(id);
+        }
+    }
+
+    /// Sends a successful CONNACK. Returns false if it exceeds the client's Maximum Packet Size.
+    fn send_connack(&mut self, id: ConnId, attaching: &Attaching, present: bool) -> bool {
+        let connack = attaching.connack(present, &self.limits);
+        let mut client = self.client(id).expect("an attaching connection is in the table");
+        client.mark_dirty();
+        client.conn.write(attaching.connect.version, Packet::ConnAck(connack))
+    }
+
+    /// Detaches a connection on which nothing was sent. The client may already be waiting for the
+    /// session on another connection. The CONNECT was never accepted, so the will is discarded.
+    /// \[MQTT-3.1.2-7\]
+    fn detach_unsent(&mut self, attached: &Attached<'_>) {
+        let (session, sent) = (attached.session, SentUpto::new());
+        let grace_ms = if attached.present { self.limits.connect_timeout_ms } else { 0 };
+        let detach = Detach { session, expiry_s: None, discard_will: true, sent, grace_ms };
+        self.shared.intents.push_back(Intent::Detach { receipt: None, detach });
+    }
+
+    /// Closes a connection whose handshake has timed out. The reason code depends on whether the
+    /// client or the broker was slow.
+    pub(super) fn on_connect_timeout(&mut self, id: ConnId) {
+        match self.conns.state(id) {
+            Some(ConnState::AwaitingConnect) => {
+                self.close(id, ReasonCode::ProtocolError, "it sent no CONNECT in time");
+            }
+            Some(ConnState::Authenticating(_))
+                if self.conns.get(id).is_some_and(Conn::awaits_client_auth) =>
+            {
+                let why = "it did not go on to prove who it is in time";
+                self.refuse(id, ConnRefusal::connect(ReasonCode::NotAuthorized, why));
+            }
+            Some(ConnState::Authenticating(_)) => {
+                let why = "CONNECT could not be answered in time";
+                self.refuse(id, ConnRefusal::connect(ReasonCode::ServerBusy, why));
+            }
+            // The disk, or the quorum of the session's shard, is not responding.
+            Some(ConnState::Attaching(_)) => {
+                self.close_unavailable(id, "the session cannot be reached now");
+            }
+            Some(ConnState::Open(_) | ConnState::Frozen(_) | ConnState::Closing) | None => {}
+        }
+    }
+}

@@ -1,23 +1,23 @@
-//! Attaches a connection to its session, and closes the old connection on a session takeover.
+//! Session takeover: a new connection of a client replaces its earlier one. \[MQTT-3.1.4-3\]
+//!
+//! ```text
+//!   earlier connection:  Open ──new attach proposed──► Frozen ──new attach committed──► evicted
+//!                                                        └──────new attach aborted────► closed
+//! ```
+//!
+//! If sessions have owners, a CONNECT for another user's session is refused without disturbing the
+//! owner's connection.
 
+use super::refusal::ConnRefusal;
 use crate::api::{Output, TimerKind};
 use crate::base::ids::{ConnId, Incarnation, Position, ShardId};
-use crate::base::lazy_box::LazyBox;
 use crate::codec::ReasonCode;
-use crate::codec::packet::{ConnAck, Packet, Version};
 use crate::event::Event;
-use crate::gateway::Intent;
-use crate::gateway::cold_state::ColdState;
-use crate::gateway::connected_client::{ClientLimits, ConnectedClient};
-use crate::gateway::connection::{Attaching, Conn, ConnState};
-use crate::gateway::flow_control::pause_reasons::Pause;
-use crate::gateway::outbound::delivery_cursor::{Feed, Feeds};
-use crate::gateway::state::Gateway;
-use crate::gateway::topic_alias;
+use crate::gateway::Gateway;
+use crate::gateway::connection::{Conn, ConnState};
 use crate::replication::{Committed, Receipt, ResponseKind};
-use crate::shard::{Attachment, Detach, OldConnection, Owner, SentUpto};
+use crate::shard::{Attachment, Claim, OldConnection, Owner};
 use bytestring::ByteString;
-use std::num::{NonZeroU16, NonZeroU32};
 
 /// The position at which delivery from a shard's queue resumes.
 #[derive(Clone, Copy, Debug)]
@@ -44,163 +44,100 @@ pub struct Attached<'a> {
 }
 
 impl Gateway {
-    /// Handles a committed attach: sends CONNACK and opens the connection.
-    pub fn confirm_attach(&mut self, receipt: Receipt, committed: Committed, attached: &Attached<'_>) {
-        let Attached { session, present, .. } = *attached;
-        let id = receipt.conn();
-        assert_eq!(receipt.spend(committed), ResponseKind::ConnAck, "an attach owes CONNACK");
-        let attaching = match self.conns.get_mut(&id) {
-            Some(Conn { state: state @ ConnState::Attaching(_), .. }) => {
-                std::mem::replace(state, ConnState::Closing)
+    /// Prepares a takeover: freezes the current connection of `client_id` and proposes its delivery
+    /// progress, so that the log records exactly which messages were sent. The connection is closed
+    /// when the new attach commits, or immediately if it was still attaching. Connections of other
+    /// users are not affected.
+    pub(super) fn freeze(&mut self, client_id: &ByteString, claim: &Claim) -> OldConnection {
+        let may_take_over = |user: &Owner| !self.admission.sessions_have_owners() || claim.covers(user);
+        let attaching: Vec<ConnId> = self
+            .conns
+            .attaching_of(client_id)
+            .filter(|(user, _)| may_take_over(user))
+            .map(|(_, id)| id)
+            .collect();
+        if !attaching.is_empty() {
+            for id in attaching {
+                let why = "another connection uses this client identifier";
+                self.close(id, ReasonCode::SessionTakenOver, why);
             }
-            _ => ConnState::Closing,
-        };
-        let ConnState::Attaching(attaching) = attaching else {
-            // The connection closed before CONNACK.
-            self.detach_unsent(attached);
-            return;
-        };
-        self.forget_attaching(id, &attaching.connect);
-        self.shared.timers.clear(TimerKind::ConnectTimeout(id));
-        if !self.send_connack(id, &attaching, present) {
-            self.detach_unsent(attached);
-            let (code, why) = (ReasonCode::PacketTooLarge.code(), "CONNACK is too large for it".to_owned());
-            let peer = self.conns.get(&id).map(|conn| conn.peer.to_string()).unwrap_or_default();
-            self.event_of(id, Event::Refused { conn: id, peer, code, why: why.clone() });
-            self.close(id, ReasonCode::PacketTooLarge, &why);
-            return;
+            return OldConnection::Silent;
         }
-        let link = self.link_of(&attaching, attached);
-        let connected = Event::Connected {
-            conn: id,
-            client_id: link.client_id.clone(),
-            protocol: self.conns.get(&id).map_or(link.version.level(), |conn| conn.dialect.level),
-            session_present: present,
-        };
-        self.event_of(id, connected);
-        self.attached.insert(session.incarnation, id);
-        self.index_client_id(id, &link.client_id);
-        if let Some(silence_max) = link.silence_max() {
-            self.shared.timers.set(TimerKind::KeepAlive(id), self.shared.now + silence_max);
+        let Some(old) = self.conns.of_client_id(client_id) else { return OldConnection::Unknown };
+        let is_replaceable =
+            |conn: &Conn| conn.established().is_none_or(|connected| may_take_over(&connected.user));
+        if !self.conns.get(old).is_some_and(is_replaceable) {
+            return OldConnection::Unknown;
         }
-        if let Some(mut client) = self.client(id) {
-            client.conn.state = ConnState::Open(Box::new(link));
-            client.note_ready();
-            client.report_read_rules();
+        let Some(conn) = self.conns.get_mut(old) else { return OldConnection::Unknown };
+        // A peer node's connection is not frozen; it stays active until the takeover commits.
+        if conn.is_peer {
+            return OldConnection::Silent;
         }
-        self.successors.note_changed(id);
-        self.pause(id, Pause::Handshake, false);
-        self.process(id);
-        self.pace(id);
-        if self.conns.get(&id).is_some_and(|conn| conn.has_hung_up) {
-            self.lost(id);
+        let ConnState::Open(connected) = &mut conn.state else { return OldConnection::Silent };
+        let (session, sent) = (connected.session, connected.sent());
+        self.shared.intents.extend(connected.take_progress());
+        // Held packets are discarded without a response. The client retransmits them.
+        connected.order.discard();
+        if let ConnState::Open(connected) = std::mem::replace(&mut conn.state, ConnState::Closing) {
+            conn.state = ConnState::Frozen(connected);
         }
-    }
-
-    /// Detaches a connection on which nothing was sent. The client may already be waiting for the
-    /// session on another connection. The CONNECT was never accepted, so the will is discarded.
-    /// \[MQTT-3.1.2-7\]
-    fn detach_unsent(&mut self, attached: &Attached<'_>) {
-        let (session, sent) = (attached.session, SentUpto::new());
-        let grace_ms = if attached.present { self.limits.connect_timeout_ms } else { 0 };
-        let detach = Detach { session, expiry_s: None, discard_will: true, sent, grace_ms };
-        self.shared.intents.push_back(Intent::Detach { receipt: None, detach });
-    }
-
-    fn link_of(&self, attaching: &Attaching, attached: &Attached<'_>) -> ConnectedClient {
-        let mut feeds = Feeds::default();
-        for ResumeFrom { shard, base, sent } in attached.from {
-            feeds.add(Feed::new(self.shared.parts, *shard, *base, *sent));
-        }
-        let connect = &attaching.connect;
-        let properties = &connect.properties;
-        let limits = ClientLimits {
-            receive_max: attaching.receive_max,
-            topic_alias_max: properties.topic_alias_max.unwrap_or(0).min(self.limits.topic_alias_out_max),
-            problem_information: properties.request_problem_information.unwrap_or(true),
-        };
-        let mut rare = LazyBox::<ColdState>::default();
-        if limits.topic_alias_max > 0 {
-            rare.aliases_out = LazyBox::new(topic_alias::Outgoing::new(limits.topic_alias_max));
-        }
-        ConnectedClient {
-            client_id: connect.client_id.clone(),
-            user: LazyBox::of(Owner::of(connect.user_name.as_ref())),
-            session: attached.session,
-            durable: attached.durable,
-            is_resumed: attached.present,
-            expiry_s: attaching.expiry_s,
-            asked_for_expiry: properties.session_expiry_s.is_some_and(|seconds| seconds > 0),
-            version: connect.version,
-            permissions: attaching.permissions.clone(),
-            will: attaching.will_topic.clone().map(Box::new),
-            keep_alive_s: attaching.keep_alive_s,
-            last_heard: self.shared.now,
-            limits,
-            inbound: LazyBox::default(),
-            unanswered: 0,
-            uncommitted: 0,
-            order: LazyBox::default(),
-            subscriptions: LazyBox::default(),
-            local: None,
-            local_queue: LazyBox::default(),
-            local_queue_bytes: 0,
-            rare,
-            feeds,
-        }
-    }
-
-    /// Sends a successful CONNACK. Returns false if it exceeds the client's Maximum Packet Size.
-    fn send_connack(&mut self, id: ConnId, attaching: &Attaching, present: bool) -> bool {
-        let connect = &attaching.connect;
-        let mut connack = ConnAck::new(present, ReasonCode::Success);
-        if connect.version == Version::V5 {
-            let properties = &mut connack.properties;
-            let asked = connect.properties.session_expiry_s.unwrap_or(0);
-            properties.session_expiry_s = (asked != attaching.expiry_s).then_some(attaching.expiry_s);
-            properties.receive_max = NonZeroU16::new(self.limits.receive_max);
-            properties.packet_bytes_max = NonZeroU32::new(self.limits.packet_bytes_max);
-            properties.assigned_client_id = attaching.assigned.then(|| connect.client_id.clone());
-            properties.topic_alias_max = Some(self.limits.topic_alias_max).filter(|max| *max > 0);
-            let changed = attaching.keep_alive_s != connect.keep_alive_s;
-            properties.server_keep_alive_s = changed.then_some(attaching.keep_alive_s);
-            if let Some(method) = &connect.properties.auth_method {
-                properties.auth_method = Some(method.clone());
-                properties.auth_data.clone_from(&connect.properties.auth_data);
-            }
-        }
-        let conn = self.conns.get_mut(&id).expect("it is attaching");
-        if conn.outbox.is_clean() {
-            self.shared.dirty.push(id);
-        }
-        conn.write(connect.version, Packet::ConnAck(connack))
-    }
-
-    /// Whether a connection is still waiting for its attach to commit.
-    pub fn is_attaching(&self, id: ConnId) -> bool {
-        self.conns.get(&id).is_some_and(|conn| matches!(conn.state, ConnState::Attaching(_)))
+        self.successors.on_changed(old);
+        OldConnection::Sent(session, sent)
     }
 
     /// Returns how far the session's previous connection had sent its queues, if that connection is
     /// on this node.
     pub fn old_connection(&self, last: Option<Attachment>) -> OldConnection {
         let conn =
-            last.and_then(|last| self.attached.get(&last.incarnation)).and_then(|id| self.conns.get(id));
+            last.and_then(|last| self.conns.of_session(last.incarnation)).and_then(|id| self.conns.get(id));
         match conn.map(|conn| &conn.state) {
-            Some(ConnState::Open(link) | ConnState::Frozen(link)) if Some(link.session) == last => {
-                OldConnection::Sent(link.session, link.sent())
+            Some(ConnState::Open(connected) | ConnState::Frozen(connected))
+                if Some(connected.session) == last =>
+            {
+                OldConnection::Sent(connected.session, connected.sent())
             }
             _ => OldConnection::Unknown,
         }
+    }
+
+    /// Closes a connection whose session was taken over, without detaching the session.
+    /// \[MQTT-3.1.4-3\]
+    pub fn evict(&mut self, session: Attachment) {
+        let Some(id) = self.conns.of_session(session.incarnation) else { return };
+        let state = self.conns.state(id);
+        if !matches!(state, Some(ConnState::Open(connected) | ConnState::Frozen(connected)) if connected.session == session)
+        {
+            return;
+        }
+        let why = "another connection uses this client identifier";
+        self.log_close_reason(id, ReasonCode::SessionTakenOver, why);
+        self.send_disconnect(id, ReasonCode::SessionTakenOver, why);
+        self.flush_send_buffer(id);
+        self.shared.timers.clear(TimerKind::KeepAlive(id));
+        self.shared.timers.clear(TimerKind::Rate(id));
+        let Some(Conn { state: ConnState::Open(connected) | ConnState::Frozen(connected), .. }) =
+            self.conns.remove(id)
+        else {
+            return;
+        };
+        self.unindex(id, &connected);
+        self.shared.out.push(Output::CloseClient { conn: id });
+        self.event(Event::Disconnected {
+            conn: id,
+            client_id: Some(connected.client_id),
+            code: ReasonCode::SessionTakenOver.code(),
+            why: "another connection took its session over".to_owned(),
+        });
     }
 
     /// Aborts the takeover of the session of `client_id` because the new connection has closed. The
     /// client has abandoned its old, frozen connection too, so that is closed unless a further
     /// connection of the client is attaching.
     pub fn abandon_attach(&mut self, client_id: &ByteString) {
-        let Some(id) = self.conn_of(client_id) else { return };
-        if let Some(Conn { state: ConnState::Frozen(link), .. }) = self.conns.get(&id)
-            && !self.is_wanted(client_id, &link.user)
+        let Some(id) = self.conns.of_client_id(client_id) else { return };
+        if let Some(Conn { state: ConnState::Frozen(connected), .. }) = self.conns.get(id)
+            && !self.is_claimed(client_id, &connected.user)
         {
             self.close_for_takeover(id);
         }
@@ -209,52 +146,46 @@ impl Gateway {
     /// Closes a session's connection because its client is about to attach again, on this or
     /// another node. A connection that the client has already ended is skipped: it closes once its
     /// pending packets are applied. \[MQTT-3.1.4-3\]
-    pub fn give_way(&mut self, session: Incarnation) {
-        if let Some(&id) = self.attached.get(&session)
-            && !self.is_ending(id)
+    pub fn close_for_reconnect(&mut self, session: Incarnation) {
+        if let Some(id) = self.conns.of_session(session)
+            && !self.is_closing(id)
         {
             self.close_for_takeover(id);
         }
     }
 
     fn close_for_takeover(&mut self, id: ConnId) {
-        let Some(conn) = self.conns.get_mut(&id) else { return };
+        let Some(conn) = self.conns.get_mut(id) else { return };
         // Unfreeze, so that delivery progress and the detach are proposed as for any closed
         // connection.
         match std::mem::replace(&mut conn.state, ConnState::Closing) {
-            ConnState::Frozen(link) => conn.state = ConnState::Open(link),
+            ConnState::Frozen(connected) => conn.state = ConnState::Open(connected),
             other => conn.state = other,
         }
         self.close(id, ReasonCode::SessionTakenOver, "another connection uses this client identifier");
     }
 
-    /// Closes a connection whose session was taken over, without detaching the session.
-    /// \[MQTT-3.1.4-3\]
-    pub fn evict(&mut self, session: Attachment) {
-        let Some(&id) = self.attached.get(&session.incarnation) else { return };
-        let state = self.conns.get(&id).map(|conn| &conn.state);
-        if !matches!(state, Some(ConnState::Open(link) | ConnState::Frozen(link)) if link.session == session)
-        {
-            return;
-        }
-        let why = "another connection uses this client identifier";
-        self.log_close_reason(id, ReasonCode::SessionTakenOver, why);
-        self.send_disconnect(id, ReasonCode::SessionTakenOver, why);
-        self.flush_outbox(id);
-        self.shared.timers.clear(TimerKind::KeepAlive(id));
-        self.shared.timers.clear(TimerKind::Rate(id));
-        let Some(Conn { state: ConnState::Open(link) | ConnState::Frozen(link), .. }) =
-            self.conns.remove(&id)
-        else {
-            return;
-        };
-        self.leave(id, &link);
-        self.shared.out.push(Output::CloseClient { conn: id });
-        self.event(Event::Disconnected {
-            conn: id,
-            client_id: Some(link.client_id),
-            code: ReasonCode::SessionTakenOver.code(),
-            why: "another connection took its session over".to_owned(),
-        });
+    /// Refuses a client because the session belongs to another user. The log names both users; the
+    /// client learns neither name.
+    pub fn refuse_non_owner(&mut self, receipt: Receipt, committed: Committed, owner: &Owner) {
+        let id = receipt.conn();
+        assert_eq!(
+            receipt.spend(committed),
+            ResponseKind::ConnAck,
+            "the response to an attach must be CONNACK"
+        );
+        self.set_will_in_doubt(id, false);
+        let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get(id) else { return };
+        let user = Owner::of(attaching.connect.user_name.as_ref());
+        let why =
+            format!("the session {:?} belongs to {owner}, and not to {user}", &*attaching.connect.client_id);
+        self.refuse(id, ConnRefusal::with_private_reason(ReasonCode::NotAuthorized, why));
+    }
+
+    /// Whether an attaching connection could take over the session of `client_id` that `user` owns.
+    fn is_claimed(&self, client_id: &ByteString, user: &Owner) -> bool {
+        self.conns
+            .attaching_of(client_id)
+            .any(|(claimant, _)| !self.admission.sessions_have_owners() || claimant == *user)
     }
 }

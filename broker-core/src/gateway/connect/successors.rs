@@ -1,8 +1,14 @@
-//! Indexes for connections that wait for an earlier connection of the same client. The rules are in
-//! [`hang_up`](super::hang_up). No operation scans the connections of other clients.
+//! Defers a reconnecting client until its earlier connection has finished.
+//!
+//! A client may hang up or send DISCONNECT while earlier packets are pending. Those packets are
+//! still applied, and a new connection of the same client (its *successor*) waits until they are.
+//! It would otherwise count as a takeover, and the client's will would be published. No operation
+//! scans the connections of other clients.
 
 use crate::auth::Decision;
 use crate::base::ids::ConnId;
+use crate::gateway::connection::ConnState;
+use crate::gateway::connection_table::ConnectionTable;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,8 +28,45 @@ pub(crate) struct Successors {
 }
 
 impl Successors {
+    /// Defers a new connection while an earlier connection of the same client has ended but still
+    /// has pending packets. Returns `decision` back if the connection need not wait.
+    pub(crate) fn defer(
+        &mut self,
+        conns: &ConnectionTable,
+        id: ConnId,
+        decision: Decision,
+    ) -> Option<Decision> {
+        let Some(ConnState::Authenticating(connect)) = conns.state(id) else {
+            return Some(decision);
+        };
+        let is_predecessor = |other: &ConnId| match conns.state(*other) {
+            Some(ConnState::Authenticating(earlier)) => earlier.client_id == connect.client_id,
+            Some(ConnState::Attaching(earlier)) => earlier.connect.client_id == connect.client_id,
+            Some(ConnState::Open(earlier)) if earlier.order.is_closing() => {
+                earlier.client_id == connect.client_id
+            }
+            _ => false,
+        };
+        // Wait only for connections that hung up earlier than this one, to avoid a deadlock.
+        let hung_up = self.hung_up_of(&connect.client_id).take_while(|other| *other != id);
+        let earlier =
+            conns.of_client_id(&connect.client_id).into_iter().chain(hung_up).filter(is_predecessor).last();
+        let Some(earlier) = earlier.filter(|_| !connect.client_id.is_empty()) else { return Some(decision) };
+        self.wait(id, earlier, decision);
+        None
+    }
+
+    /// Takes a deferred connection whose predecessor has finished, with its authentication result.
+    pub(crate) fn take_unblocked(&mut self, conns: &ConnectionTable) -> Option<(ConnId, Decision)> {
+        self.take_ready(|id| match conns.state(id) {
+            Some(ConnState::Authenticating(_) | ConnState::Attaching(_)) => false,
+            Some(ConnState::Open(connected)) => !connected.order.is_closing(),
+            _ => true,
+        })
+    }
+
     /// Records that connection `id` hung up before CONNACK.
-    pub(crate) fn note_hung_up(&mut self, id: ConnId, client_id: &ByteString) {
+    pub(crate) fn on_hung_up(&mut self, id: ConnId, client_id: &ByteString) {
         if self.has_hung_up(id) {
             return;
         }
@@ -39,17 +82,6 @@ impl Successors {
         self.hung_up.contains_key(&id)
     }
 
-    /// The connections of a client that have hung up, earliest first.
-    pub(crate) fn hung_up_of(&self, client_id: &ByteString) -> impl Iterator<Item = ConnId> + '_ {
-        self.hung_up_by_client.get(client_id).into_iter().flatten().copied()
-    }
-
-    /// Makes `id` wait for `earlier`.
-    pub(crate) fn wait(&mut self, id: ConnId, earlier: ConnId, decision: Decision) {
-        self.decisions.insert(id, decision);
-        self.by_earlier.entry(earlier).or_default().push_back(id);
-    }
-
     /// Whether `id` waits for an earlier connection.
     pub(crate) fn is_waiting(&self, id: ConnId) -> bool {
         self.decisions.contains_key(&id)
@@ -62,7 +94,7 @@ impl Successors {
 
     /// Records that connection `id` was accepted, frozen or closed, which may unblock its
     /// successors.
-    pub(crate) fn note_changed(&mut self, id: ConnId) {
+    pub(crate) fn on_changed(&mut self, id: ConnId) {
         self.decisions.remove(&id);
         if let Some(client_id) = self.hung_up.remove(&id)
             && let Some(conns) = self.hung_up_by_client.get_mut(&client_id)
@@ -77,13 +109,24 @@ impl Successors {
         }
     }
 
-    /// Whether [`Successors::take_ready`] has a connection to examine.
+    /// Whether [`Successors::take_unblocked`] has a connection to examine.
     pub(crate) fn has_changed(&self) -> bool {
         !self.changed.is_empty()
     }
 
+    /// The connections of a client that have hung up, earliest first.
+    fn hung_up_of(&self, client_id: &ByteString) -> impl Iterator<Item = ConnId> + '_ {
+        self.hung_up_by_client.get(client_id).into_iter().flatten().copied()
+    }
+
+    /// Makes `id` wait for `earlier`.
+    fn wait(&mut self, id: ConnId, earlier: ConnId, decision: Decision) {
+        self.decisions.insert(id, decision);
+        self.by_earlier.entry(earlier).or_default().push_back(id);
+    }
+
     /// Takes the next waiting connection whose predecessor satisfies `is_done`.
-    pub(crate) fn take_ready(&mut self, is_done: impl Fn(ConnId) -> bool) -> Option<(ConnId, Decision)> {
+    fn take_ready(&mut self, is_done: impl Fn(ConnId) -> bool) -> Option<(ConnId, Decision)> {
         while let Some(&earlier) = self.changed.front() {
             if is_done(earlier) {
                 while let Some(id) = self.by_earlier.get_mut(&earlier).and_then(VecDeque::pop_front) {
@@ -112,11 +155,11 @@ mod tests {
             true
         };
         for number in 0..100 {
-            successors.note_hung_up(ConnId(number), &format!("client {number}").into());
+            successors.on_hung_up(ConnId(number), &format!("client {number}").into());
             successors.wait(ConnId(1_000 + number), ConnId(number), Decision::NotAuthorized);
         }
         assert!(successors.take_ready(is_done).is_none());
-        successors.note_changed(ConnId(70));
+        successors.on_changed(ConnId(70));
         assert_eq!(successors.take_ready(is_done).map(|(id, _)| id), Some(ConnId(1_070)));
         assert!(successors.take_ready(is_done).is_none());
         assert_eq!((examined.get(), successors.has_changed()), (2, false));

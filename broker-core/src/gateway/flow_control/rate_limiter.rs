@@ -1,60 +1,68 @@
-//! Per-client rate limiting. A client that exceeds a limit is throttled by pausing reads, so no
-//! packets are lost and other clients are not delayed.
+//! Per-client rate limiting with token buckets. A client that exceeds its publish rate or byte rate
+//! is throttled by pausing reads, so no packets are lost and other clients are not delayed.
 
-use super::pause_reasons::Pause;
-use crate::api::{RateLimits, TimerKind};
-use crate::base::ids::ConnId;
+use crate::api::RateLimits;
+use crate::base::lazy_box::Empty;
 use crate::base::time::{Duration, Instant};
-use crate::event::Event;
-use crate::gateway::connection::Conn;
-use crate::gateway::state::Gateway;
 
 /// The burst allowance: a client may send this much time's worth of its rate at once.
 const BURST: Duration = Duration::from_secs(1);
 
-impl Gateway {
-    /// Sets the per-client rate limits.
-    pub fn limit_rates(&mut self, rates: RateLimits) {
-        self.shared.rates = rates;
+/// A client's token buckets, each stored as the time at which it will be full again.
+#[derive(Debug, Default)]
+pub(crate) struct RateLimiter {
+    publishes: Instant,
+    bytes: Instant,
+    is_reported: bool,
+}
+
+impl Empty for RateLimiter {
+    const NOTHING: &'static Self =
+        &RateLimiter { publishes: Instant::ZERO, bytes: Instant::ZERO, is_reported: false };
+}
+
+impl RateLimiter {
+    /// Charges one PUBLISH to the publish rate.
+    pub(crate) fn charge_publish(&mut self, rates: RateLimits, now: Instant) {
+        self.publishes = charge(self.publishes, 1, rates.publishes_per_s, now);
     }
 
-    /// Pauses reading from a client that exceeds its rate limits, and resumes once it is within
-    /// them.
-    pub(crate) fn pace(&mut self, id: ConnId) {
-        let now = self.shared.now;
-        let Some(conn) = self.conns.get_mut(&id) else { return };
-        let (is_paused, is_ahead) = (conn.pauses.has(Pause::Rate), conn.is_rate_limited(now));
-        let Some(link) = conn.link_mut().filter(|_| is_paused || is_ahead) else { return };
-        if is_ahead {
-            let (until, limit) = link.rare.spent.until();
-            // Resume when half of the burst allowance is free, or the client would be paused again
-            // immediately.
-            let at = now + (until.saturating_since(now) - BURST / 2);
-            if link.rare.spent.take_first_report() {
-                let client_id = Some(link.client_id.clone());
-                self.event(Event::LimitReached { limit, client_id });
-            }
-            self.shared.timers.set(TimerKind::Rate(id), at);
-        }
-        if is_paused != is_ahead {
-            self.pause(id, Pause::Rate, is_ahead);
-        }
+    /// Charges `count` bytes to the byte rate.
+    pub(crate) fn charge_bytes(&mut self, count: u64, rates: RateLimits, now: Instant) {
+        self.bytes = charge(self.bytes, count, rates.bytes_per_s, now);
     }
 
-    /// Ends a rate-limit pause and processes the packets buffered in the meantime.
-    pub(crate) fn end_rate_pause(&mut self, id: ConnId) {
-        self.process(id);
-        self.pace(id);
-        if self.conns.get(&id).is_some_and(|conn| conn.has_hung_up) {
-            self.lost(id);
-        }
+    /// Whether the client has used up its burst allowance.
+    pub(crate) fn is_exceeded(&self, now: Instant) -> bool {
+        self.full_at().0.saturating_since(now) > BURST
+    }
+
+    /// Returns when to resume reading from a client that [exceeds](Self::is_exceeded) its limits, and
+    /// the name of the limit. Half of the burst allowance is free by then, so that the client is not
+    /// paused again immediately.
+    pub(super) fn resume_at(&self, now: Instant) -> (Instant, &'static str) {
+        let (full_at, limit) = self.full_at();
+        (now + (full_at.saturating_since(now) - BURST / 2), limit)
+    }
+
+    /// Returns the time at which both buckets are full again, and the name of the limit that
+    /// refills last.
+    fn full_at(&self) -> (Instant, &'static str) {
+        let publishes = (self.publishes, "publishes_per_second_max");
+        publishes.max((self.bytes, "bytes_per_second_max"))
+    }
+
+    /// Returns true on the first call only, so that throttling is logged once for each connection.
+    pub(crate) fn take_first_report(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_reported, true)
     }
 }
 
-impl Conn {
-    /// Whether the client has used up its burst allowance, so that further packets must wait.
-    pub(crate) fn is_rate_limited(&self, now: Instant) -> bool {
-        let link = self.link().filter(|_| !self.is_node);
-        link.is_some_and(|link| link.rare.spent.until().0.saturating_since(now) > BURST)
+/// Returns a bucket's new refill time after charging `count` units at `per_s` units per second. A
+/// rate of 0 means unlimited.
+fn charge(full_at: Instant, count: u64, per_s: u32, now: Instant) -> Instant {
+    if per_s == 0 {
+        return full_at;
     }
+    full_at.max(now) + Duration::from_nanos(count.saturating_mul(1_000_000_000) / u64::from(per_s))
 }

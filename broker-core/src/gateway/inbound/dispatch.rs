@@ -1,20 +1,21 @@
 //! Turns the packets of a connected client into intents for the routing layer. PUBLISH is handled
 //! in [its own module](super::publish).
 
-use super::pending::End;
 use super::publish::TOPIC_LIMITS;
-use crate::base::ids::{ConnId, PacketId, Position};
-use crate::codec::packet::{Ack, Disconnect, Packet, QoS, Subscribe, Unsubscribe, Version};
-use crate::codec::{self, Frame, ReasonCode};
-use crate::event::Event;
+use crate::auth::AuthRequest;
+use crate::base::ids::{PacketId, Position};
+use crate::codec;
+use crate::codec::packet::{
+    Ack, Auth, AuthProperties, Disconnect, Packet, QoS, Subscribe, Unsubscribe, Version,
+};
+use crate::codec::{Frame, ReasonCode};
 use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connection::ConnState;
+use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
 use crate::gateway::intent::Intent;
 use crate::gateway::outbound::window::{PubRec, Window};
-use crate::gateway::state::Gateway;
-use crate::gateway::stats::client_errors::detect_other_protocol;
-use crate::gateway::stats::sys_mosquitto::is_monitor;
+use crate::gateway::stats::sys_topics::matches_sys_broker;
 use crate::replication::{Receipt, ResponseKind};
 use crate::shard::DeliveryStep;
 use crate::topic::TopicFilter;
@@ -22,51 +23,58 @@ use crate::view::Direction;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-/// The number of already read bytes that the driver may still pass in after reading was paused.
-const EARLY_SLACK_BYTES: usize = 256 * 1024;
-
 /// Why the processing of a batch of packets stopped.
-enum Taken {
+pub(super) enum StopReason {
     /// No complete packet is left, or the connection's state allows no more.
-    All,
+    NoMorePackets,
     /// At the connection's first packet, which must be CONNECT.
-    First(Frame),
+    FirstPacket(Frame),
     /// At a packet received during enhanced authentication, before CONNACK.
-    Proof(Frame),
+    Auth(Frame),
     /// At DISCONNECT. Later packets are ignored.
     Disconnect(Disconnect),
 }
 
 impl Client<'_> {
     /// Handles complete packets that have arrived.
-    fn take_packets(&mut self) -> Result<Taken, ConnRefusal> {
+    pub(super) fn take_packets(&mut self) -> Result<StopReason, ConnRefusal> {
         loop {
             if self.conn.awaits_client_auth() {
-                return Ok(self.conn.framer.next_frame()?.map_or(Taken::All, Taken::Proof));
+                return Ok(self
+                    .conn
+                    .framer
+                    .next_frame()?
+                    .map_or(StopReason::NoMorePackets, StopReason::Auth));
             }
             if !matches!(self.conn.state, ConnState::AwaitingConnect | ConnState::Open(_)) {
-                return Ok(Taken::All);
+                return Ok(StopReason::NoMorePackets);
             }
             if self.conn.is_rate_limited(self.shared.now) {
-                return Ok(Taken::All);
+                return Ok(StopReason::NoMorePackets);
             }
-            let Some(frame) = self.conn.framer.next_frame()? else { return Ok(Taken::All) };
-            let ConnState::Open(link) = &mut self.conn.state else { return Ok(Taken::First(frame)) };
-            if link.order.has_ended() {
-                return Ok(Taken::All);
+            let Some(frame) = self.conn.framer.next_frame()? else { return Ok(StopReason::NoMorePackets) };
+            let ConnState::Open(connected) = &mut self.conn.state else {
+                return Ok(StopReason::FirstPacket(frame));
+            };
+            if connected.order.is_closing() {
+                return Ok(StopReason::NoMorePackets);
             }
-            link.last_heard = self.shared.now;
+            connected.keep_alive.restart(self.shared.now);
             if self.shared.rates.bytes_per_s > 0 {
-                link.rare.spent.bytes(frame.packet_bytes() as u64, self.shared.rates, self.shared.now);
+                connected.cold.rate_limiter.charge_bytes(
+                    frame.packet_bytes() as u64,
+                    self.shared.rates,
+                    self.shared.now,
+                );
             }
-            self.shared.counts_of(self.conn.is_node).packets_received += 1;
-            let packet = codec::decode(link.version, frame)?;
+            self.shared.stats.traffic(self.conn.is_peer).packets_received += 1;
+            let packet = codec::decode(connected.version, frame)?;
             codec::check_from_client(&packet)?;
-            self.trace_packet(Direction::In, &packet);
+            self.shared.tracer.on_packet(self.conn, Direction::In, &packet);
             match packet {
                 Packet::Disconnect(disconnect) => {
                     self.check_disconnect(&disconnect)?;
-                    return Ok(Taken::Disconnect(disconnect));
+                    return Ok(StopReason::Disconnect(disconnect));
                 }
                 packet => self.on_packet(packet)?,
             }
@@ -99,20 +107,22 @@ impl Client<'_> {
             | Packet::ConnAck(_)
             | Packet::SubAck(_)
             | Packet::UnsubAck(_)
-            | Packet::PingResp => unreachable!("it was looked at before, or is sent by servers only"),
+            | Packet::PingResp => {
+                unreachable!("DISCONNECT and server-only packets are handled before dispatch")
+            }
         }
         Ok(())
     }
 
     /// Rejects an acknowledgement whose type does not match the QoS of its message. \[MQTT-4.3\]
-    fn check_ack_qos(&mut self, id: PacketId, answered: QoS) -> Result<(), ConnRefusal> {
-        let parts = self.shared.parts;
-        let link = self.link();
-        let window = match link.feeds.of_id(id) {
-            Some(feed) => &mut feed.window,
-            None => link.local(parts),
+    fn check_ack_qos(&mut self, id: PacketId, acked_qos: QoS) -> Result<(), ConnRefusal> {
+        let id_ranges = self.shared.id_ranges;
+        let connected = self.connected();
+        let window = match connected.cursors.of_id(id) {
+            Some(cursor) => &mut cursor.window,
+            None => connected.local(id_ranges),
         };
-        if window.contradicts(id, answered) {
+        if window.is_qos_mismatch(id, acked_qos) {
             return Err(violation("an answer to a message that was sent with another QoS"));
         }
         Ok(())
@@ -127,13 +137,13 @@ impl Client<'_> {
             self.on_pubrec_error(ack.id);
             return Ok(());
         }
-        let (id, parts) = (self.id, self.shared.parts);
-        let link = self.link();
-        let session = link.session;
-        if let Some(feed) = link.feeds.of_id(ack.id) {
-            match feed.window.on_pubrec(ack.id) {
+        let (id, id_ranges) = (self.id, self.shared.id_ranges);
+        let connected = self.connected();
+        let session = connected.session;
+        if let Some(cursor) = connected.cursors.of_id(ack.id) {
+            match cursor.window.on_pubrec(ack.id) {
                 PubRec::Received(position) => {
-                    let (shard, mut steps) = (feed.shard, std::mem::take(&mut feed.progress));
+                    let (shard, mut steps) = (cursor.shard, std::mem::take(&mut cursor.progress));
                     steps.push((position, DeliveryStep::Received));
                     let receipt = Some(Receipt::new(id, ResponseKind::PubRel(shard, position)));
                     self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
@@ -145,10 +155,10 @@ impl Client<'_> {
         }
         // This PUBREC acknowledges a message from an earlier connection. The exchange resumes once
         // the shard leader has reported the queue's position.
-        if link.feeds.awaits_id(parts, ack.id) {
+        if connected.cursors.awaits_id(id_ranges, ack.id) {
             return Ok(());
         }
-        let local = link.local(parts);
+        let local = connected.local(id_ranges);
         match local.on_pubrec(ack.id) {
             PubRec::Received(position) => {
                 // A clean session's in-flight state ends with the connection, so nothing needs to
@@ -170,11 +180,11 @@ impl Client<'_> {
 
     fn on_pubrel(&mut self, packet: PacketId) {
         let receipt = Receipt::new(self.id, ResponseKind::PubComp(packet));
-        let link = self.link();
-        let intent = if link.durable {
-            Intent::Release { session: link.session, receipt, id: packet }
+        let connected = self.connected();
+        let intent = if connected.durable {
+            Intent::Release { session: connected.session, receipt, id: packet }
         } else {
-            let known = link.inbound.remove(&packet);
+            let known = connected.awaiting_pubrel.remove(&packet);
             let reason = if known { ReasonCode::Success } else { ReasonCode::PacketIdentifierNotFound };
             Intent::Answer { receipt, reason, unless_taken: None }
         };
@@ -187,27 +197,27 @@ impl Client<'_> {
 
     fn on_subscribe(&mut self, subscribe: Subscribe) -> Result<(), ConnRefusal> {
         let mut filters = Vec::with_capacity(subscribe.filters.len());
-        for asked in subscribe.filters {
-            let filter = self.validate_filter(&parse_filter(&asked.filter)?, &asked.filter);
-            let mut options = asked.options;
-            if self.conn.dialect.is_bridge && self.link().version == Version::V3 {
-                // With 5.0 a bridge can ask for this itself.
+        for requested in subscribe.filters {
+            let filter = self.validate_filter(&parse_filter(&requested.filter)?, &requested.filter);
+            let mut options = requested.options;
+            if self.conn.dialect.is_bridge && self.connected().version == Version::V3 {
+                // An MQTT 5.0 bridge sets these options itself.
                 (options.no_local, options.retain_as_published) = (true, true);
             }
             if let Ok(filter) = &filter
-                && is_monitor(filter)
+                && matches_sys_broker(filter)
             {
-                self.watch(filter);
+                self.subscribe_to_sys(filter);
             }
             if filter.as_ref().is_ok_and(|filter| filter.share().is_some()) {
                 self.join_group();
             }
             filters.push(filter.map(|filter| (filter, options)));
         }
-        let link = self.link();
+        let connected = self.connected();
         let intent = Intent::Subscribe {
-            session: link.session,
-            durable: link.durable,
+            session: connected.session,
+            durable: connected.durable,
             receipt: Receipt::new(self.id, ResponseKind::SubAck(subscribe.id)),
             subscription_id: subscribe.properties.subscription_id,
             filters,
@@ -216,11 +226,11 @@ impl Client<'_> {
         Ok(())
     }
 
-    fn watch(&mut self, filter: &TopicFilter) {
-        let link = self.link();
-        link.rare.monitors.retain(|watched| watched != filter);
-        link.rare.monitors.push(filter.clone());
-        link.rare.new_monitors.push(filter.clone());
+    fn subscribe_to_sys(&mut self, filter: &TopicFilter) {
+        let connected = self.connected();
+        connected.cold.sys_filters.retain(|other| other != filter);
+        connected.cold.sys_filters.push(filter.clone());
+        connected.cold.new_sys_filters.push(filter.clone());
     }
 
     fn validate_filter(
@@ -237,24 +247,28 @@ impl Client<'_> {
         // within the client's read permissions: below feature level 3, the filtered messages would
         // be lost to the group's other members.
         let may_be_wide = self.shared.wide_subscriptions && filter.share().is_none();
-        if !may_be_wide && !self.link().permissions.allows_filter(filter) {
+        if !may_be_wide && !self.connected().permissions.allows_filter(filter) {
             self.log_denied(&format!("it may not subscribe to {:?}", &**text));
             return Err(ReasonCode::NotAuthorized);
         }
-        self.check_memory()?;
+        // Resumed sessions are exempt, because their clients often repeat existing subscriptions.
+        if self.shared.load_shedder.is_under_pressure() && !self.connected().is_resumed {
+            self.limit_reached(MEMORY_LIMIT);
+            return Err(ReasonCode::QuotaExceeded);
+        }
         Ok(filter.owned())
     }
 
     fn on_unsubscribe(&mut self, unsubscribe: &Unsubscribe) -> Result<(), ConnRefusal> {
         let filters = unsubscribe.filters.iter().map(|text| parse_filter(text).map(Ok));
         let filters = filters.collect::<Result<Vec<_>, ConnRefusal>>()?;
-        let link = self.link();
-        if !link.rare.monitors.is_empty() {
-            link.rare.monitors.retain(|watched| !filters.contains(&Ok(watched.clone())));
+        let connected = self.connected();
+        if !connected.cold.sys_filters.is_empty() {
+            connected.cold.sys_filters.retain(|other| !filters.contains(&Ok(other.clone())));
         }
         let intent = Intent::Unsubscribe {
-            session: link.session,
-            durable: link.durable,
+            session: connected.session,
+            durable: connected.durable,
             receipt: Receipt::new(self.id, ResponseKind::UnsubAck(unsubscribe.id)),
             filters,
         };
@@ -262,9 +276,30 @@ impl Client<'_> {
         Ok(())
     }
 
+    /// Handles AUTH.
+    pub(crate) fn on_auth(&mut self, auth: Auth) -> Result<(), ConnRefusal> {
+        let AuthProperties { method, data, .. } = auth.properties;
+        let method = self.conn.auth.check_step(auth.reason, method)?;
+        self.request_auth_step(method, data.unwrap_or_default(), auth.reason == ReasonCode::ReAuthenticate);
+        Ok(())
+    }
+
+    /// Asks the driver to verify a step of enhanced authentication.
+    pub(crate) fn request_auth_step(&mut self, method: ByteString, data: Bytes, is_first: bool) {
+        self.conn.auth.on_step_requested(&method);
+        self.shared.auth_requests.push(AuthRequest { conn: self.id, method, data, is_first });
+    }
+
+    pub(crate) fn send_auth(&mut self, reason: ReasonCode, method: ByteString, data: Bytes) {
+        let properties =
+            AuthProperties { method: Some(method), data: Some(data), ..AuthProperties::default() };
+        self.mark_dirty();
+        self.conn.write(Version::V5, Packet::Auth(Auth { reason, properties }));
+    }
+
     fn check_disconnect(&mut self, disconnect: &Disconnect) -> Result<(), ConnRefusal> {
         let expiry_s = disconnect.properties.session_expiry_s;
-        if expiry_s.is_some_and(|seconds| seconds > 0) && !self.link().asked_for_expiry {
+        if expiry_s.is_some_and(|seconds| seconds > 0) && !self.connected().requested_expiry {
             // [MQTT-3.14.2-2]
             return Err(violation("DISCONNECT gives an expiry to a session without one"));
         }
@@ -274,98 +309,26 @@ impl Client<'_> {
     /// Handles an acknowledgement that may complete a delivery. For a message from a shard's queue,
     /// the progress is recorded and proposed in a batch.
     fn complete(&mut self, packet: PacketId, mut acknowledge: impl FnMut(&mut Window) -> Option<Position>) {
-        let parts = self.shared.parts;
-        let link = self.link();
-        let progress_max = link.progress_max();
-        let feed = match link.feeds.of_id(packet) {
-            Some(feed) => feed,
+        let id_ranges = self.shared.id_ranges;
+        let connected = self.connected();
+        let progress_max = connected.progress_max();
+        let cursor = match connected.cursors.of_id(packet) {
+            Some(cursor) => cursor,
             None => {
-                if acknowledge(link.local(parts)).is_some() {
-                    self.note_ready();
+                if acknowledge(connected.local(id_ranges)).is_some() {
+                    self.schedule_delivery();
                 }
                 return;
             }
         };
-        let Some(position) = acknowledge(&mut feed.window) else { return };
-        feed.progress.push((position, DeliveryStep::Done));
-        match feed.progress.len() {
-            1 => self.note_progress(),
-            gathered if gathered > progress_max => self.propose_progress(),
+        let Some(position) = acknowledge(&mut cursor.window) else { return };
+        cursor.progress.push((position, DeliveryStep::Done));
+        match cursor.progress.len() {
+            1 => self.schedule_progress(),
+            count if count > progress_max => self.propose_progress(),
             _ => {}
         }
-        self.note_ready();
-    }
-}
-
-impl Gateway {
-    /// Handles bytes received from a client.
-    pub fn bytes(&mut self, id: ConnId, bytes: Bytes) {
-        let early_bytes_max = self.limits.packet_bytes_max as usize + EARLY_SLACK_BYTES;
-        let Some(conn) = self.conns.get_mut(&id) else { return };
-        match &conn.state {
-            ConnState::Closing | ConnState::Frozen(_) => return,
-            ConnState::Authenticating(_) | ConnState::Attaching(_)
-                if conn.framer.held_bytes() > early_bytes_max =>
-            {
-                self.refuse(id, ConnRefusal::limit("packet_bytes_max", ReasonCode::QuotaExceeded));
-                return;
-            }
-            // Bytes received before CONNACK are buffered in the framer.
-            ConnState::Authenticating(_)
-            | ConnState::Attaching(_)
-            | ConnState::AwaitingConnect
-            | ConnState::Open(_) => {}
-        }
-        let counts = self.shared.counts_of(conn.is_node);
-        counts.bytes_received += bytes.len() as u64;
-        conn.tally.bytes_received += bytes.len() as u64;
-        if matches!(conn.state, ConnState::AwaitingConnect)
-            && conn.framer.held_bytes() == 0
-            && let Some(why) = detect_other_protocol(&bytes)
-        {
-            self.refuse(id, ConnRefusal::violation(ReasonCode::ProtocolError, why));
-            return;
-        }
-        conn.framer.push(bytes);
-        self.process(id);
-        self.pause_early_client(id);
-        self.pace(id);
-    }
-
-    /// Handles complete packets that have arrived, as far as the state of the connection allows.
-    pub(crate) fn process(&mut self, id: ConnId) {
-        let Some(mut client) = self.client(id) else { return };
-        let result = match client.take_packets() {
-            Ok(Taken::All) => Ok(()),
-            // Packets after CONNECT stay buffered until CONNACK is sent.
-            Ok(Taken::First(frame)) => self.on_connect(id, frame),
-            Ok(Taken::Proof(frame)) => self.on_early_auth(id, frame),
-            Ok(Taken::Disconnect(disconnect)) => {
-                self.close_after_pending(id, End::Said(Box::new(disconnect)));
-                Ok(())
-            }
-            Err(refusal) => Err(refusal),
-        };
-        if let Err(refusal) = result {
-            self.refuse(id, refusal);
-        }
-    }
-
-    /// Handles DISCONNECT, which [`Client::take_packets`] has checked.
-    pub(crate) fn on_disconnect(&mut self, id: ConnId, disconnect: &Disconnect) {
-        let Some(conn) = self.conns.get_mut(&id) else { return };
-        let ConnState::Open(link) = std::mem::replace(&mut conn.state, ConnState::Closing) else { return };
-        self.event(Event::Disconnected {
-            conn: id,
-            client_id: Some(link.client_id.clone()),
-            code: disconnect.reason.code(),
-            why: "the client said DISCONNECT".to_owned(),
-        });
-        // [MQTT-3.14.4-3]: only a normal disconnection discards the will.
-        let discard_will = disconnect.reason == ReasonCode::NORMAL_DISCONNECTION;
-        let asked = disconnect.properties.session_expiry_s;
-        let expiry_s = asked.map(|seconds| seconds.min(self.limits.session_expiry_max_s));
-        self.detach(id, *link, Some(Receipt::new(id, ResponseKind::Close)), (expiry_s, 0), discard_will);
+        self.schedule_delivery();
     }
 }
 

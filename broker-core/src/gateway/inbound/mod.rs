@@ -1,9 +1,253 @@
 //! Packets from clients: validation, ordering and acknowledgement.
+//!
+//! ```text
+//!   bytes ──dispatch, publish──► Intent ──order──► routing layer ──confirm──► acknowledge
+//! ```
 
 pub mod acknowledge;
-pub(crate) mod dispatch;
-pub(crate) mod order;
-pub(crate) mod pending;
-pub(crate) mod publish;
-pub(crate) mod refusal_order;
-pub(crate) mod unconfirmed_refusals;
+mod dispatch;
+pub(super) mod order;
+pub(super) mod publish;
+pub(super) mod refusal_order;
+
+use self::acknowledge::Answer;
+use self::dispatch::StopReason;
+use self::order::{CloseCause, HELD_MAX, ordered_conn};
+use self::refusal_order::Blocks;
+use crate::base::ids::ConnId;
+use crate::codec::ReasonCode;
+use crate::codec::packet::QoS;
+use crate::gateway::Gateway;
+use crate::gateway::connect::refusal::ConnRefusal;
+
+use crate::gateway::connection::{Conn, ConnState};
+use crate::gateway::flow_control::backpressure::Pause;
+use crate::gateway::intent::Intent;
+use crate::gateway::stats::client_errors::detect_other_protocol;
+use crate::message::Message;
+use crate::replication::{Committed, Receipt, ResponseKind};
+use crate::topic::TopicName;
+use bytes::Bytes;
+
+/// The number of already read bytes that the driver may still pass in after reading was paused.
+const EARLY_SLACK_BYTES: usize = 256 * 1024;
+
+impl Gateway {
+    /// Handles bytes received from a client.
+    pub fn on_bytes(&mut self, id: ConnId, bytes: Bytes) {
+        let early_bytes_max = self.limits.packet_bytes_max as usize + EARLY_SLACK_BYTES;
+        let Some(conn) = self.conns.get_mut(id) else { return };
+        match &conn.state {
+            ConnState::Closing | ConnState::Frozen(_) => return,
+            ConnState::Authenticating(_) | ConnState::Attaching(_)
+                if conn.framer.held_bytes() > early_bytes_max =>
+            {
+                self.refuse(id, ConnRefusal::limit("packet_bytes_max", ReasonCode::QuotaExceeded));
+                return;
+            }
+            // Bytes received before CONNACK are buffered in the framer.
+            ConnState::Authenticating(_)
+            | ConnState::Attaching(_)
+            | ConnState::AwaitingConnect
+            | ConnState::Open(_) => {}
+        }
+        let traffic = self.shared.stats.traffic(conn.is_peer);
+        traffic.bytes_received += bytes.len() as u64;
+        conn.counters.bytes_received += bytes.len() as u64;
+        if matches!(conn.state, ConnState::AwaitingConnect)
+            && conn.framer.held_bytes() == 0
+            && let Some(why) = detect_other_protocol(&bytes)
+        {
+            self.refuse(id, ConnRefusal::violation(ReasonCode::ProtocolError, why));
+            return;
+        }
+        conn.framer.push(bytes);
+        self.process(id);
+        self.pause_if_too_much_before_connack(id);
+        self.apply_rate_limit(id);
+    }
+
+    /// Handles complete packets that have arrived, as far as the state of the connection allows.
+    pub(crate) fn process(&mut self, id: ConnId) {
+        let Some(mut client) = self.client(id) else { return };
+        let result = match client.take_packets() {
+            Ok(StopReason::NoMorePackets) => Ok(()),
+            // Packets after CONNECT stay buffered until CONNACK is sent.
+            Ok(StopReason::FirstPacket(frame)) => self.on_connect(id, frame),
+            Ok(StopReason::Auth(frame)) => self.on_early_auth(id, frame),
+            Ok(StopReason::Disconnect(disconnect)) => {
+                self.close_after_pending(id, CloseCause::Disconnect(Box::new(disconnect)));
+                Ok(())
+            }
+            Err(refusal) => Err(refusal),
+        };
+        if let Err(refusal) = result {
+            self.refuse(id, refusal);
+        }
+    }
+
+    /// Returns the next intent that may be routed, and completes deferred closes and connects on
+    /// the way.
+    pub fn next_intent(&mut self) -> Option<Intent> {
+        loop {
+            while let Some(intent) = self.shared.intents.pop_front() {
+                let Some(id) = ordered_conn(&intent) else { return Some(intent) };
+                let Some(connected) = self.conns.connected_mut(id) else { return Some(intent) };
+                if let Some(intent) = connected.order.admit(intent, connected.uncommitted == 0) {
+                    if !self.track_refusals(id, &intent) {
+                        continue;
+                    }
+                    return Some(intent);
+                }
+                if connected.order.len() == HELD_MAX {
+                    self.pause(id, Pause::Order, true);
+                }
+            }
+            match self.next_to_close() {
+                Some(id) => self.complete_close(id),
+                None => {
+                    let (id, decision) = self.successors.take_unblocked(&self.conns)?;
+                    self.authenticated(id, decision);
+                }
+            }
+        }
+    }
+
+    /// Whether [`Gateway::next_intent`] has work to do.
+    pub fn has_intents(&self) -> bool {
+        !self.shared.intents.is_empty() || !self.closing.is_empty() || self.successors.has_changed()
+    }
+
+    /// Sends the response that `receipt` stands for. Does nothing if the connection is already
+    /// closed.
+    pub fn confirm(&mut self, receipt: Receipt, committed: Committed, answer: Answer) {
+        let id = receipt.conn();
+        if let Some(since) = receipt.since() {
+            self.shared.stats.on_acknowledged(self.shared.now.saturating_since(since));
+        }
+        let result = match (receipt.spend(committed), answer) {
+            (ResponseKind::Close, _) => return self.close_after_disconnect(id),
+            (ResponseKind::ConnAck, Answer::Reason(reason)) => {
+                self.set_will_in_doubt(id, false);
+                Err(ConnRefusal::connect(reason, "the attach was refused"))
+            }
+            (response_kind, answer) => match self.client(id) {
+                Some(mut client) => client.send_response(&response_kind, answer),
+                None => Ok(()),
+            },
+        };
+        self.send_initial_statistics(id);
+        if let Err(refusal) = result {
+            self.refuse(id, refusal);
+        }
+    }
+
+    /// Requeues a connection's held intents, now that all its routed intents are applied.
+    pub(crate) fn requeue_held(&mut self, id: ConnId) {
+        let Some(connected) = self.conns.connected_mut(id) else { return };
+        if connected.order.is_closing() {
+            self.closing.push_back(id);
+        }
+        let held = connected.order.take_held();
+        if held.len() >= HELD_MAX {
+            self.pause(id, Pause::Order, false);
+        }
+        // Held intents are older than the connection's other queued intents, so they go to the
+        // front.
+        held.into_iter().rev().for_each(|intent| self.shared.intents.push_front(intent));
+    }
+
+    /// Schedules a connection to close once all packets received from it are applied.
+    pub(super) fn close_after_pending(&mut self, id: ConnId, cause: CloseCause) {
+        if self.conns.connected_mut(id).is_some_and(|connected| connected.order.schedule_close(cause)) {
+            self.closing.push_back(id);
+        }
+    }
+
+    /// Whether a connection is scheduled to close once its pending packets are applied.
+    pub(super) fn is_closing(&self, id: ConnId) -> bool {
+        self.conns.get(id).and_then(Conn::established).is_some_and(|connected| connected.order.is_closing())
+    }
+
+    /// Returns the next connection whose deferred close can complete. A frozen connection is
+    /// skipped, because the takeover closes it.
+    fn next_to_close(&mut self) -> Option<ConnId> {
+        let is_ready = |id: &ConnId| {
+            self.conns
+                .connected(*id)
+                .is_some_and(|connected| connected.order.is_ready_to_close(connected.uncommitted == 0))
+        };
+        std::iter::from_fn(|| self.closing.pop_front()).find(is_ready)
+    }
+
+    fn complete_close(&mut self, id: ConnId) {
+        match self.conns.connected_mut(id).and_then(|connected| connected.order.take_close()) {
+            Some(CloseCause::Disconnect(disconnect)) => self.on_disconnect(id, &disconnect),
+            Some(CloseCause::Lost) => self.remove_lost(id),
+            Some(CloseCause::Resend) => self.close_for_resend(id),
+            Some(CloseCause::Refuse(reason, why)) => self.refuse_to_serve(id, reason, why),
+            None => {}
+        }
+    }
+
+    /// Records that routing refuses a publish for a temporary reason.
+    pub(crate) fn note_refusal(&mut self, receipt: &Receipt, topic: &TopicName) {
+        self.block_after(receipt, Blocks::Topic(topic.owned()));
+    }
+
+    /// Whether routing may accept a message without overtaking a refused one. If not, routing must
+    /// leave the publish unanswered, and the connection is closed.
+    pub(crate) fn keeps_order(&mut self, conn: ConnId, message: &Message) -> bool {
+        let Some(connected) = self.conns.connected_mut(conn) else { return true };
+        if message.qos == QoS::AtMostOnce || !connected.cold.refusals.blocks(&message.topic) {
+            return true;
+        }
+        connected.cold.refusals.set_closing();
+        self.close_after_pending(conn, CloseCause::Resend);
+        false
+    }
+
+    /// Leaves a publish unacknowledged, and closes the connection after acknowledging earlier
+    /// publishes. Closing immediately would lose those acknowledgements. The client would then
+    /// resend accepted messages, and with little disk space it would never get past them.
+    pub(crate) fn close_after_answers(&mut self, conn: ConnId, reason: ReasonCode, why: &'static str) {
+        let Some(connected) = self.conns.connected_mut(conn) else {
+            return self.refuse_to_serve(conn, reason, why);
+        };
+        connected.cold.refusals.set_closing();
+        self.close_after_pending(conn, CloseCause::Refuse(reason, why));
+    }
+
+    /// Updates the connection's unconfirmed refusals before `intent` is routed: clears the
+    /// confirmed ones, and records a Quota Exceeded refusal. Returns false if the intent must be
+    /// dropped because the connection is closing.
+    fn track_refusals(&mut self, conn: ConnId, intent: &Intent) -> bool {
+        let receive_max = self.limits.receive_max;
+        // A mutable borrow of the state would allocate it for every connection.
+        let connected =
+            self.conns.connected_mut(conn).filter(|connected| connected.cold.refusals.is_active());
+        if connected.is_some_and(|connected| !connected.cold.refusals.on_intent(intent, receive_max)) {
+            return false;
+        }
+        if let Intent::Answer { receipt, reason: ReasonCode::QuotaExceeded, .. } = intent {
+            self.block_after(receipt, Blocks::AllTopics);
+        }
+        true
+    }
+
+    /// Closes a connection so that the client reconnects and resends its unacknowledged publishes.
+    fn close_for_resend(&mut self, conn: ConnId) {
+        self.close_unavailable(
+            conn,
+            "publishes are accepted again; reconnect to resend unanswered ones in order",
+        );
+    }
+
+    fn block_after(&mut self, receipt: &Receipt, blocks: Blocks) {
+        // A session that ends with its connection resends nothing.
+        let connected = self.conns.connected_mut(receipt.conn()).filter(|connected| connected.durable);
+        if let Some((connected, id)) = connected.zip(receipt.publish_id()) {
+            connected.cold.refusals.on_refusal(id, blocks);
+        }
+    }
+}

@@ -4,139 +4,109 @@
 //! publishes are applied, and later packets wait for its response. This does not affect a client
 //! that waits for SUBACK anyway.
 
-use super::pending::End;
 use crate::base::ids::ConnId;
-use crate::gateway::connected_client::ConnectedClient;
-use crate::gateway::connection::{Conn, ConnState};
-use crate::gateway::flow_control::pause_reasons::Pause;
+use crate::base::lazy_box::{Empty, LazyBox};
+use crate::codec::ReasonCode;
+use crate::codec::packet::Disconnect;
 use crate::gateway::intent::Intent;
-use crate::gateway::state::Gateway;
 use std::collections::VecDeque;
 
 /// Reading from a client is paused once this many of its packets are held.
-const HELD_MAX: usize = 1_024;
+pub(super) const HELD_MAX: usize = 1_024;
 
-impl ConnectedClient {
-    /// Returns the intent if it may be routed now; otherwise holds it until earlier intents are
-    /// applied.
-    fn admit_in_order(&mut self, intent: Intent) -> Option<Intent> {
-        let changes = matches!(intent, Intent::Subscribe { .. } | Intent::Unsubscribe { .. });
-        let is_settled = self.uncommitted == 0;
-        let may_go = is_settled || (!changes && !self.order.is_changing);
-        if !self.order.waiting.is_empty() || !may_go {
-            self.order.waiting.push_back(intent);
+/// The ordering state of one connection. It is allocated only while it is needed.
+#[derive(Debug, Default)]
+pub(crate) struct InboundOrder(LazyBox<PendingInbound>);
+
+#[derive(Debug, Default)]
+struct PendingInbound {
+    /// The intents that are held until earlier intents are applied.
+    held: VecDeque<Intent>,
+    /// Whether the last routed intent is a SUBSCRIBE or UNSUBSCRIBE that may not be applied yet.
+    has_barrier: bool,
+    /// Set if the connection is to close once all earlier packets are applied.
+    close: Option<CloseCause>,
+}
+
+impl Empty for PendingInbound {
+    const NOTHING: &'static Self = &PendingInbound { held: VecDeque::new(), has_barrier: false, close: None };
+}
+
+/// Why a connection is scheduled to close.
+#[derive(Debug)]
+pub(crate) enum CloseCause {
+    /// The client sent DISCONNECT.
+    Disconnect(Box<Disconnect>),
+    /// The network connection was lost.
+    Lost,
+    /// The client must reconnect and resend its unacknowledged publishes in order.
+    Resend,
+    /// A publish must be refused, and the refusal cannot be reported in an acknowledgement.
+    Refuse(ReasonCode, &'static str),
+}
+
+impl InboundOrder {
+    /// Returns the intent if it may be routed now; otherwise holds it. `is_settled` is true if all
+    /// routed intents of the connection are applied.
+    pub(super) fn admit(&mut self, intent: Intent, is_settled: bool) -> Option<Intent> {
+        let is_barrier = matches!(intent, Intent::Subscribe { .. } | Intent::Unsubscribe { .. });
+        let may_route = is_settled || (!is_barrier && !self.0.has_barrier);
+        if !self.0.held.is_empty() || !may_route {
+            self.0.held.push_back(intent);
             return None;
         }
-        if self.order.is_changing != changes {
-            self.order.is_changing = changes;
+        // Write only on a change, because a mutable access allocates.
+        if self.0.has_barrier != is_barrier {
+            self.0.has_barrier = is_barrier;
         }
         Some(intent)
     }
 
     /// Takes the held intents. Called once all of the connection's routed intents are applied.
-    fn take_held(&mut self) -> VecDeque<Intent> {
-        if self.order.has_ended() {
-            self.order.is_changing = false;
-            return self.order.take_waiting();
+    pub(super) fn take_held(&mut self) -> VecDeque<Intent> {
+        if self.is_closing() {
+            self.0.has_barrier = false;
+            return std::mem::take(&mut self.0.held);
         }
-        self.order.take().waiting
+        self.0.take().held
     }
 
-    /// Whether all packets received from the client are applied.
-    fn may_end(&self) -> bool {
-        self.order.waiting.is_empty() && self.uncommitted == 0
-    }
-}
-
-impl Gateway {
-    /// Returns the next intent that may be routed, and completes deferred closes and connects on
-    /// the way.
-    pub fn next_intent(&mut self) -> Option<Intent> {
-        loop {
-            while let Some(intent) = self.shared.intents.pop_front() {
-                let Some(id) = ordered_conn(&intent) else { return Some(intent) };
-                let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else {
-                    return Some(intent);
-                };
-                if let Some(intent) = link.admit_in_order(intent) {
-                    if !self.track_refusals(id, &intent) {
-                        continue;
-                    }
-                    return Some(intent);
-                }
-                if link.order.waiting.len() == HELD_MAX {
-                    self.pause(id, Pause::Order, true);
-                }
-            }
-            let Some(id) = self.next_to_end() else {
-                if self.resume_successor() {
-                    continue;
-                }
-                return None;
-            };
-            let end = self.conns.get_mut(&id).and_then(Conn::link_mut).and_then(|link| link.order.end.take());
-            self.end(id, end);
-        }
+    /// Discards the held intents.
+    pub(crate) fn discard(&mut self) {
+        self.0.held = VecDeque::new();
     }
 
-    /// Whether [`Gateway::next_intent`] has work to do.
-    pub fn has_intents(&self) -> bool {
-        !self.shared.intents.is_empty() || !self.ending.is_empty() || self.successors.has_changed()
+    /// Returns the number of held intents.
+    pub(super) fn len(&self) -> usize {
+        self.0.held.len()
     }
 
-    /// Schedules a connection to close once all packets received from it are applied.
-    pub(crate) fn close_after_pending(&mut self, id: ConnId, end: End) {
-        let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else { return };
-        if link.order.end.is_none() {
-            link.order.end = Some(end);
-            self.ending.push_back(id);
-        }
+    /// Whether the connection is scheduled to close and all of its packets are applied. `is_settled`
+    /// is as for [`InboundOrder::admit`].
+    pub(super) fn is_ready_to_close(&self, is_settled: bool) -> bool {
+        self.is_closing() && self.0.held.is_empty() && is_settled
     }
 
-    /// Whether a connection is scheduled to close once its pending packets are applied.
-    pub(crate) fn is_ending(&self, id: ConnId) -> bool {
-        let state = self.conns.get(&id).map(|conn| &conn.state);
-        matches!(state, Some(ConnState::Open(link) | ConnState::Frozen(link)) if link.order.has_ended())
+    /// Whether the connection is scheduled to close, so that further packets are ignored.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.0.close.is_some()
     }
 
-    fn end(&mut self, id: ConnId, end: Option<End>) {
-        match end {
-            Some(End::Said(disconnect)) => self.on_disconnect(id, &disconnect),
-            Some(End::Lost) => self.forget_lost(id),
-            Some(End::Resend) => self.close_for_resend(id),
-            Some(End::Refuse(reason, why)) => self.refuse_to_serve(id, reason, why),
-            None => {}
-        }
+    /// Schedules the connection to close. Returns false if it already was; the first cause stays.
+    pub(super) fn schedule_close(&mut self, cause: CloseCause) -> bool {
+        let is_first = !self.is_closing();
+        self.0.close.get_or_insert(cause);
+        is_first
     }
 
-    /// Requeues a connection's held intents, now that all its routed intents are applied.
-    pub(crate) fn release_held(&mut self, id: ConnId) {
-        let Some(link) = self.conns.get_mut(&id).and_then(Conn::link_mut) else { return };
-        if link.order.has_ended() {
-            self.ending.push_back(id);
-        }
-        let held = link.take_held();
-        if held.len() >= HELD_MAX {
-            self.pause(id, Pause::Order, false);
-        }
-        // Held intents are older than the connection's other queued intents, so they go to the
-        // front.
-        held.into_iter().rev().for_each(|intent| self.shared.intents.push_front(intent));
-    }
-
-    /// Returns the next connection whose deferred close can complete. A frozen connection is
-    /// skipped, because the takeover closes it.
-    fn next_to_end(&mut self) -> Option<ConnId> {
-        let may_end = |id: &ConnId| {
-            let link = self.conns.get(id).and_then(Conn::link);
-            link.is_some_and(|link| link.order.has_ended() && link.may_end())
-        };
-        std::iter::from_fn(|| self.ending.pop_front()).find(may_end)
+    /// Takes the cause of the scheduled close.
+    pub(super) fn take_close(&mut self) -> Option<CloseCause> {
+        self.0.close.take()
     }
 }
 
 /// Returns the connection of an intent that is subject to per-connection ordering.
-fn ordered_conn(intent: &Intent) -> Option<ConnId> {
+pub(super) fn ordered_conn(intent: &Intent) -> Option<ConnId> {
     match intent {
         Intent::Publish { conn, .. } => Some(*conn),
         Intent::Answer { receipt, .. }

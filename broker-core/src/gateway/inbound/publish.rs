@@ -9,11 +9,13 @@ use crate::codec::packet::{PayloadFormat, Publish, QoS, Version};
 use crate::event::{DropReason, Event};
 use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
+use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
 use crate::gateway::intent::Intent;
-use crate::gateway::stats::sys_report::is_reserved;
+use crate::gateway::stats::sys_topics::is_reserved;
 use crate::message::{self, Message};
 use crate::replication::{Receipt, ResponseKind};
 use crate::topic::TopicName;
+use crate::view::Direction;
 use bytestring::ByteString;
 use std::rc::Rc;
 
@@ -43,23 +45,26 @@ pub(crate) fn validate_message(
 impl Client<'_> {
     /// Handles an inbound PUBLISH. \[MQTT-3.3\]
     pub(crate) fn on_publish(&mut self, publish: Publish) -> Result<(), ConnRefusal> {
-        self.counts().publishes_received += 1;
-        self.conn.tally.messages_received += 1;
+        self.traffic().publishes_received += 1;
+        self.conn.counters.messages_received += 1;
         let (rates, now) = (self.shared.rates, self.shared.now);
         if rates.publishes_per_s > 0 {
-            self.link().rare.spent.publish(rates, now);
+            self.connected().cold.rate_limiter.charge_publish(rates, now);
         }
         let topic = self.resolve_topic(&publish)?;
         let (id, wall, limits) = (self.id, self.shared.wall, self.limits);
         let receive_max = u32::from(limits.receive_max);
         let acknowledged = publish.id.map(|packet| (packet, publish.qos));
-        let lacks_memory = self.has_no_memory_for(&publish);
-        let link = self.link();
-        if acknowledged.is_some() && link.version == Version::V5 && link.unanswered >= receive_max {
+        let must_shed = self.shared.load_shedder.must_shed(&publish) && !self.conn.is_peer;
+        let connected = self.connected();
+        if acknowledged.is_some()
+            && connected.version == Version::V5
+            && connected.unacknowledged >= receive_max
+        {
             return Err(ConnRefusal::limit("receive_max", ReasonCode::ReceiveMaximumExceeded)); // [MQTT-3.3.4-7]
         }
         if let Some((packet, QoS::ExactlyOnce)) = acknowledged
-            && link.inbound.contains(&packet)
+            && connected.awaiting_pubrel.contains(&packet)
         {
             // A duplicate: send PUBREC again, in order with the other responses. [MQTT-4.3.3-10]
             let receipt = Receipt::new(id, ResponseKind::PubRec(packet));
@@ -67,33 +72,42 @@ impl Client<'_> {
             return Ok(());
         }
         if acknowledged.is_some() {
-            link.unanswered += 1;
+            connected.unacknowledged += 1;
         }
         let format = publish.properties.payload_format;
-        if let Err(reason) = validate_message(limits, &link.permissions, &topic, format, &publish.payload) {
+        if let Err(reason) =
+            validate_message(limits, &connected.permissions, &topic, format, &publish.payload)
+        {
             return self.refuse_publish(&publish, &topic, reason);
         }
-        if lacks_memory {
+        if must_shed {
             return self.refuse_for_memory(&publish, &topic);
         }
-        if let (Some((packet, QoS::ExactlyOnce)), false) = (acknowledged, link.durable) {
-            link.inbound.insert(packet);
+        if let (Some((packet, QoS::ExactlyOnce)), false) = (acknowledged, connected.durable) {
+            connected.awaiting_pubrel.insert(packet);
         }
-        let message = Rc::new(message_of(publish, topic, link.client_id.clone(), wall));
-        let is_node = self.conn.is_node;
-        let receipt = acknowledged.map(|(packet, qos)| match is_node {
-            true => Receipt::new(id, owed(packet, qos)),
-            false => Receipt::asked_at(id, owed(packet, qos), now),
+        let message = Rc::new(build_message(publish, topic, connected.client_id.clone(), wall));
+        let is_peer = self.conn.is_peer;
+        let receipt = acknowledged.map(|(packet, qos)| match is_peer {
+            true => Receipt::new(id, response_kind(packet, qos)),
+            false => Receipt::asked_at(id, response_kind(packet, qos), now),
         });
-        if !is_node {
-            self.shared.sample.received(&message, now);
+        if !is_peer {
+            self.shared.stats.on_publish_received(&message, now);
         }
-        self.trace_received(&message, acknowledged.map(|(packet, _)| packet));
-        let link = self.link();
+        let packet_id = acknowledged.map(|(packet, _)| packet);
+        self.shared.tracer.on_publish(
+            self.conn,
+            Direction::In,
+            &message,
+            (message.qos, message.retain),
+            packet_id,
+        );
+        let connected = self.connected();
         let intent = Intent::Publish {
             conn: id,
-            session: link.session,
-            durable: link.durable,
+            session: connected.session,
+            durable: connected.durable,
             receipt,
             inbound: acknowledged.filter(|(_, qos)| *qos == QoS::ExactlyOnce).map(|(packet, _)| packet),
             message,
@@ -108,19 +122,19 @@ impl Client<'_> {
         let max = limits.topic_alias_max;
         let out_of_range =
             |_| violation(ReasonCode::TopicAliasInvalid, "a topic alias above Topic Alias Maximum");
-        let link = self.link();
+        let connected = self.connected();
         match (publish.topic.is_empty(), publish.properties.topic_alias) {
             (true, None) => Err(violation(ReasonCode::ProtocolError, "neither topic nor alias")),
             (true, Some(alias)) => {
-                let topic = link.rare.aliases_in.get(alias, max).map_err(out_of_range)?;
+                let topic = connected.cold.aliases_in.get(alias, max).map_err(out_of_range)?;
                 topic.cloned().ok_or(violation(ReasonCode::ProtocolError, "a topic alias that was never set"))
             }
             (false, alias) => {
                 let topic = TopicName::of_parsed(publish.topic.clone());
                 if let Some(alias) = alias {
                     // A topic that is too long is refused, so its alias is not kept.
-                    let kept = limits.allow_topic(topic.as_str()).then(|| topic.owned());
-                    link.rare.aliases_in.set(alias, kept, max).map_err(out_of_range)?;
+                    let stored = limits.allow_topic(topic.as_str()).then(|| topic.owned());
+                    connected.cold.aliases_in.set(alias, stored, max).map_err(out_of_range)?;
                 }
                 Ok(topic)
             }
@@ -136,7 +150,7 @@ impl Client<'_> {
         topic: &TopicName,
         reason: ReasonCode,
     ) -> Result<(), ConnRefusal> {
-        let version = self.link().version;
+        let version = self.connected().version;
         let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
         if version == Version::V3 || publish.id.is_none() {
             if reason != ReasonCode::NotAuthorized {
@@ -146,7 +160,7 @@ impl Client<'_> {
             self.limit_reached(limit);
         }
         if let Some(packet) = publish.id {
-            self.answer_refused(packet, publish.qos, reason);
+            self.acknowledge_refused(packet, publish.qos, reason);
         }
         if reason == ReasonCode::NotAuthorized {
             self.log_denied(&format!("it may not publish to {:?}", topic.as_str()));
@@ -156,20 +170,38 @@ impl Client<'_> {
         Ok(())
     }
 
+    /// Refuses a publish because memory is exhausted. An MQTT 3.1.1 publisher of QoS 1 or 2 is
+    /// disconnected instead, because its acknowledgements cannot carry an error.
+    fn refuse_for_memory(&mut self, publish: &Publish, topic: &TopicName) -> Result<(), ConnRefusal> {
+        if publish.id.is_some() && self.connected().version == Version::V3 {
+            return Err(ConnRefusal::limit(MEMORY_LIMIT, ReasonCode::QuotaExceeded));
+        }
+        self.limit_reached(MEMORY_LIMIT);
+        match publish.id {
+            Some(packet) => self.acknowledge_refused(packet, publish.qos, ReasonCode::QuotaExceeded),
+            None => {
+                let (topic, payload) = (topic.text().clone(), publish.payload.clone());
+                self.event(Event::Dropped { client_id: None, topic, payload, reason: DropReason::NoRoom });
+            }
+        }
+        Ok(())
+    }
+
     /// Acknowledges a refused PUBLISH. MQTT 3.1.1 has no negative acknowledgement, so such a client
     /// sees the normal exchange.
-    pub(crate) fn answer_refused(&mut self, packet: PacketId, qos: QoS, reason: ReasonCode) {
-        let receipt = Receipt::new(self.id, owed(packet, qos));
-        let link = self.link();
+    fn acknowledge_refused(&mut self, packet: PacketId, qos: QoS, reason: ReasonCode) {
+        let receipt = Receipt::new(self.id, response_kind(packet, qos));
+        let connected = self.connected();
         let exactly_once = qos == QoS::ExactlyOnce;
-        if link.version == Version::V3 {
-            if exactly_once && !link.durable {
-                link.inbound.insert(packet);
+        if connected.version == Version::V3 {
+            if exactly_once && !connected.durable {
+                connected.awaiting_pubrel.insert(packet);
             }
             self.answer(receipt, ReasonCode::Success);
             return;
         }
-        let unless_taken = (exactly_once && link.durable).then_some((link.session.incarnation, packet));
+        let unless_taken =
+            (exactly_once && connected.durable).then_some((connected.session.incarnation, packet));
         self.shared.intents.push_back(Intent::Answer { receipt, reason, unless_taken });
     }
 
@@ -182,13 +214,13 @@ fn violation(reason: ReasonCode, why: &str) -> ConnRefusal {
     ConnRefusal::violation(reason, why)
 }
 
-fn owed(packet: PacketId, qos: QoS) -> ResponseKind {
+fn response_kind(packet: PacketId, qos: QoS) -> ResponseKind {
     if qos == QoS::ExactlyOnce { ResponseKind::PubRec(packet) } else { ResponseKind::PubAck(packet) }
 }
 
 /// Builds the message of a PUBLISH. Its strings and payload borrow from the read buffer, so call
 /// [`Message::owned`] before storing it.
-fn message_of(publish: Publish, topic: TopicName, publisher: ByteString, now: WallTime) -> Message {
+fn build_message(publish: Publish, topic: TopicName, publisher: ByteString, now: WallTime) -> Message {
     let (qos, retain, payload) = (publish.qos, publish.retain, publish.payload);
     let mut properties = publish.properties;
     let expires_at = message::expires_at(now, properties.message_expiry_s.take());

@@ -13,86 +13,139 @@
 //! Without a confirmation, the connection is closed after its pending acknowledgements. The client
 //! reconnects and resends its unacknowledged publishes in their original order. \[MQTT-4.6.0-1\]
 
-use super::pending::End;
-use super::unconfirmed_refusals::Blocks;
-use crate::base::ids::ConnId;
-use crate::codec::ReasonCode;
-use crate::codec::packet::QoS;
-use crate::gateway::connected_client::ConnectedClient;
-use crate::gateway::connection::Conn;
+use crate::base::ids::PacketId;
+use crate::base::lazy_box::Empty;
 use crate::gateway::intent::Intent;
-use crate::gateway::state::Gateway;
-use crate::message::Message;
-use crate::replication::Receipt;
 use crate::topic::TopicName;
+use std::collections::VecDeque;
 
-impl Gateway {
-    /// Records that routing refuses a publish for a temporary reason.
-    pub(crate) fn note_refusal(&mut self, receipt: &Receipt, topic: &TopicName) {
-        self.block_after(receipt, Blocks::Topic(topic.owned()));
+/// The publishes of one connection, from its oldest unconfirmed refusal on.
+#[derive(Debug, Default)]
+pub(crate) struct UnconfirmedRefusals {
+    publishes: VecDeque<(PacketId, Blocks)>,
+    /// Whether a publish was left unacknowledged, so that all later publishes are ignored too.
+    is_closing: bool,
+}
+
+/// The topics on which a publish blocks later messages.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Blocks {
+    /// The publish was accepted, or refused for a reason that also applies to a resend.
+    NoTopic,
+    Topic(TopicName),
+    /// The publish was refused for lack of memory, which affects every topic.
+    AllTopics,
+}
+
+impl Empty for UnconfirmedRefusals {
+    const NOTHING: &'static Self = &UnconfirmedRefusals { publishes: VecDeque::new(), is_closing: false };
+}
+
+impl UnconfirmedRefusals {
+    /// Whether [`UnconfirmedRefusals::on_intent`] has any work to do.
+    pub(super) fn is_active(&self) -> bool {
+        !self.publishes.is_empty() || self.is_closing
     }
 
-    /// Whether routing may accept a message without overtaking a refused one. If not, routing must
-    /// leave the publish unanswered, and the connection is closed.
-    pub(crate) fn keeps_order(&mut self, conn: ConnId, message: &Message) -> bool {
-        let Some(link) = self.open_link_mut(conn) else { return true };
-        if message.qos == QoS::AtMostOnce || !link.rare.refusals.blocks(&message.topic) {
-            return true;
-        }
-        link.rare.refusals.is_closing = true;
-        self.close_after_pending(conn, End::Resend);
-        false
+    /// Records that a publish was left unacknowledged, so that all later publishes are ignored too.
+    pub(super) fn set_closing(&mut self) {
+        self.is_closing = true;
     }
 
-    /// Leaves a publish unacknowledged, and closes the connection after acknowledging earlier
-    /// publishes. Closing immediately would lose those acknowledgements. The client would then
-    /// resend accepted messages, and with little disk space it would never get past them.
-    pub(crate) fn close_after_answers(&mut self, conn: ConnId, reason: ReasonCode, why: &'static str) {
-        let Some(link) = self.open_link_mut(conn) else { return self.refuse_to_serve(conn, reason, why) };
-        link.rare.refusals.is_closing = true;
-        self.close_after_pending(conn, End::Refuse(reason, why));
-    }
-
-    /// Updates the connection's unconfirmed refusals before `intent` is routed: clears the
-    /// confirmed ones, and records a Quota Exceeded refusal. Returns false if the intent must be
-    /// dropped because the connection is closing.
-    pub(crate) fn track_refusals(&mut self, conn: ConnId, intent: &Intent) -> bool {
-        let receive_max = self.limits.receive_max;
-        // A mutable borrow of the state would allocate it for every connection.
-        let is_tracked = |link: &&mut ConnectedClient| {
-            !link.rare.refusals.publishes.is_empty() || link.rare.refusals.is_closing
-        };
-        if let Some(link) = self.open_link_mut(conn).filter(is_tracked) {
-            let refusals = &mut link.rare.refusals;
-            match intent {
-                Intent::Publish { .. } | Intent::Answer { .. } if refusals.is_closing => return false,
-                Intent::Publish { receipt: Some(receipt), .. } | Intent::Answer { receipt, .. } => {
-                    receipt.publish_id().into_iter().for_each(|id| refusals.on_publish(id, receive_max));
-                }
-                Intent::Release { id, .. } => refusals.confirm(*id),
-                _ => {}
+    /// Clears the refusals that `intent` confirms. Returns false if the intent must be dropped because
+    /// the connection is closing.
+    pub(super) fn on_intent(&mut self, intent: &Intent, receive_max: u16) -> bool {
+        match intent {
+            Intent::Publish { .. } | Intent::Answer { .. } if self.is_closing => return false,
+            Intent::Publish { receipt: Some(receipt), .. } | Intent::Answer { receipt, .. } => {
+                receipt.publish_id().into_iter().for_each(|id| self.on_publish(id, receive_max));
             }
-        }
-        if let Intent::Answer { receipt, reason: ReasonCode::QuotaExceeded, .. } = intent {
-            self.block_after(receipt, Blocks::AllTopics);
+            Intent::Release { id, .. } => self.confirm(*id),
+            _ => {}
         }
         true
     }
 
-    /// Closes a connection so that the client reconnects and resends its unacknowledged publishes.
-    pub(crate) fn close_for_resend(&mut self, conn: ConnId) {
-        self.give_up(conn, "publishes are accepted again; reconnect to resend unanswered ones in order");
-    }
-
-    fn block_after(&mut self, receipt: &Receipt, blocks: Blocks) {
-        // A session that ends with its connection resends nothing.
-        let link = self.open_link_mut(receipt.conn()).filter(|link| link.durable);
-        if let Some((link, id)) = link.zip(receipt.publish_id()) {
-            link.rare.refusals.on_refusal(id, blocks);
+    /// Records that the client has received the acknowledgements up to and including that of
+    /// publish `id`.
+    fn confirm(&mut self, id: PacketId) {
+        if let Some(index) = self.publishes.iter().position(|(other, _)| *other == id) {
+            self.discard_oldest(index + 1);
         }
     }
 
-    fn open_link_mut(&mut self, conn: ConnId) -> Option<&mut ConnectedClient> {
-        self.conns.get_mut(&conn).and_then(Conn::link_mut)
+    fn on_publish(&mut self, id: PacketId, receive_max: u16) {
+        self.confirm(id);
+        self.discard_oldest((self.publishes.len() + 1).saturating_sub(receive_max.max(1).into()));
+        if !self.publishes.is_empty() {
+            self.publishes.push_back((id, Blocks::NoTopic));
+        }
+    }
+
+    /// Records the refusal of the latest publish, which has the packet identifier `id`.
+    pub(crate) fn on_refusal(&mut self, id: PacketId, blocks: Blocks) {
+        self.publishes.pop_back_if(|(latest, _)| *latest == id);
+        self.publishes.push_back((id, blocks));
+    }
+
+    pub(crate) fn blocks(&self, topic: &TopicName) -> bool {
+        self.publishes.iter().any(|(_, blocks)| match blocks {
+            Blocks::NoTopic => false,
+            Blocks::Topic(refused) => refused == topic,
+            Blocks::AllTopics => true,
+        })
+    }
+
+    fn discard_oldest(&mut self, count: usize) {
+        self.publishes.drain(..count);
+        while self.publishes.pop_front_if(|(_, blocks)| *blocks == Blocks::NoTopic).is_some() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Blocks, PacketId, TopicName, UnconfirmedRefusals};
+
+    fn id(number: u16) -> PacketId {
+        PacketId::new(number).expect("not 0")
+    }
+
+    fn topic(name: &str) -> TopicName {
+        TopicName::parse(name.into()).expect("valid")
+    }
+
+    /// Publish 1 on topic `a` was refused, and publish 2 on another topic was accepted.
+    fn after_refusal(receive_max: u16) -> UnconfirmedRefusals {
+        let mut refusals = UnconfirmedRefusals::default();
+        refusals.on_refusal(id(1), Blocks::Topic(topic("a")));
+        refusals.on_publish(id(2), receive_max);
+        assert!(refusals.blocks(&topic("a")) && !refusals.blocks(&topic("b")));
+        refusals
+    }
+
+    #[test]
+    fn a_reused_identifier_confirms_the_refusal() {
+        for reused in [1, 2] {
+            let mut refusals = after_refusal(10);
+            refusals.on_publish(id(reused), 10);
+            assert!(refusals.publishes.is_empty());
+        }
+    }
+
+    #[test]
+    fn flow_control_confirms_the_refusal_and_bounds_the_state() {
+        let mut refusals = after_refusal(3);
+        refusals.on_publish(id(3), 3);
+        assert!(refusals.blocks(&topic("a")), "all three may be in flight");
+        refusals.on_publish(id(4), 3);
+        assert!(refusals.publishes.is_empty());
+    }
+
+    #[test]
+    fn a_confirmation_does_not_cover_later_refusals() {
+        let mut refusals = after_refusal(10);
+        refusals.on_refusal(id(2), Blocks::Topic(topic("b")));
+        refusals.confirm(id(1));
+        assert!(!refusals.blocks(&topic("a")) && refusals.blocks(&topic("b")));
     }
 }

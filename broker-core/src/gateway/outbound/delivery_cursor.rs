@@ -1,6 +1,6 @@
-//! Feeds: the delivery state of one connection for its session's queue in each shard.
+//! Delivery cursors: the delivery state of one connection for its session's queue in each shard.
 
-use super::queue_slice::QueueCache;
+use super::queue_cache::QueueCache;
 use super::window::{PacketIdRange, Window};
 use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::lazy_box::{Empty, LazyBox};
@@ -32,11 +32,11 @@ impl PacketIdRanges {
 
 /// The upper bound on unacknowledged messages to one client of a standalone node, regardless of
 /// `inflight_max`.
-pub const INFLIGHT_MOST: u16 = PacketIdRanges::of(1).local().span_max();
+pub const INFLIGHT_CEILING: u16 = PacketIdRanges::of(1).local().span_max();
 
 /// A connection's delivery cursor into its session's queue in one shard.
 #[derive(Debug)]
-pub(crate) struct Feed {
+pub(crate) struct DeliveryCursor {
     pub(crate) shard: ShardId,
     pub(crate) window: Window,
     /// Unsent messages below this position are being dropped. No later message is sent until the
@@ -45,82 +45,85 @@ pub(crate) struct Feed {
     /// Delivery progress that has not been proposed yet.
     pub(crate) progress: Vec<(Position, DeliveryStep)>,
     /// The position up to which delivery progress was last proposed as urgent.
-    pub(crate) hastened: Position,
+    pub(crate) urgent_upto: Position,
     /// The cached part of the queue that the shard leader has pushed, or `None` if the queue is
     /// read directly from the local shard state.
-    pub(crate) mirror: Option<QueueCache>,
+    pub(crate) cache: Option<QueueCache>,
 }
 
-impl Feed {
-    /// Creates a feed. Messages below `base` are complete; messages below `sent` may have been sent
+impl DeliveryCursor {
+    /// Creates a cursor. Messages below `base` are complete; messages below `sent` may have been sent
     /// on an earlier connection.
-    pub(crate) fn new(parts: PacketIdRanges, shard: ShardId, base: Position, sent: Position) -> Self {
-        let window = Window::new(parts.shard(shard), base, sent);
-        Feed { shard, window, dropped: base, progress: Vec::new(), hastened: base, mirror: None }
+    pub(crate) fn new(id_ranges: PacketIdRanges, shard: ShardId, base: Position, sent: Position) -> Self {
+        let window = Window::new(id_ranges.shard(shard), base, sent);
+        DeliveryCursor { shard, window, dropped: base, progress: Vec::new(), urgent_upto: base, cache: None }
     }
 
     /// Like `new`, but for a queue that the shard leader pushes to this gateway.
-    pub(crate) fn mirrored(parts: PacketIdRanges, shard: ShardId, base: Position, sent: Position) -> Self {
-        Feed { mirror: Some(QueueCache::new(base, sent)), ..Feed::new(parts, shard, base, sent) }
+    pub(crate) fn cached(id_ranges: PacketIdRanges, shard: ShardId, base: Position, sent: Position) -> Self {
+        DeliveryCursor {
+            cache: Some(QueueCache::new(base, sent)),
+            ..DeliveryCursor::new(id_ranges, shard, base, sent)
+        }
     }
 }
 
 /// The delivery cursors of one connection, one for each shard. Many clean sessions have none.
 #[derive(Debug, Default)]
-pub(crate) struct Feeds(LazyBox<Held>);
+pub(crate) struct DeliveryCursors(LazyBox<CursorList>);
 
 #[derive(Debug, Default)]
-struct Held {
+struct CursorList {
     /// Ordered by shard.
-    open: Vec<Feed>,
+    open: Vec<DeliveryCursor>,
     /// Shards that have a queue for the session but have not reported its start position yet.
     awaited: Vec<ShardId>,
 }
 
-impl Empty for Held {
-    const NOTHING: &'static Self = &Held { open: Vec::new(), awaited: Vec::new() };
+impl Empty for CursorList {
+    const NOTHING: &'static Self = &CursorList { open: Vec::new(), awaited: Vec::new() };
 }
 
-impl Feeds {
+impl DeliveryCursors {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.open.is_empty()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Feed> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &DeliveryCursor> {
         self.0.open.iter()
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Feed> {
-        let open: &mut [Feed] = if self.is_empty() { &mut [] } else { &mut self.0.open };
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut DeliveryCursor> {
+        let open: &mut [DeliveryCursor] = if self.is_empty() { &mut [] } else { &mut self.0.open };
         open.iter_mut()
     }
 
-    /// Returns the number of in-flight messages over all feeds.
-    pub(crate) fn open(&self) -> u16 {
-        self.iter().map(|feed| feed.window.open()).sum()
+    /// Returns the number of in-flight messages over all cursors.
+    pub(crate) fn in_flight(&self) -> u16 {
+        self.iter().map(|cursor| cursor.window.in_flight()).sum()
     }
 
-    /// Returns the number of in-flight QoS 2 messages over all feeds.
-    pub(crate) fn open_exactly(&self) -> u16 {
-        self.iter().map(|feed| feed.window.open_exactly()).sum()
+    /// Returns the number of in-flight QoS 2 messages over all cursors.
+    pub(crate) fn in_flight_qos2(&self) -> u16 {
+        self.iter().map(|cursor| cursor.window.in_flight_qos2()).sum()
     }
 
-    pub(crate) fn get_mut(&mut self, shard: ShardId) -> Option<&mut Feed> {
-        let at = self.0.open.binary_search_by_key(&shard, |feed| feed.shard).ok()?;
+    pub(crate) fn get_mut(&mut self, shard: ShardId) -> Option<&mut DeliveryCursor> {
+        let at = self.0.open.binary_search_by_key(&shard, |cursor| cursor.shard).ok()?;
         Some(&mut self.0.open[at])
     }
 
-    /// Adds a feed, unless its shard already has one.
-    pub(crate) fn add(&mut self, feed: Feed) {
-        let Held { open, awaited } = &mut *self.0;
-        awaited.retain(|shard| *shard != feed.shard);
-        if let Err(at) = open.binary_search_by_key(&feed.shard, |other| other.shard) {
-            open.insert(at, feed);
+    /// Adds a cursor, unless its shard already has one.
+    pub(crate) fn add(&mut self, cursor: DeliveryCursor) {
+        let CursorList { open, awaited } = &mut *self.0;
+        awaited.retain(|shard| *shard != cursor.shard);
+        if let Err(at) = open.binary_search_by_key(&cursor.shard, |other| other.shard) {
+            open.insert(at, cursor);
         }
     }
 
-    /// Records that a feed from `shard` is expected. Returns false if it was already expected.
-    pub(crate) fn expect_feed(&mut self, shard: ShardId) -> bool {
+    /// Records that a cursor from `shard` is expected. Returns false if it was already expected.
+    pub(crate) fn expect_cursor(&mut self, shard: ShardId) -> bool {
         let new = !self.awaits(shard);
         if new {
             self.0.awaited.push(shard);
@@ -128,18 +131,18 @@ impl Feeds {
         new
     }
 
-    /// Whether a feed from `shard` is expected but not open yet.
+    /// Whether a cursor from `shard` is expected but not open yet.
     pub(crate) fn awaits(&self, shard: ShardId) -> bool {
         self.0.awaited.contains(&shard)
     }
 
-    /// Whether `id` is in the packet identifier range of an expected feed.
-    pub(crate) fn awaits_id(&self, parts: PacketIdRanges, id: PacketId) -> bool {
-        self.0.awaited.iter().any(|shard| parts.shard(*shard).has(id))
+    /// Whether `id` is in the packet identifier range of an expected cursor.
+    pub(crate) fn awaits_id(&self, id_ranges: PacketIdRanges, id: PacketId) -> bool {
+        self.0.awaited.iter().any(|shard| id_ranges.shard(*shard).has(id))
     }
 
-    /// Returns the feed whose packet identifier range contains `id`.
-    pub(crate) fn of_id(&mut self, id: PacketId) -> Option<&mut Feed> {
-        self.iter_mut().find(|feed| feed.window.owns(id))
+    /// Returns the cursor whose packet identifier range contains `id`.
+    pub(crate) fn of_id(&mut self, id: PacketId) -> Option<&mut DeliveryCursor> {
+        self.iter_mut().find(|cursor| cursor.window.owns(id))
     }
 }

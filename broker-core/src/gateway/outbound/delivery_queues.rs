@@ -1,11 +1,9 @@
-//! Per-connection queues of outgoing messages.
+//! Messages on their way to one client, and the local queue of a clean session.
 
-use crate::base::ids::ShardId;
 use crate::base::lazy_box::Empty;
-use crate::base::time::Instant;
 use crate::codec::packet::QoS;
 use crate::message::Message;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// A message queued at a connection, with its delivery options.
@@ -21,74 +19,73 @@ pub struct Delivery {
     pub subscription_ids: Vec<u32>,
 }
 
+/// The delivery options of one message for one subscriber.
+#[derive(Clone, Copy)]
+pub(crate) struct DeliveryOptions<'a> {
+    /// The QoS to deliver with.
+    pub(crate) qos: QoS,
+    /// The RETAIN flag to send.
+    pub(crate) retain: bool,
+    /// Subscription identifiers to send.
+    pub(crate) ids: &'a [u32],
+}
+
+/// A message during fan-out. Its strings and payload may borrow from the read buffer; the first
+/// subscriber that must queue it makes one copy, which the others share.
+pub(crate) struct LiveMessage<'m> {
+    message: &'m Rc<Message>,
+    owned: Option<Rc<Message>>,
+}
+
+impl<'m> LiveMessage<'m> {
+    /// Wraps a message that may still borrow from the read buffer.
+    pub(crate) fn borrowed(message: &'m Rc<Message>) -> Self {
+        LiveMessage { message, owned: None }
+    }
+
+    /// Wraps a message that already owns its memory.
+    pub(crate) fn owned(message: &'m Rc<Message>) -> Self {
+        LiveMessage { message, owned: Some(message.clone()) }
+    }
+
+    pub(crate) fn message(&self) -> &'m Rc<Message> {
+        self.message
+    }
+
+    fn share(&mut self) -> Rc<Message> {
+        self.owned.get_or_insert_with(|| Rc::new(Message::clone(self.message).owned())).clone()
+    }
+
+    /// Returns a queue entry for one subscriber, copying the message out of the read buffer if
+    /// needed.
+    pub(crate) fn delivery(&mut self, options: DeliveryOptions<'_>) -> Delivery {
+        let DeliveryOptions { qos, retain, ids } = options;
+        Delivery { message: self.share(), qos, retain, subscription_ids: ids.to_vec() }
+    }
+}
+
 /// A clean session's FIFO queue of QoS 1 and 2 messages that are not sent yet.
 #[derive(Debug, Default)]
-pub(crate) struct LocalQueue(pub(crate) VecDeque<Delivery>);
+pub(crate) struct LocalQueue(VecDeque<Delivery>);
 
 impl Empty for LocalQueue {
     const NOTHING: &'static Self = &LocalQueue(VecDeque::new());
 }
 
-/// A connection's QoS 0 messages that wait for the retained messages of new subscriptions, by
-/// shard.
-#[derive(Debug, Default)]
-pub(crate) struct RetainedBarrier {
-    pub(crate) shards: BTreeMap<ShardId, ShardBarrier>,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct ShardBarrier {
-    /// The number of subscriptions whose retained messages may not all have arrived.
-    pub(crate) subscriptions: u32,
-    pub(crate) deliveries: VecDeque<Delivery>,
-}
-
-impl Empty for RetainedBarrier {
-    const NOTHING: &'static Self = &RetainedBarrier { shards: BTreeMap::new() };
-}
-
-impl RetainedBarrier {
-    /// Whether QoS 0 messages from `shard` must be buffered.
-    pub(crate) fn holds(&self, shard: ShardId) -> bool {
-        self.shards.contains_key(&shard)
-    }
-
-    /// Returns the buffer for QoS 0 messages from `shard`, if they are being held back.
-    pub(crate) fn of(&mut self, shard: ShardId) -> Option<&mut VecDeque<Delivery>> {
-        self.shards.get_mut(&shard).map(|waiting| &mut waiting.deliveries)
-    }
-
-    /// Returns the number of buffered messages over all shards.
+impl LocalQueue {
     pub(crate) fn len(&self) -> usize {
-        self.shards.values().map(|waiting| waiting.deliveries.len()).sum()
+        self.0.len()
     }
-}
 
-/// A connection's backlog of QoS 0 messages that wait for space in the send buffer.
-#[derive(Debug, Default)]
-pub(crate) struct Qos0Backlog {
-    pub(crate) queue: VecDeque<Delivery>,
-    /// When the backlog became non-empty or the socket last accepted bytes, whichever is later.
-    pub(crate) since: Instant,
-}
-
-impl Empty for Qos0Backlog {
-    const NOTHING: &'static Self = &Qos0Backlog { queue: VecDeque::new(), since: Instant::ZERO };
-}
-
-impl Qos0Backlog {
-    /// Whether the backlog is empty.
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.0.is_empty()
     }
 
-    /// Returns the number of messages in the backlog.
-    pub(crate) fn len(&self) -> usize {
-        self.queue.len()
+    pub(super) fn push_back(&mut self, delivery: Delivery) {
+        self.0.push_back(delivery);
     }
 
-    /// Records that the socket has accepted bytes, which resets the stall timeout.
-    pub(crate) fn note_taken(&mut self, now: Instant) {
-        self.since = now;
+    pub(super) fn pop_front(&mut self) -> Option<Delivery> {
+        self.0.pop_front()
     }
 }

@@ -1,11 +1,330 @@
-//! Messages to clients: delivery queues, in-flight windows and send buffers.
+//! Messages to clients: subscriptions of clean sessions, delivery queues, in-flight windows and send
+//! buffers.
 
 pub mod deliver;
 pub mod delivery_cursor;
-pub(crate) mod delivery_queues;
-pub(crate) mod qos0_backlog;
+pub(super) mod delivery_queues;
+pub(super) mod fan_out;
+pub(super) mod qos0_backlog;
 pub mod queue_cache;
-pub(crate) mod queue_slice;
-pub(crate) mod retained_barrier;
+mod queue_slice;
+pub(super) mod retained_barrier;
 pub mod send_buffer;
 pub mod window;
+
+use self::delivery_cursor::DeliveryCursor;
+use self::delivery_queues::{DeliveryOptions, LiveMessage};
+use self::queue_cache::{PushRequest, Pushed};
+use crate::api::Output;
+use crate::base::ids::{ConnId, Incarnation, Position, ShardId};
+use crate::codec::ReasonCode;
+use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::gateway::client::Client;
+use crate::gateway::connect::refusal::ConnRefusal;
+use crate::gateway::connected_client::ConnectedClient;
+use crate::gateway::hub::{DeliveryPath, Route};
+use crate::message::{Message, is_node, is_second_hop};
+use crate::shard::session::Subscription;
+use crate::shard::{Attachment, ShardState};
+use crate::topic::TopicFilter;
+use std::rc::Rc;
+
+impl Gateway {
+    /// Adds a clean session's subscription on a single-shard node, effective immediately. Returns
+    /// the granted QoS and whether the subscription is new.
+    pub fn hub_subscribe(
+        &mut self,
+        id: ConnId,
+        filter: &TopicFilter,
+        options: SubscriptionOptions,
+        subscription_id: Option<u32>,
+    ) -> Result<(QoS, bool), ReasonCode> {
+        let new = self.hub_prepare(id, filter, options, subscription_id)?;
+        self.hub_activate(id, filter, ShardId(0), DeliveryPath::Passing);
+        Ok((options.qos, new))
+    }
+
+    /// Adds a clean session's subscription or updates its options. Returns whether it is new. A new
+    /// subscription matches no messages until [`Gateway::hub_activate`] activates it.
+    pub fn hub_prepare(
+        &mut self,
+        id: ConnId,
+        filter: &TopicFilter,
+        options: SubscriptionOptions,
+        subscription_id: Option<u32>,
+    ) -> Result<bool, ReasonCode> {
+        let subscriptions_max = self.limits.subscriptions_max as usize;
+        let Some(connected) = self.conns.connected_mut(id) else {
+            return Err(ReasonCode::UnspecifiedError);
+        };
+        let new = !connected.subscriptions.contains_key(filter);
+        if new && connected.subscriptions.len() >= subscriptions_max && !is_node(&connected.client_id) {
+            let client_id = Some(connected.client_id.clone());
+            self.event(Event::LimitReached { limit: "subscriptions_max", client_id });
+            return Err(ReasonCode::QuotaExceeded);
+        }
+        self.fan_out.subscribe(id, connected, filter, Subscription { options, id: subscription_id });
+        Ok(new)
+    }
+
+    /// Activates a clean session's subscription for messages from `shard` that arrive by `path`.
+    pub fn hub_activate(&mut self, id: ConnId, filter: &TopicFilter, shard: ShardId, path: DeliveryPath) {
+        if let Some(connected) = self.conns.connected_mut(id) {
+            self.fan_out.activate(id, connected, filter, (shard, path));
+        }
+    }
+
+    /// Removes a subscription of a clean session. Returns whether it existed.
+    pub fn hub_unsubscribe(&mut self, id: ConnId, filter: &TopicFilter) -> bool {
+        self.conns.connected_mut(id).is_some_and(|connected| self.fan_out.unsubscribe(id, connected, filter))
+    }
+
+    /// Delivers a retained message for a clean session's new subscription. \[MQTT-3.3.1-8\]
+    pub fn deliver_retained(
+        &mut self,
+        id: ConnId,
+        message: &Rc<Message>,
+        qos: QoS,
+        subscription_id: Option<u32>,
+    ) {
+        let Some(mut client) = self.client(id) else { return };
+        let client_id = client.conn.client_id();
+        if client_id.is_some_and(|client_id| is_second_hop(client_id, &message.publisher)) {
+            return;
+        }
+        let options =
+            DeliveryOptions { qos: message.qos.min(qos), retain: true, ids: subscription_id.as_slice() };
+        client.deliver(&mut LiveMessage::owned(message), options);
+    }
+
+    /// Starts buffering a connection's QoS 0 messages from `shard` for a new subscription. They are
+    /// held until [`Gateway::lower_retained_barrier`] has been called once for each such subscription.
+    pub fn raise_retained_barrier(&mut self, id: ConnId, shard: ShardId) {
+        if let Some(connected) = self.conns.connected_mut(id) {
+            connected.cold.retained_barrier.raise(shard);
+        }
+    }
+
+    /// Records that all retained messages of one subscription have arrived from `shard`. After the
+    /// last pending subscription, delivers the buffered messages.
+    pub fn lower_retained_barrier(&mut self, id: ConnId, shard: ShardId) {
+        if let Some(mut client) = self.client(id) {
+            client.lower_retained_barrier(shard);
+        }
+    }
+
+    /// Delivers an accepted message to all matching clean sessions on a single-shard node. Returns
+    /// whether any matched. `is_owned` is true if the message owns its memory instead of borrowing from
+    /// a read buffer.
+    pub fn deliver_live(&mut self, message: &Rc<Message>, is_owned: bool) -> bool {
+        self.deliver_from_shard(ShardId(0), DeliveryPath::Passing, message, is_owned)
+    }
+
+    /// Delivers a message that arrived from `shard` by `path` to all matching clean sessions.
+    /// Returns whether any matched. `is_owned` is true if the message owns its memory.
+    pub fn deliver_from_shard(
+        &mut self,
+        shard: ShardId,
+        path: DeliveryPath,
+        message: &Rc<Message>,
+        is_owned: bool,
+    ) -> bool {
+        let routes = self.fan_out.routes(&self.conns, message, (shard, path));
+        let matched = routes.len() > 0;
+        let mut live = if is_owned { LiveMessage::owned(message) } else { LiveMessage::borrowed(message) };
+        for Route { conn: id, qos, retain, subscription_ids } in routes {
+            let Some(conn) = self.conns.get_mut(id) else { continue };
+            let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
+            let options = DeliveryOptions { qos, retain, ids: &subscription_ids };
+            // QoS 1 and 2 bypass the queue only after its contents, so holding them back would
+            // reorder them.
+            let may_overtake_retained = path == DeliveryPath::Passing && message.qos == QoS::AtMostOnce;
+            if may_overtake_retained
+                && client
+                    .conn
+                    .connected()
+                    .is_some_and(|connected| connected.cold.retained_barrier.holds(shard))
+            {
+                client.buffer_behind_retained(shard, &mut live, options);
+            } else {
+                client.deliver(&mut live, options);
+            }
+        }
+
+        matched
+    }
+
+    /// Sends a QoS 0 message to a durable session, if it is connected here.
+    pub fn deliver_volatile(
+        &mut self,
+        session: Incarnation,
+        message: &Rc<Message>,
+        retain: bool,
+        ids: &[u32],
+    ) {
+        let Some(conn) = self.conns.of_session(session) else { return };
+        if let Some(mut client) = self.client(conn) {
+            client.deliver(
+                &mut LiveMessage::borrowed(message),
+                DeliveryOptions { qos: QoS::AtMostOnce, retain, ids },
+            );
+        }
+    }
+
+    /// Schedules delivery for a session whose queue in `shard` has new messages.
+    pub fn set_ready(&mut self, session: Incarnation, shard: ShardId) {
+        let Some(id) = self.conns.of_session(session) else { return };
+        let id_ranges = self.shared.id_ranges;
+        let Some(mut client) = self.client(id) else { return };
+        if let Some(connected) = client.conn.connected_mut() {
+            // A shard has a queue for a clean session only from its first shared subscription on.
+            if connected.cursors.get_mut(shard).is_none() {
+                connected.cursors.add(DeliveryCursor::new(id_ranges, shard, Position(0), Position(0)));
+            }
+            client.schedule_delivery();
+        }
+    }
+
+    /// Records that a shard has, or will have, a queue for this session. Returns false if that was
+    /// already known or the session is not connected to this node.
+    pub fn expect_shard_queue(&mut self, session: Attachment, shard: ShardId) -> bool {
+        let Some(connected) = self.conns.connected_of_mut(session) else { return false };
+        connected.cursors.get_mut(shard).is_none() && connected.cursors.expect_cursor(shard)
+    }
+
+    /// Starts delivery from a session's queue at the position that the shard leader has reported.
+    pub fn open_shard_queue(&mut self, session: Attachment, shard: ShardId, base: Position, sent: Position) {
+        let id_ranges = self.shared.id_ranges;
+        let Some(connected) = self.conns.connected_of_mut(session) else { return };
+        if connected.cursors.get_mut(shard).is_none() {
+            connected.cursors.add(DeliveryCursor::cached(id_ranges, shard, base, sent));
+        }
+    }
+
+    /// Caches queue items that a shard leader has pushed, starting at position `first`. Positions
+    /// from `end` on may be sent only after more delivery progress is durable.
+    pub fn cache_queue_items(
+        &mut self,
+        session: Attachment,
+        shard: ShardId,
+        first: Position,
+        end: Position,
+        items: Vec<Pushed>,
+    ) {
+        let Some(id) = self.conns.of_session(session.incarnation) else { return };
+        let Some(mut client) = self.client(id) else { return };
+        let Some(connected) = client.conn.connected_mut().filter(|connected| connected.session == session)
+        else {
+            return;
+        };
+        let cursor = connected.cursors.get_mut(shard);
+        if let Some(cache) = cursor.and_then(|cursor| cursor.cache.as_mut()) {
+            cache.push(first, end, items);
+            client.schedule_delivery();
+        }
+    }
+
+    /// Lists the open and expected session queues of `shard`, so that they can be requested from its new
+    /// leader.
+    pub fn push_requests(&self, shard: ShardId) -> Vec<PushRequest> {
+        let requests = self.conns.in_session_order().filter_map(|connected| {
+            let session = connected.session;
+            match connected.cursors.iter().find(|cursor| cursor.shard == shard) {
+                Some(cursor) => {
+                    let cache = cursor.cache.as_ref()?;
+                    Some(PushRequest { session, next: Some(cache.next()) })
+                }
+                None => connected.cursors.awaits(shard).then_some(PushRequest { session, next: None }),
+            }
+        });
+        requests.collect()
+    }
+
+    /// Whether a connection has or expects a queue in this shard.
+    pub fn has_shard_queue(&self, id: ConnId, shard: ShardId) -> bool {
+        let connected = self.conns.connected(id);
+        connected.is_some_and(|connected| {
+            connected.cursors.awaits(shard) || connected.cursors.iter().any(|cursor| cursor.shard == shard)
+        })
+    }
+
+    /// Whether a connection has sent all queued messages below `upto`. True if there is no such
+    /// open connection.
+    pub fn has_sent(&self, id: ConnId, upto: Position) -> bool {
+        let connected = self.conns.connected(id);
+        connected.is_none_or(|connected| connected.cursors.iter().all(|cursor| cursor.window.next() >= upto))
+    }
+
+    /// Delivers queued messages to all ready connections, as far as flow control allows. Shard queues
+    /// are read from `state`.
+    pub fn pump(&mut self, state: &ShardState) {
+        self.pump_ready(|client| {
+            let has_cursor = client.conn.connected().is_some_and(|connected| !connected.cursors.is_empty());
+            if has_cursor { client.pump_local_shard(state) } else { Ok(()) }
+        });
+    }
+
+    /// Like [`Gateway::pump`], for queues that shard leaders push to this gateway.
+    pub fn pump_queue_caches(&mut self) {
+        self.pump_ready(|client| client.pump_queue_caches());
+    }
+
+    /// Serves the local queues of each ready connection, and then its shard queues. They share one
+    /// Receive Maximum, so an acknowledgement for either kind may unblock both.
+    fn pump_ready(&mut self, pump_shards: impl Fn(&mut Client<'_>) -> Result<(), ConnRefusal>) {
+        while let Some(id) = self.shared.ready.pop() {
+            let Some(mut client) = self.client(id) else { continue };
+            client.pump_qos0_backlog();
+            client.pump_local();
+            let result = pump_shards(&mut client);
+            // Clear the flag, so that the connection can be scheduled again.
+            client.conn.ready = false;
+            if let Err(refusal) = result {
+                self.refuse(id, refusal);
+            }
+        }
+    }
+
+    /// Proposes the delivery progress that connections have accumulated since the last call.
+    pub(super) fn propose_all_progress(&mut self) {
+        for id in std::mem::take(&mut self.shared.progressed) {
+            if let Some(mut client) = self.client(id) {
+                client.propose_progress();
+            }
+        }
+    }
+
+    /// Records that `bytes` were written to the socket, and resumes delivery if it was blocked.
+    pub fn on_sent(&mut self, id: ConnId, bytes: usize) {
+        let Some(mut client) = self.client(id) else { return };
+        client.conn.send_buffer.sent(bytes);
+        let now = client.shared.now;
+        if let Some(connected) =
+            client.conn.connected_mut().filter(|connected| !connected.cold.qos0_backlog.is_empty())
+        {
+            connected.cold.qos0_backlog.restart_stall_timeout(now);
+        }
+        // The freed buffer space matters only if messages may be queued.
+        if client.conn.connected_mut().is_some_and(ConnectedClient::has_queue) {
+            client.schedule_delivery();
+        }
+        self.pause_if_send_buffer_full(id);
+    }
+
+    /// Passes a connection's buffered bytes to the driver.
+    pub(super) fn flush_send_buffer(&mut self, id: ConnId) {
+        let Some(conn) = self.conns.get_mut(id) else { return };
+        self.shared.stats.traffic(conn.is_peer).packets_sent += conn.send_buffer.take_packets();
+        for bytes in conn.send_buffer.take() {
+            conn.counters.bytes_sent += bytes.len() as u64;
+            self.shared.stats.traffic(conn.is_peer).bytes_sent += bytes.len() as u64;
+            self.shared.out.push(Output::SendClient { conn: id, bytes });
+        }
+        self.pause_if_send_buffer_full(id);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,14 @@
-//! Delivery from session queues that shard leaders push to this gateway.
+//! The gateway's cache of a session's queue, which the shard leader fills by pushing items.
 
-use super::delivery_cursor::Feed;
-pub use super::queue_slice::Pushed;
-use crate::base::ids::{ConnId, Position, ShardId};
-use crate::gateway::connection::Conn;
-use crate::gateway::state::Gateway;
-use crate::shard::{Attachment, ShardSet};
+use super::queue_slice::QueueSlice;
+use crate::base::ids::Position;
+use crate::message::Message;
+use crate::shard::queue::Queued;
+use crate::shard::state::read::Pending;
+use crate::shard::{Attachment, DeliveryStep};
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::rc::Rc;
 
 /// A request to a shard leader to push a session's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,104 +19,144 @@ pub struct PushRequest {
     pub next: Option<Position>,
 }
 
-impl Gateway {
-    /// Records that a shard has, or will have, a queue for this session. Returns false if that was
-    /// already known or the session is not connected to this node.
-    pub fn await_feed(&mut self, session: Attachment, shard: ShardId) -> bool {
-        let Some(link) = self.link_of_session(session) else { return false };
-        link.feeds.get_mut(shard).is_none() && link.feeds.expect_feed(shard)
+/// One item of a session's queue, as a shard leader pushes it to a gateway.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Pushed {
+    /// Send a message.
+    Message {
+        /// The delivery options.
+        queued: Queued,
+        /// The message.
+        #[serde(deserialize_with = "Message::read_shared")]
+        message: Rc<Message>,
+    },
+    /// Send PUBREL.
+    Release,
+    /// Skip the position; its delivery is complete.
+    Done,
+}
+
+/// A gateway's cache of consecutive queue items, starting at the next position to send.
+#[derive(Debug)]
+pub(crate) struct QueueCache {
+    first: Position,
+    items: VecDeque<Pushed>,
+    /// Messages below this position may have been sent on an earlier connection.
+    sent_before: Position,
+    /// The first position that may be sent only after more delivery progress is durable.
+    end: Position,
+}
+
+impl QueueCache {
+    pub(crate) fn new(base: Position, sent_before: Position) -> Self {
+        QueueCache { first: base, items: VecDeque::new(), sent_before, end: base }
     }
 
-    /// Starts delivery from a session's queue at the position that the shard leader has reported.
-    pub fn open_feed(&mut self, session: Attachment, shard: ShardId, base: Position, sent: Position) {
-        let parts = self.shared.parts;
-        let Some(link) = self.link_of_session(session) else { return };
-        if link.feeds.get_mut(shard).is_none() {
-            link.feeds.add(Feed::mirrored(parts, shard, base, sent));
+    /// Returns the first position that has not been received yet.
+    pub(crate) fn next(&self) -> Position {
+        Position(self.first.0 + self.items.len() as u64)
+    }
+
+    /// Appends `items`, which start at position `first`, skipping duplicates. Items after a gap are
+    /// ignored, because the leader pushes them again.
+    pub(crate) fn push(&mut self, first: Position, end: Position, items: Vec<Pushed>) {
+        self.end = self.end.max(end);
+        if first > self.next() {
+            return;
         }
+        let known = usize::try_from(self.next().0 - first.0).unwrap_or(usize::MAX);
+        self.items.extend(items.into_iter().skip(known));
     }
 
-    /// Caches queue items that a shard leader has pushed, starting at position `first`. Positions
-    /// from `end` on may be sent only after more delivery progress is durable.
-    pub fn push_feed(
-        &mut self,
-        session: Attachment,
-        shard: ShardId,
-        first: Position,
-        end: Position,
-        items: Vec<Pushed>,
-    ) {
-        let Some(&id) = self.attached.get(&session.incarnation) else { return };
-        let Some(mut client) = self.client(id) else { return };
-        let Some(link) = client.conn.link_mut().filter(|link| link.session == session) else { return };
-        let feed = link.feeds.get_mut(shard);
-        if let Some(mirror) = feed.and_then(|feed| feed.mirror.as_mut()) {
-            mirror.push(first, end, items);
-            client.note_ready();
-        }
-    }
-
-    /// Lists the open and expected feeds from `shard`, so that they can be requested from its new
-    /// leader.
-    pub fn feeds_from(&self, shard: ShardId) -> Vec<PushRequest> {
-        let links = self.attached.values().filter_map(|id| self.conns.get(id)).filter_map(Conn::link);
-        let wanted = links.filter_map(|link| {
-            let session = link.session;
-            match link.feeds.iter().find(|feed| feed.shard == shard) {
-                Some(feed) => {
-                    let mirror = feed.mirror.as_ref()?;
-                    Some(PushRequest { session, next: Some(mirror.next()) })
-                }
-                None => link.feeds.awaits(shard).then_some(PushRequest { session, next: None }),
-            }
-        });
-        wanted.collect()
-    }
-
-    /// Whether a connection has or expects a feed from this shard.
-    pub fn is_fed(&self, id: ConnId, shard: ShardId) -> bool {
-        let link = self.conns.get(&id).and_then(Conn::link);
-        link.is_some_and(|link| link.feeds.awaits(shard) || link.feeds.iter().any(|feed| feed.shard == shard))
-    }
-
-    fn link_of_session(
-        &mut self,
-        session: Attachment,
-    ) -> Option<&mut crate::gateway::connected_client::ConnectedClient> {
-        let id = self.attached.get(&session.incarnation)?;
-        self.conns.get_mut(id)?.link_mut().filter(|link| link.session == session)
-    }
-
-    /// Delivers queued messages to all ready connections, as far as flow control allows.
-    pub fn pump_mirrors(&mut self) {
-        while let Some(id) = self.shared.ready.pop() {
-            let Some(mut client) = self.client(id) else { continue };
-            client.pump_qos0_backlog();
-            client.pump_local();
-            let shards = match client.conn.link_mut() {
-                Some(link) => link.feeds.iter().map(|feed| feed.shard).collect(),
-                None => ShardSet::default(),
-            };
-            let mut result = Ok(());
-            for shard in shards.iter() {
-                let Some(feed) = client.conn.link_mut().and_then(|link| link.feeds.get_mut(shard)) else {
-                    break;
+    /// Marks the cached messages below `position` as dropped, once the drop is durable.
+    pub(crate) fn drop_below(&mut self, position: Position) {
+        let dropped = usize::try_from(position.0.saturating_sub(self.first.0)).unwrap_or(usize::MAX);
+        let positions = (self.first.0..).map(Position);
+        for (position, item) in positions.zip(&mut self.items).take(dropped) {
+            if let Pushed::Message { queued, .. } = item {
+                *item = match DeliveryStep::of_drop(queued.qos, position < self.sent_before) {
+                    DeliveryStep::Received => Pushed::Release,
+                    DeliveryStep::Done | DeliveryStep::Declined => Pushed::Done,
                 };
-                let Some(mut mirror) = feed.mirror.take() else { continue };
-                result = client.pump_feed(shard, &mirror);
-                let Some(feed) = client.conn.link_mut().and_then(|link| link.feeds.get_mut(shard)) else {
-                    break;
-                };
-                mirror.forget_below(feed.window.next());
-                feed.mirror = Some(mirror);
-                if result.is_err() {
-                    break;
-                }
-            }
-            client.conn.ready = false;
-            if let Err(refusal) = result {
-                self.refuse(id, refusal);
             }
         }
+    }
+
+    /// Evicts the items below `position`, which have been sent.
+    pub(crate) fn evict_below(&mut self, position: Position) {
+        while self.first < position && self.items.pop_front().is_some() {
+            self.first = self.first.next();
+        }
+    }
+}
+
+impl QueueSlice for QueueCache {
+    fn pending(&self, position: Position) -> Option<Pending<'_>> {
+        let index = usize::try_from(position.0.checked_sub(self.first.0)?).ok()?;
+        Some(match self.items.get(index)? {
+            Pushed::Message { queued, message } => {
+                Pending::Message { queued, message, maybe_sent: position < self.sent_before }
+            }
+            Pushed::Release => Pending::Release,
+            Pushed::Done => Pending::Done,
+        })
+    }
+
+    fn send_end(&self) -> Position {
+        self.end
+    }
+
+    fn is_pushed(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Message, Pending, Position, Pushed, QueueCache, QueueSlice, Queued, Rc};
+    use crate::base::ids::Offset;
+    use crate::codec::packet::{PublishProperties, QoS};
+    use crate::topic::TopicName;
+
+    fn message(qos: QoS) -> Pushed {
+        let queued = Queued { offset: Offset(0), qos, retain: false, subscription_ids: vec![], group: None };
+        let topic = TopicName::parse("t".into()).expect("valid");
+        let message = Message {
+            topic,
+            payload: "m".into(),
+            qos,
+            retain: false,
+            properties: PublishProperties::default(),
+            publisher: "p".into(),
+            expires_at: None,
+        };
+        Pushed::Message { queued, message: Rc::new(message) }
+    }
+
+    #[test]
+    fn dropped_messages_are_skipped_but_a_possibly_started_qos_2_exchange_is_released() {
+        let mut cache = QueueCache::new(Position(5), Position(7));
+        let all = [QoS::ExactlyOnce, QoS::AtLeastOnce, QoS::ExactlyOnce, QoS::ExactlyOnce];
+        cache.push(Position(5), Position(20), all.map(message).into());
+        cache.drop_below(Position(8));
+        assert!(matches!(cache.pending(Position(5)), Some(Pending::Release)), "it may have been sent");
+        assert!(matches!(cache.pending(Position(6)), Some(Pending::Done)), "QoS 1 needs no PUBREL");
+        assert!(matches!(cache.pending(Position(7)), Some(Pending::Done)), "it was never sent");
+        assert!(matches!(cache.pending(Position(8)), Some(Pending::Message { .. })), "it is not dropped");
+    }
+
+    #[test]
+    fn contiguous_items_are_cached_and_duplicates_and_gaps_are_ignored() {
+        let mut cache = QueueCache::new(Position(5), Position(6));
+        cache.push(Position(6), Position(20), vec![Pushed::Done]);
+        assert_eq!(cache.next(), Position(5), "5 is missing");
+        cache.push(Position(5), Position(20), vec![Pushed::Release, Pushed::Done]);
+        cache.push(Position(5), Position(18), vec![Pushed::Release, Pushed::Done, Pushed::Release]);
+        assert_eq!((cache.next(), cache.send_end()), (Position(8), Position(20)));
+        cache.evict_below(Position(7));
+        assert!(cache.pending(Position(6)).is_none());
+        assert!(matches!(cache.pending(Position(7)), Some(Pending::Release)));
+        cache.evict_below(Position(30));
+        assert_eq!(cache.next(), Position(8));
     }
 }

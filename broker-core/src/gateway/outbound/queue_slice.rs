@@ -2,13 +2,8 @@
 //! shard leader's pushes.
 
 use crate::base::ids::Position;
-use crate::message::Message;
-use crate::shard::DeliveryStep;
-use crate::shard::queue::Queued;
 use crate::shard::state::read::Pending;
-use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
-use std::rc::Rc;
+use crate::shard::{Participant, ShardState};
 
 /// A slice of a session's queue from which messages can be sent.
 pub(crate) trait QueueSlice {
@@ -25,144 +20,18 @@ pub(crate) trait QueueSlice {
     }
 }
 
-/// One item of a session's queue, as a shard leader pushes it to a gateway.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Pushed {
-    /// Send a message.
-    Message {
-        /// The delivery options.
-        queued: Queued,
-        /// The message.
-        #[serde(deserialize_with = "Message::read_shared")]
-        message: Rc<Message>,
-    },
-    /// Send PUBREL.
-    Release,
-    /// Skip the position; its delivery is complete.
-    Done,
+/// A session's queue, read directly from the local shard state.
+pub(super) struct LocalSlice<'m> {
+    pub(super) state: &'m ShardState,
+    pub(super) participant: &'m Participant,
 }
 
-/// A gateway's cache of consecutive queue items, starting at the next position to send.
-#[derive(Debug)]
-pub(crate) struct QueueCache {
-    first: Position,
-    items: VecDeque<Pushed>,
-    /// Messages below this position may have been sent on an earlier connection.
-    sent_before: Position,
-    /// The first position that may be sent only after more delivery progress is durable.
-    end: Position,
-}
-
-impl QueueCache {
-    pub(crate) fn new(base: Position, sent_before: Position) -> Self {
-        QueueCache { first: base, items: VecDeque::new(), sent_before, end: base }
-    }
-
-    /// Returns the first position that has not been received yet.
-    pub(crate) fn next(&self) -> Position {
-        Position(self.first.0 + self.items.len() as u64)
-    }
-
-    /// Appends `items`, which start at position `first`, skipping duplicates. Items after a gap are
-    /// ignored, because the leader pushes them again.
-    pub(crate) fn push(&mut self, first: Position, end: Position, items: Vec<Pushed>) {
-        self.end = self.end.max(end);
-        if first > self.next() {
-            return;
-        }
-        let known = usize::try_from(self.next().0 - first.0).unwrap_or(usize::MAX);
-        self.items.extend(items.into_iter().skip(known));
-    }
-
-    /// Marks the cached messages below `position` as dropped, once the drop is durable.
-    pub(crate) fn drop_below(&mut self, position: Position) {
-        let dropped = usize::try_from(position.0.saturating_sub(self.first.0)).unwrap_or(usize::MAX);
-        let positions = (self.first.0..).map(Position);
-        for (position, item) in positions.zip(&mut self.items).take(dropped) {
-            if let Pushed::Message { queued, .. } = item {
-                *item = match DeliveryStep::of_drop(queued.qos, position < self.sent_before) {
-                    DeliveryStep::Received => Pushed::Release,
-                    DeliveryStep::Done | DeliveryStep::Declined => Pushed::Done,
-                };
-            }
-        }
-    }
-
-    /// Evicts the items below `position`, which have been sent.
-    pub(crate) fn forget_below(&mut self, position: Position) {
-        while self.first < position && self.items.pop_front().is_some() {
-            self.first = self.first.next();
-        }
-    }
-}
-
-impl QueueSlice for QueueCache {
+impl QueueSlice for LocalSlice<'_> {
     fn pending(&self, position: Position) -> Option<Pending<'_>> {
-        let index = usize::try_from(position.0.checked_sub(self.first.0)?).ok()?;
-        Some(match self.items.get(index)? {
-            Pushed::Message { queued, message } => {
-                Pending::Message { queued, message, maybe_sent: position < self.sent_before }
-            }
-            Pushed::Release => Pending::Release,
-            Pushed::Done => Pending::Done,
-        })
+        self.state.pending(self.participant, position)
     }
 
     fn send_end(&self) -> Position {
-        self.end
-    }
-
-    fn is_pushed(&self) -> bool {
-        true
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Message, Pending, Position, Pushed, QueueCache, QueueSlice, Queued, Rc};
-    use crate::base::ids::Offset;
-    use crate::codec::packet::{PublishProperties, QoS};
-    use crate::topic::TopicName;
-
-    fn message(qos: QoS) -> Pushed {
-        let queued = Queued { offset: Offset(0), qos, retain: false, subscription_ids: vec![], group: None };
-        let topic = TopicName::parse("t".into()).expect("valid");
-        let message = Message {
-            topic,
-            payload: "m".into(),
-            qos,
-            retain: false,
-            properties: PublishProperties::default(),
-            publisher: "p".into(),
-            expires_at: None,
-        };
-        Pushed::Message { queued, message: Rc::new(message) }
-    }
-
-    #[test]
-    fn dropped_messages_are_skipped_but_a_possibly_started_qos_2_exchange_is_released() {
-        let mut mirror = QueueCache::new(Position(5), Position(7));
-        let all = [QoS::ExactlyOnce, QoS::AtLeastOnce, QoS::ExactlyOnce, QoS::ExactlyOnce];
-        mirror.push(Position(5), Position(20), all.map(message).into());
-        mirror.drop_below(Position(8));
-        assert!(matches!(mirror.pending(Position(5)), Some(Pending::Release)), "it may have been sent");
-        assert!(matches!(mirror.pending(Position(6)), Some(Pending::Done)), "QoS 1 owes nothing");
-        assert!(matches!(mirror.pending(Position(7)), Some(Pending::Done)), "it was never sent");
-        assert!(matches!(mirror.pending(Position(8)), Some(Pending::Message { .. })), "it is not dropped");
-    }
-
-    #[test]
-    fn contiguous_items_are_cached_and_duplicates_and_gaps_are_ignored() {
-        let mut mirror = QueueCache::new(Position(5), Position(6));
-        mirror.push(Position(6), Position(20), vec![Pushed::Done]);
-        assert_eq!(mirror.next(), Position(5), "5 is missing");
-        mirror.push(Position(5), Position(20), vec![Pushed::Release, Pushed::Done]);
-        mirror.push(Position(5), Position(18), vec![Pushed::Release, Pushed::Done, Pushed::Release]);
-        assert_eq!((mirror.next(), mirror.send_end()), (Position(8), Position(20)));
-        mirror.forget_below(Position(7));
-        assert!(mirror.pending(Position(6)).is_none());
-        assert!(matches!(mirror.pending(Position(7)), Some(Pending::Release)));
-        mirror.forget_below(Position(30));
-        assert_eq!(mirror.next(), Position(8));
+        self.participant.send_end()
     }
 }

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 pub const SHARE_PAYLOAD_BYTES: usize = 2_048;
 
 /// The upper bound on the buffer capacity that is preallocated.
-const EXPECTED_BYTES_MAX: u32 = 64 * 1024;
+const CAPACITY_HINT_MAX: u32 = 64 * 1024;
 
 /// The outgoing bytes of one connection.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub struct SendBuffer {
     /// The number of packets started since the last call of `take_packets`.
     packets: u32,
     /// The length of the previous segment, used as the capacity hint for the next.
-    expected: u32,
+    capacity_hint: u32,
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +58,7 @@ impl SendBuffer {
 
     fn buffer(&mut self) -> &mut BytesMut {
         if self.buffer.capacity() == 0 {
-            self.buffer.reserve(self.expected as usize);
+            self.buffer.reserve(self.capacity_hint as usize);
         }
         &mut self.buffer
     }
@@ -103,8 +103,8 @@ impl SendBuffer {
         }
         // A fresh buffer, not a split one, so that an idle connection owns no memory here.
         let segment = std::mem::take(&mut self.buffer).freeze();
-        self.expected =
-            u32::try_from(segment.len()).map_or(EXPECTED_BYTES_MAX, |len| len.min(EXPECTED_BYTES_MAX));
+        self.capacity_hint =
+            u32::try_from(segment.len()).map_or(CAPACITY_HINT_MAX, |len| len.min(CAPACITY_HINT_MAX));
         Some(segment)
     }
 }
@@ -115,17 +115,17 @@ mod tests {
 
     #[test]
     fn large_payloads_are_shared_and_everything_is_counted_until_it_is_sent() {
-        let mut outbox = SendBuffer::default();
-        outbox.packet().extend_from_slice(b"head");
-        outbox.payload(&Bytes::from_static(b"small"));
+        let mut send_buffer = SendBuffer::default();
+        send_buffer.packet().extend_from_slice(b"head");
+        send_buffer.payload(&Bytes::from_static(b"small"));
         let large = Bytes::from(vec![7; SHARE_PAYLOAD_BYTES]);
-        outbox.payload(&large);
-        assert_eq!(outbox.bytes(), 9 + large.len());
-        let segments: Vec<Bytes> = outbox.take().collect();
+        send_buffer.payload(&large);
+        assert_eq!(send_buffer.bytes(), 9 + large.len());
+        let segments: Vec<Bytes> = send_buffer.take().collect();
         assert_eq!(segments[0], Bytes::from_static(b"headsmall"));
         assert_eq!(segments[1].as_ptr(), large.as_ptr());
-        assert!(outbox.is_clean());
-        outbox.sent(9);
-        assert_eq!(outbox.bytes(), large.len());
+        assert!(send_buffer.is_clean());
+        send_buffer.sent(9);
+        assert_eq!(send_buffer.bytes(), large.len());
     }
 }

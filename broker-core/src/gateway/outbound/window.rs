@@ -27,7 +27,7 @@ impl PacketIdRange {
     /// # Panics
     /// If `index` is not below `count`.
     pub const fn of(index: u16, count: u16) -> Self {
-        assert!(index < count, "there is no such part");
+        assert!(index < count, "the range index must be below the range count");
         let len = u16::MAX / count;
         PacketIdRange { first: 1 + index * len, len }
     }
@@ -45,8 +45,9 @@ impl PacketIdRange {
 
     /// Returns the packet identifier of a queue position.
     pub fn id(self, position: Position) -> PacketId {
-        let step = u16::try_from(position.0 % u64::from(self.len)).expect("below a u16");
-        PacketId::new(self.first + step).expect("the first identifier of a part is at least 1")
+        let step = u16::try_from(position.0 % u64::from(self.len))
+            .expect("the remainder of a u16 divisor fits in a u16");
+        PacketId::new(self.first + step).expect("the first identifier of a range is at least 1")
     }
 
     /// Returns the first position at or above `base` that maps to `id`, or `None` if `id` is
@@ -83,12 +84,12 @@ pub enum PubRec {
 /// The in-flight window of one queue.
 #[derive(Debug)]
 pub struct Window {
-    part: PacketIdRange,
+    range: PacketIdRange,
     base: Position,
     slots: VecDeque<InFlight>,
-    open: u16,
+    in_flight: u16,
     /// The number of in-flight QoS 2 messages.
-    open_exactly: u16,
+    in_flight_qos2: u16,
     /// Messages below this position may have been sent on an earlier connection.
     sent_before: Position,
 }
@@ -96,8 +97,8 @@ pub struct Window {
 impl Window {
     /// A window that begins at `base`, with nothing sent on this connection. Messages below
     /// `sent_before` may have been sent on an earlier one.
-    pub fn new(part: PacketIdRange, base: Position, sent_before: Position) -> Self {
-        Window { part, base, slots: VecDeque::new(), open: 0, open_exactly: 0, sent_before }
+    pub fn new(range: PacketIdRange, base: Position, sent_before: Position) -> Self {
+        Window { range, base, slots: VecDeque::new(), in_flight: 0, in_flight_qos2: 0, sent_before }
     }
 
     /// Returns the lowest position whose delivery is not complete.
@@ -113,36 +114,36 @@ impl Window {
     /// Whether another message can be sent without risking reuse of a packet identifier. This is
     /// separate from Receive Maximum: the oldest message may stay unacknowledged while later ones
     /// complete.
-    pub fn has_room(&self) -> bool {
-        self.slots.len() < usize::from(self.part.span_max())
+    pub fn has_capacity(&self) -> bool {
+        self.slots.len() < usize::from(self.range.span_max())
     }
 
     /// Returns the number of in-flight messages, which count against Receive Maximum.
     /// \[MQTT-4.9.0-2\]
-    pub fn open(&self) -> u16 {
-        self.open
+    pub fn in_flight(&self) -> u16 {
+        self.in_flight
     }
 
     /// Returns the number of in-flight QoS 2 messages.
-    pub fn open_exactly(&self) -> u16 {
-        self.open_exactly
+    pub fn in_flight_qos2(&self) -> u16 {
+        self.in_flight_qos2
     }
 
     /// Whether `id` is in this window's packet identifier range.
     pub fn owns(&self, id: PacketId) -> bool {
-        self.part.has(id)
+        self.range.has(id)
     }
 
     /// The identifier of the next position.
     pub fn next_id(&self) -> PacketId {
-        self.part.id(self.next())
+        self.range.id(self.next())
     }
 
     /// Takes the next position for a PUBLISH.
     pub fn send_publish(&mut self, qos: QoS) -> PacketId {
-        self.open += 1;
+        self.in_flight += 1;
         if qos == QoS::ExactlyOnce {
-            self.open_exactly += 1;
+            self.in_flight_qos2 += 1;
             return self.take_next(InFlight::AwaitingPubRec);
         }
         self.take_next(InFlight::AwaitingPubAck)
@@ -150,8 +151,8 @@ impl Window {
 
     /// Takes the next position for a PUBREL that is outstanding from an earlier connection.
     pub fn send_release(&mut self) -> PacketId {
-        self.open += 1;
-        self.open_exactly += 1;
+        self.in_flight += 1;
+        self.in_flight_qos2 += 1;
         self.take_next(InFlight::AwaitingPubComp)
     }
 
@@ -168,7 +169,7 @@ impl Window {
 
     /// Handles a PUBREC with a success reason code.
     pub fn on_pubrec(&mut self, id: PacketId) -> PubRec {
-        let Some(position) = self.part.position(id, self.base) else { return PubRec::Unknown };
+        let Some(position) = self.range.position(id, self.base) else { return PubRec::Unknown };
         let Some((position, slot)) = self.slot(id) else {
             // The PUBREC may acknowledge a message from an earlier connection, which will be
             // resent. Replying that the identifier is unknown would make the client treat the
@@ -194,7 +195,7 @@ impl Window {
     /// Records that the PUBREC for `position` is durable. Returns the packet identifier of the
     /// PUBREL to send.
     pub fn on_received_committed(&mut self, position: Position) -> Option<PacketId> {
-        let id = self.part.id(position);
+        let id = self.range.id(position);
         let (found, slot) = self.slot(id)?;
         if found != position || *slot != InFlight::CommittingPubRec {
             return None;
@@ -208,27 +209,30 @@ impl Window {
         self.complete(id, |slot| slot == InFlight::AwaitingPubComp)
     }
 
-    /// Whether an acknowledgement for QoS `answered` mismatches the QoS of the in-flight message
+    /// Whether an acknowledgement for QoS `acked_qos` mismatches the QoS of the in-flight message
     /// `id`.
-    pub fn contradicts(&mut self, id: PacketId, answered: QoS) -> bool {
+    pub fn is_qos_mismatch(&mut self, id: PacketId, acked_qos: QoS) -> bool {
         match self.slot(id) {
-            Some((_, InFlight::AwaitingPubAck)) => answered == QoS::ExactlyOnce,
+            Some((_, InFlight::AwaitingPubAck)) => acked_qos == QoS::ExactlyOnce,
             Some((_, InFlight::AwaitingPubRec | InFlight::CommittingPubRec | InFlight::AwaitingPubComp)) => {
-                answered == QoS::AtLeastOnce
+                acked_qos == QoS::AtLeastOnce
             }
             Some((_, InFlight::Done)) | None => false,
         }
     }
 
     fn take_next(&mut self, state: InFlight) -> PacketId {
-        let id = self.part.id(self.next());
-        assert!(self.slots.len() < usize::from(self.part.len), "an identifier would be used twice");
+        let id = self.range.id(self.next());
+        assert!(
+            self.slots.len() < usize::from(self.range.len),
+            "a packet identifier would be reused while in flight"
+        );
         self.slots.push_back(state);
         id
     }
 
     fn slot(&mut self, id: PacketId) -> Option<(Position, &mut InFlight)> {
-        let position = self.part.position(id, self.base)?;
+        let position = self.range.position(id, self.base)?;
         let index = usize::try_from(position.0 - self.base.0).ok()?;
         Some((position, self.slots.get_mut(index)?))
     }
@@ -238,10 +242,10 @@ impl Window {
         if !expected(*slot) {
             return None;
         }
-        let exactly = *slot != InFlight::AwaitingPubAck;
+        let is_qos2 = *slot != InFlight::AwaitingPubAck;
         *slot = InFlight::Done;
-        self.open -= 1;
-        self.open_exactly -= u16::from(exactly);
+        self.in_flight -= 1;
+        self.in_flight_qos2 -= u16::from(is_qos2);
         self.trim();
         Some(position)
     }
@@ -258,7 +262,7 @@ mod tests {
     use super::{PacketIdRange, Position, PubRec, QoS, Window};
 
     #[test]
-    fn parts_do_not_overlap_and_wrap_within_themselves() {
+    fn ranges_do_not_overlap_and_wrap_within_themselves() {
         let (low, high) = (PacketIdRange::of(0, 2), PacketIdRange::of(1, 2));
         assert_eq!(low.id(Position(0)).get(), 1);
         assert_eq!(low.id(Position(32_766)).get(), 32_767);
@@ -268,7 +272,11 @@ mod tests {
         let base = Position(100_000);
         assert_eq!(low.position(low.id(Position(100_009)), base), Some(Position(100_009)));
         assert_eq!(low.position(high.id(Position(100_009)), base), None);
-        assert_eq!(low.position(high.id(Position(0)), base), None, "the next one is of the next part");
+        assert_eq!(
+            low.position(high.id(Position(0)), base),
+            None,
+            "the identifier belongs to the next range"
+        );
         // Three ranges cover the identifier space exactly.
         let last = PacketIdRange::of(2, 3);
         assert_eq!(last.id(Position(21_844)).get(), u16::MAX);
@@ -287,7 +295,7 @@ mod tests {
         assert_eq!(window.on_received_committed(Position(5)), Some(id));
         assert_eq!(window.on_received_committed(Position(5)), None);
         assert_eq!(window.on_pubcomp(id), Some(Position(5)));
-        assert_eq!((window.open(), window.next()), (0, Position(6)));
+        assert_eq!((window.in_flight(), window.next()), (0, Position(6)));
         assert_eq!(window.on_pubrec(id), PubRec::Unknown);
     }
 
@@ -297,7 +305,7 @@ mod tests {
         let first = window.send_publish(QoS::AtLeastOnce);
         let second = window.send_publish(QoS::AtLeastOnce);
         assert_eq!(window.on_puback(second), Some(Position(1)));
-        assert_eq!(window.open(), 1);
+        assert_eq!(window.in_flight(), 1);
         assert_eq!(window.on_puback(second), None);
         assert_eq!(window.on_puback(first), Some(Position(0)));
         window.skip();
@@ -315,35 +323,35 @@ mod tests {
     }
 
     #[test]
-    fn one_message_that_is_never_acknowledged_stops_the_window_before_identifiers_run_out() {
+    fn one_unacknowledged_message_stops_the_window_before_identifiers_run_out() {
         let mut window = Window::new(PacketIdRange::of(0, 2), Position(0), Position(0));
         window.send_publish(QoS::AtLeastOnce);
         let mut sent = 1;
-        while window.has_room() {
+        while window.has_capacity() {
             let id = window.send_publish(QoS::AtLeastOnce);
             assert!(window.on_puback(id).is_some());
             sent += 1;
         }
-        assert_eq!((sent, window.open()), (16_383, 1));
+        assert_eq!((sent, window.in_flight()), (16_383, 1));
         assert!(window.on_puback(PacketIdRange::of(0, 2).id(Position(0))).is_some());
-        assert!(window.has_room());
+        assert!(window.has_capacity());
     }
 
     #[test]
     fn resumed_pubrel_stays_in_flight_until_pubcomp() {
         let mut window = Window::new(PacketIdRange::of(0, 2), Position(7), Position(8));
         let id = window.send_release();
-        assert_eq!((window.open(), window.on_pubrec(id)), (1, PubRec::Repeated));
-        assert_eq!((window.on_pubcomp(id), window.open()), (Some(Position(7)), 0));
+        assert_eq!((window.in_flight(), window.on_pubrec(id)), (1, PubRec::Repeated));
+        assert_eq!((window.on_pubcomp(id), window.in_flight()), (Some(Position(7)), 0));
     }
 
     #[test]
     fn a_refused_message_is_complete() {
         let mut window = Window::new(PacketIdRange::of(0, 2), Position(7), Position(7));
-        let once = window.send_publish(QoS::AtLeastOnce);
-        let exactly = window.send_publish(QoS::ExactlyOnce);
-        assert!(window.owns(exactly) && !window.owns(PacketIdRange::of(1, 2).id(Position(8))));
-        assert_eq!(window.on_pubrec_error(once), None, "PUBREC does not answer QoS 1");
-        assert_eq!((window.on_pubrec_error(exactly), window.open()), (Some(Position(8)), 1));
+        let qos1 = window.send_publish(QoS::AtLeastOnce);
+        let qos2 = window.send_publish(QoS::ExactlyOnce);
+        assert!(window.owns(qos2) && !window.owns(PacketIdRange::of(1, 2).id(Position(8))));
+        assert_eq!(window.on_pubrec_error(qos1), None, "PUBREC does not answer QoS 1");
+        assert_eq!((window.on_pubrec_error(qos2), window.in_flight()), (Some(Position(8)), 1));
     }
 }

@@ -4,56 +4,39 @@
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::event::{ClientIdentity, Event, IncidentKind};
-use crate::gateway::client::Client;
-use crate::gateway::connection::{ClientName, Conn, ConnState};
-use crate::gateway::state::Gateway;
-use crate::shard::Owner;
+use crate::gateway::connect::refusal::ClientName;
+use crate::gateway::connection::{Conn, ConnState};
 
 impl Conn {
-    fn named(&self) -> ClientName {
-        match &self.state {
-            ConnState::Authenticating(connect) => ClientName::by(connect),
-            ConnState::Attaching(attaching) => ClientName::by(&attaching.connect),
-            ConnState::Open(link) | ConnState::Frozen(link) => {
-                let user = match &*link.user {
-                    Owner::User(name) => Some(name.clone()),
-                    Owner::Anonymous => None,
-                };
-                ClientName { client_id: Some(link.client_id.clone()), user }
-            }
-            ConnState::AwaitingConnect | ConnState::Closing => {
-                self.proof.refused_as.as_deref().cloned().unwrap_or_default()
-            }
-        }
-    }
-
-    fn trouble(&self, id: ConnId, trouble: IncidentKind, reason: ReasonCode, why: &str) -> Event {
-        let ClientName { client_id, user } = self.named();
-        let who = Box::new(ClientIdentity { peer: self.peer.to_string(), client_id, user });
-        Event::ClientTrouble { conn: id, who, trouble, code: reason.code(), why: why.to_owned() }
-    }
-}
-
-impl Gateway {
-    /// Logs that a connection is about to end because of an error.
-    pub(crate) fn log_close_reason(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
+    /// Returns the event for a connection that is about to end, unless the reason is not an error.
+    pub(crate) fn close_incident(&self, id: ConnId, reason: ReasonCode, why: &str) -> Option<Event> {
         // A shutdown or drain affects all clients, so it is not logged for each one.
         if matches!(reason, ReasonCode::ServerShuttingDown | ReasonCode::UseAnotherServer) {
-            return;
+            return None;
         }
-        let Some(conn) = self.conns.get(&id) else { return };
-        let is_open = matches!(conn.state, ConnState::Open(_) | ConnState::Frozen(_));
-        let trouble = if is_open { IncidentKind::CutOff } else { IncidentKind::Refused };
-        let event = conn.trouble(id, trouble, reason, why);
-        self.event(event);
+        let kind = if self.established().is_some() { IncidentKind::CutOff } else { IncidentKind::Refused };
+        Some(self.incident(id, kind, reason, why))
     }
-}
 
-impl Client<'_> {
-    /// Logs that a client was denied an operation.
-    pub(crate) fn log_denied(&mut self, what: &str) {
-        let event = self.conn.trouble(self.id, IncidentKind::Denied, ReasonCode::NotAuthorized, what);
-        self.event(event);
+    /// Builds the event for an incident of this connection.
+    pub(crate) fn incident(&self, id: ConnId, kind: IncidentKind, reason: ReasonCode, why: &str) -> Event {
+        let ClientName { client_id, user } = self.client_name();
+        let who = Box::new(ClientIdentity { peer: self.peer.to_string(), client_id, user });
+        Event::ClientTrouble { conn: id, who, trouble: kind, code: reason.code(), why: why.to_owned() }
+    }
+
+    fn client_name(&self) -> ClientName {
+        match &self.state {
+            ConnState::Authenticating(connect) => ClientName::of(connect),
+            ConnState::Attaching(attaching) => ClientName::of(&attaching.connect),
+            ConnState::Open(connected) | ConnState::Frozen(connected) => {
+                let user = connected.user_name().cloned();
+                ClientName { client_id: Some(connected.client_id.clone()), user }
+            }
+            ConnState::AwaitingConnect | ConnState::Closing => {
+                self.auth.refused_as.as_deref().cloned().unwrap_or_default()
+            }
+        }
     }
 }
 

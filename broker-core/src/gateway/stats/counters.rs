@@ -1,15 +1,103 @@
 //! Traffic counters and storage statistics of a node.
 
+use super::latency_sampler::LatencySampler;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::event::{DropReason, Event};
+use crate::message::Message;
 use crate::shard::ShardState;
-use crate::view::health::HealthLog;
+use crate::view::health::{Health, HealthLog};
+use crate::view::{Counters, Latencies};
 use std::collections::BTreeMap;
+
+/// The traffic counters and latency histograms of a node.
+#[derive(Debug, Default)]
+pub(crate) struct Stats {
+    clients: TrafficCounters,
+    /// Counters for the connections of peer nodes.
+    peers: TrafficCounters,
+    latency: Latencies,
+    sampler: LatencySampler,
+}
+
+impl Stats {
+    /// Returns the counters for peer nodes if `is_peer`, otherwise those for clients.
+    pub(crate) fn traffic(&mut self, is_peer: bool) -> &mut TrafficCounters {
+        if is_peer { &mut self.peers } else { &mut self.clients }
+    }
+
+    /// Returns the counters for clients.
+    pub(super) fn clients(&self) -> &TrafficCounters {
+        &self.clients
+    }
+
+    pub(super) fn latency(&self) -> &Latencies {
+        &self.latency
+    }
+
+    /// Returns the number of dropped messages, for clients and peer nodes together.
+    pub(super) fn publishes_dropped(&self) -> u64 {
+        self.clients.publishes_dropped + self.peers.publishes_dropped
+    }
+
+    /// Offers a client's publish to the delivery latency sampler.
+    pub(crate) fn on_publish_received(&mut self, message: &Message, now: Instant) {
+        self.sampler.received(message, now);
+    }
+
+    /// Records the delivery latency of `message`, if it is the sampled message.
+    pub(crate) fn on_publish_sent(&mut self, message: &Message, connected_at: Instant, now: Instant) {
+        if let Some(latency) = self.sampler.sent(message, connected_at, now) {
+            self.latency.delivered.add(latency);
+        }
+    }
+
+    /// Records the time from a PUBLISH to its acknowledgement.
+    pub(crate) fn on_acknowledged(&mut self, latency: Duration) {
+        self.latency.acknowledged.add(latency);
+    }
+
+    /// Records the time from a proposal to its commit.
+    pub(super) fn on_replicated(&mut self, latency: Duration) {
+        self.latency.replicated.add(latency);
+    }
+
+    /// Returns the counters since the process started.
+    pub(super) fn counters(&self) -> Counters {
+        let traffic = &self.clients;
+        let mut messages_dropped = traffic.dropped.clone();
+        for (reason, count) in &self.peers.dropped {
+            *messages_dropped.entry(*reason).or_default() += count;
+        }
+        Counters {
+            messages_received: traffic.publishes_received,
+            messages_sent: traffic.publishes_sent,
+            messages_dropped,
+            bytes_received: traffic.bytes_received,
+            bytes_sent: traffic.bytes_sent,
+            packets_received: traffic.packets_received,
+            packets_sent: traffic.packets_sent,
+            connects: traffic.connects,
+            refused: traffic.refused.clone(),
+        }
+    }
+
+    /// Adds the logged problems and message drops to `observed`.
+    pub(super) fn health(&self, observed: Health) -> Health {
+        let mut health = observed.with_log(&self.clients.health);
+        health.queue_drops.add(self.peers.health.queue_drops());
+        health
+    }
+
+    /// Clears the health problems recorded for the link to `peer`.
+    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.clients.health.on_peer_down(peer);
+    }
+}
 
 /// Counters since the process started.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Counts {
+pub(crate) struct TrafficCounters {
     pub(crate) bytes_received: u64,
     pub(crate) bytes_sent: u64,
     pub(crate) packets_received: u64,
@@ -27,9 +115,9 @@ pub(crate) struct Counts {
     pub(crate) health: HealthLog,
 }
 
-impl Counts {
+impl TrafficCounters {
     /// Updates the counters for an event.
-    pub(crate) fn note(&mut self, event: &Event) {
+    pub(crate) fn record(&mut self, event: &Event) {
         self.health.note(event);
         match event {
             Event::Dropped { reason, .. } => {
@@ -73,10 +161,10 @@ pub struct LeaderTotals {
 
 impl LeaderTotals {
     /// Returns the totals of one shard.
-    pub fn of(machine: &ShardState) -> Self {
-        let (sessions, messages) = machine.counts();
-        let (away, subscriptions, _) = machine.totals();
-        let retained = machine.client_retained_count();
+    pub fn of(state: &ShardState) -> Self {
+        let (sessions, messages) = state.counts();
+        let (away, subscriptions, _) = state.totals();
+        let retained = state.client_retained_count();
         LeaderTotals { shards: 1, sessions, away, subscriptions, messages, retained }
     }
 
@@ -92,13 +180,4 @@ impl LeaderTotals {
             retained: self.retained + other.retained,
         }
     }
-}
-
-/// The schedule on which a node publishes its `$SYS` statistics.
-#[derive(Debug)]
-pub(crate) struct Reporting {
-    pub(crate) node: NodeId,
-    pub(crate) period: Duration,
-    pub(crate) began: Instant,
-    pub(crate) is_due: bool,
 }

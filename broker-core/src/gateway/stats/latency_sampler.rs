@@ -8,34 +8,34 @@ use bytes::Bytes;
 use bytestring::ByteString;
 
 /// The minimum interval between the starts of two samples.
-const EVERY: Duration = Duration::from_millis(10);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 /// A sample is abandoned if its message is not delivered within this time.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The latency sampler, which tracks at most one message.
 #[derive(Debug, Default)]
-pub(crate) struct Sample {
-    followed: Option<Followed>,
+pub(crate) struct LatencySampler {
+    tracked: Option<TrackedMessage>,
     next_at: Instant,
 }
 
 #[derive(Debug)]
-struct Followed {
+struct TrackedMessage {
     publisher: ByteString,
     topic: TopicName,
     payload: Bytes,
     since: Instant,
 }
 
-impl Sample {
+impl LatencySampler {
     /// Starts tracking a newly published message, if a sample is due.
     pub(crate) fn received(&mut self, message: &Message, now: Instant) {
-        let is_lost = |followed: &Followed| now.saturating_since(followed.since) >= PATIENCE;
-        if now < self.next_at || self.followed.as_ref().is_some_and(|followed| !is_lost(followed)) {
+        let is_abandoned = |tracked: &TrackedMessage| now.saturating_since(tracked.since) >= SAMPLE_TIMEOUT;
+        if now < self.next_at || self.tracked.as_ref().is_some_and(|tracked| !is_abandoned(tracked)) {
             return;
         }
-        self.next_at = now + EVERY;
-        self.followed = Some(Followed {
+        self.next_at = now + SAMPLE_INTERVAL;
+        self.tracked = Some(TrackedMessage {
             publisher: message.publisher.clone(),
             topic: message.topic.clone(),
             payload: message.payload.clone(),
@@ -43,17 +43,22 @@ impl Sample {
         });
     }
 
-    /// Records that `message` is sent to a subscriber that connected at time `there`. Returns the
+    /// Records that `message` is sent to a subscriber that connected at time `connected_at`. Returns the
     /// latency if this is the tracked message and the subscriber was already connected when it was
     /// published.
-    pub(crate) fn sent(&mut self, message: &Message, there: Instant, now: Instant) -> Option<Duration> {
-        let is_it = |followed: &mut Followed| {
-            there <= followed.since
-                && followed.payload.len() == message.payload.len()
-                && followed.publisher == message.publisher
-                && followed.topic == message.topic
-                && followed.payload == message.payload
+    pub(crate) fn sent(
+        &mut self,
+        message: &Message,
+        connected_at: Instant,
+        now: Instant,
+    ) -> Option<Duration> {
+        let is_tracked = |tracked: &mut TrackedMessage| {
+            connected_at <= tracked.since
+                && tracked.payload.len() == message.payload.len()
+                && tracked.publisher == message.publisher
+                && tracked.topic == message.topic
+                && tracked.payload == message.payload
         };
-        self.followed.take_if(is_it).map(|followed| now.saturating_since(followed.since))
+        self.tracked.take_if(is_tracked).map(|tracked| now.saturating_since(tracked.since))
     }
 }

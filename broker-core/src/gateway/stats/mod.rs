@@ -1,10 +1,128 @@
 //! Counters, `$SYS` statistics, packet traces and monitoring views.
 
-pub(crate) mod client_errors;
-pub(crate) mod counters;
-pub(crate) mod latency_sampler;
-pub(crate) mod packet_trace;
-pub(crate) mod sys_mosquitto;
-pub(crate) mod sys_report;
-pub(crate) mod trace_buffer;
-pub(crate) mod view;
+pub(super) mod client_errors;
+mod client_list;
+pub(super) mod counters;
+mod latency_sampler;
+pub(super) mod packet_trace;
+pub(super) mod sys_topics;
+
+use self::client_list::list_clients;
+use self::counters::LeaderTotals;
+use self::sys_topics::sys_message;
+use crate::base::ids::{ConnId, NodeId};
+use crate::base::time::{Duration, Instant};
+use crate::codec::packet::QoS;
+use crate::gateway::Gateway;
+use crate::gateway::client::Client;
+use crate::message::Message;
+use crate::topic::{TopicFilter, TopicName};
+use crate::view::health::Health;
+use crate::view::{
+    ClientOrder, ClientView, Counters, ListPage, ListQuery, NodeView, TraceBatch, TraceFilter,
+};
+
+impl Gateway {
+    /// Returns the counters since the process started.
+    pub fn counters(&self) -> Counters {
+        self.shared.stats.counters()
+    }
+
+    /// Returns the gateway's part of the node view; the shard list is left empty.
+    pub fn view(&self) -> NodeView {
+        let clean = self.conns.clients().map(|(_, connected)| connected.subscriptions.len() as u64);
+        NodeView {
+            connections: self.conns.client_count() as u64,
+            connections_max: u64::from(self.limits.connections_max),
+            clean_subscriptions: clean.sum(),
+            counters: self.counters(),
+            latency: self.shared.stats.latency().clone(),
+            shards: Vec::new(),
+        }
+    }
+
+    /// Adds the gateway's logged problems and message drops to the health that the routing layer
+    /// has observed.
+    pub(crate) fn health(&self, observed: Health) -> Health {
+        let mut health = self.shared.stats.health(observed);
+        if self.is_stopping {
+            health.closed = Some("the node stops".to_owned());
+        }
+        health
+    }
+
+    /// Clears the health problems recorded for the link to `peer`, which has closed.
+    pub(crate) fn clear_peer_problems(&mut self, peer: NodeId) {
+        self.shared.stats.on_peer_down(peer);
+    }
+
+    /// Records the replication latency of an entry that was proposed at `proposed_at` and is now
+    /// committed.
+    pub fn note_replicated(&mut self, proposed_at: Instant) {
+        self.shared.stats.on_replicated(self.shared.now.saturating_since(proposed_at));
+    }
+
+    /// The filters of clean sessions, one for each subscription.
+    pub fn clean_filters(&self) -> impl Iterator<Item = &TopicFilter> {
+        self.conns.clients().flat_map(|(_, connected)| connected.subscriptions.keys())
+    }
+
+    /// Lists the connected clients that match `query`, sorted by `order`.
+    pub fn clients_view(&self, query: &ListQuery, order: ClientOrder) -> ListPage<ClientView> {
+        list_clients(&self.conns, self.shared.now, query, order)
+    }
+
+    /// Replaces the set of trace filters. An empty set disables tracing.
+    pub fn trace(&mut self, filters: Vec<TraceFilter>) {
+        self.shared.tracer.set_filters(filters);
+    }
+
+    /// Takes the packets traced since the last call.
+    pub fn take_traced(&mut self) -> TraceBatch {
+        self.shared.tracer.take()
+    }
+
+    /// Publishes the counters now, and then once every `period`.
+    pub fn report_every(&mut self, node: NodeId, period: Duration) {
+        self.sys.start(node, period, &mut self.shared);
+    }
+
+    /// Whether a report is due. True once in each period.
+    pub fn take_report_due(&mut self) -> bool {
+        self.sys.take_due()
+    }
+
+    /// Builds the `$SYS/brokers/NODE` statistics, as one message for each value.
+    pub fn report(&self, totals: LeaderTotals) -> Vec<Message> {
+        self.sys.report(&self.conns, &self.shared, totals)
+    }
+
+    /// Builds a broker-generated QoS 1 message, which is also queued for disconnected durable
+    /// sessions.
+    pub fn announcement(&self, topic: &TopicName, text: String) -> Message {
+        let message = sys_message(topic.as_str().to_owned(), text, None);
+        Message { qos: QoS::AtLeastOnce, retain: false, ..message }
+    }
+
+    /// Publishes the `$SYS/broker` statistics to the local clients that subscribe to them.
+    pub fn publish_broker_statistics(&mut self, totals: LeaderTotals) {
+        self.sys.update_latest(&self.conns, &self.shared, totals);
+        for (id, conn) in self.conns.iter_mut() {
+            if conn.connected().is_some_and(|connected| !connected.cold.sys_filters.is_empty()) {
+                let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
+                self.sys.send_latest(&mut client, None);
+            }
+        }
+    }
+
+    /// Sends the latest statistics to a client that has just subscribed, after its SUBACK.
+    pub(super) fn send_initial_statistics(&mut self, id: ConnId) {
+        let Some(conn) = self.conns.get_mut(id) else { return };
+        let connected = conn.connected_mut().filter(|connected| !connected.cold.new_sys_filters.is_empty());
+        let Some(filters) = connected.map(|connected| connected.cold.new_sys_filters.take()) else { return };
+        let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
+        for filter in &filters {
+            self.sys.send_latest(&mut client, Some(filter));
+        }
+    }
+}

@@ -1,44 +1,44 @@
 //! On-demand packet tracing for selected clients or topics.
 
-use super::trace_buffer::Trace;
 use crate::base::ids::PacketId;
 use crate::codec::packet::{Packet, QoS};
-use crate::gateway::client::Client;
-use crate::gateway::outbound::deliver::DeliveryOptions;
-use crate::gateway::shared::Shared;
-use crate::gateway::state::Gateway;
+use crate::gateway::connection::Conn;
 use crate::message::Message;
 use crate::topic::TopicName;
-use crate::view::{Direction, TraceBatch, TraceFilter, TracedMessage, TracedPacket, beginning};
+use crate::view::{Direction, TraceBatch, TraceFilter, TracedMessage, TracedPacket, payload_preview};
 
-impl Gateway {
-    /// Replaces the set of trace filters. An empty set disables tracing.
-    pub fn trace(&mut self, wanted: Vec<TraceFilter>) {
-        let seen = self.take_traced();
-        self.shared.trace = (!wanted.is_empty()).then(|| Box::new(Trace::new(wanted, seen)));
-    }
+/// The capacity of the trace buffer. Further packets are only counted.
+const BUFFERED_PACKETS_MAX: usize = 1_000;
 
-    /// Takes the packets traced since the last call.
-    pub fn take_traced(&mut self) -> TraceBatch {
-        self.shared.trace.as_mut().map(|trace| trace.take()).unwrap_or_default()
-    }
+/// Captures packets until the driver takes them. Costs a single comparison per packet when tracing
+/// is off.
+#[derive(Debug, Default)]
+pub(crate) struct PacketTracer {
+    filters: Vec<TraceFilter>,
+    captured: TraceBatch,
 }
 
-impl Shared {
-    /// Whether a packet matches a trace filter. Costs a single comparison when tracing is off.
-    fn traces(&self, client: &str, topic: Option<&TopicName>) -> bool {
-        self.trace.as_deref().is_some_and(|trace| trace.includes(client, topic))
+impl PacketTracer {
+    /// Replaces the trace filters. An empty list disables tracing and discards the captured packets.
+    pub(super) fn set_filters(&mut self, filters: Vec<TraceFilter>) {
+        if filters.is_empty() {
+            self.captured = TraceBatch::default();
+        }
+        self.filters = filters;
     }
-}
 
-impl Client<'_> {
+    /// Takes the packets captured since the last call.
+    pub(super) fn take(&mut self) -> TraceBatch {
+        std::mem::take(&mut self.captured)
+    }
+
     /// Traces a packet other than PUBLISH.
-    pub(crate) fn trace_packet(&mut self, direction: Direction, packet: &Packet) {
-        if self.shared.trace.is_none() || matches!(packet, Packet::Publish(_)) {
+    pub(crate) fn on_packet(&mut self, conn: &Conn, direction: Direction, packet: &Packet) {
+        if self.filters.is_empty() || matches!(packet, Packet::Publish(_)) {
             return;
         }
-        let Some(client) = self.conn.client_id().cloned() else { return };
-        if !self.shared.traces(&client, None) {
+        let Some(client) = conn.client_id().cloned() else { return };
+        if !self.matches(&client, None) {
             return;
         }
         let (id, reason) = match packet {
@@ -53,32 +53,23 @@ impl Client<'_> {
             _ => (None, None),
         };
         let (packet, id) = (packet.packet_type().name(), id.map(PacketId::get));
-        self.see(TracedPacket { client, direction, packet, id, reason, message: None });
+        self.capture(TracedPacket { client, direction, packet, id, reason, message: None });
     }
 
-    /// Traces a PUBLISH received from the client.
-    pub(crate) fn trace_received(&mut self, message: &Message, id: Option<PacketId>) {
-        self.trace_message(Direction::In, message, message.qos, message.retain, id);
-    }
-
-    /// Traces a PUBLISH sent to the client.
-    pub(crate) fn trace_sent(&mut self, message: &Message, wish: DeliveryOptions<'_>, id: Option<PacketId>) {
-        self.trace_message(Direction::Out, message, wish.qos, wish.retain, id);
-    }
-
-    fn trace_message(
+    /// Traces a PUBLISH with the QoS and RETAIN flag that it has on this connection.
+    pub(crate) fn on_publish(
         &mut self,
+        conn: &Conn,
         direction: Direction,
         message: &Message,
-        qos: QoS,
-        retain: bool,
+        (qos, retain): (QoS, bool),
         id: Option<PacketId>,
     ) {
-        if self.shared.trace.is_none() {
+        if self.filters.is_empty() {
             return;
         }
-        let Some(client) = self.conn.client_id().cloned() else { return };
-        if !self.shared.traces(&client, Some(&message.topic)) {
+        let Some(client) = conn.client_id().cloned() else { return };
+        if !self.matches(&client, Some(&message.topic)) {
             return;
         }
         let message = Some(TracedMessage {
@@ -86,15 +77,21 @@ impl Client<'_> {
             qos: qos as u8,
             retain,
             bytes: message.payload.len() as u64,
-            text: beginning(&message.payload),
+            text: payload_preview(&message.payload),
         });
         let id = id.map(PacketId::get);
-        self.see(TracedPacket { client, direction, packet: "PUBLISH", id, reason: None, message });
+        self.capture(TracedPacket { client, direction, packet: "PUBLISH", id, reason: None, message });
     }
 
-    fn see(&mut self, packet: TracedPacket) {
-        if let Some(trace) = &mut self.shared.trace {
-            trace.see(packet);
+    fn matches(&self, client: &str, topic: Option<&TopicName>) -> bool {
+        self.filters.iter().any(|filter| filter.includes(client, topic))
+    }
+
+    fn capture(&mut self, packet: TracedPacket) {
+        if self.captured.packets.len() < BUFFERED_PACKETS_MAX {
+            self.captured.packets.push(packet);
+        } else {
+            self.captured.left_out += 1;
         }
     }
 }

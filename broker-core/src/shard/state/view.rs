@@ -5,7 +5,9 @@ use crate::message::is_node;
 use crate::shard::Owner;
 use crate::shard::session::SessionRecord;
 use crate::topic::TopicFilter;
-use crate::view::{FullestQueue, ListQuery, RetainedView, SessionHome, SessionView, ShardStats, beginning};
+use crate::view::{
+    FullestQueue, ListQuery, RetainedView, SessionHome, SessionView, ShardStats, payload_preview,
+};
 use bytestring::ByteString;
 
 /// The topics that nodes publish about themselves.
@@ -118,7 +120,7 @@ impl ShardState {
         found.map(|message| RetainedView {
             topic: message.topic.as_str().into(),
             bytes: message.payload.len() as u64,
-            text: beginning(&message.payload),
+            text: payload_preview(&message.payload),
             publisher: message.publisher.clone(),
         })
     }

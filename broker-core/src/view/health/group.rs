@@ -69,7 +69,7 @@ impl GroupHealth {
 
     /// Marks `peer` as unreachable from the observer. Has no effect if another node leads the
     /// group.
-    pub(super) fn lose(&mut self, peer: NodeId) {
+    pub(super) fn mark_unreachable(&mut self, peer: NodeId) {
         if self.leader.is_none_or(|leader| leader == peer) {
             self.reachable.remove(&peer);
             self.set_leader(None);
@@ -87,9 +87,9 @@ impl GroupHealth {
     }
 
     /// The number of working voters beyond a majority, or `None` if they are not a majority.
-    pub(super) fn spare_voters(&self, works: impl Fn(NodeId) -> bool) -> Option<usize> {
+    pub(super) fn spare_voters(&self, is_healthy: impl Fn(NodeId) -> bool) -> Option<usize> {
         let spare = |voters: &[NodeId]| {
-            voters.iter().filter(|voter| works(**voter)).count().checked_sub(voters.len() / 2 + 1)
+            voters.iter().filter(|voter| is_healthy(**voter)).count().checked_sub(voters.len() / 2 + 1)
         };
         // `None` orders before `Some`, so `min` requires a majority in both configurations.
         if self.outgoing.is_empty() {

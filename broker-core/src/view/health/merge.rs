@@ -22,13 +22,13 @@ impl Health {
             others.peek().is_none() || others.any(|other| other.reachable.contains(member))
         };
         merged.reachable = merged.members.iter().copied().filter(is_reachable).collect();
-        let works = |node: &NodeId| merged.reachable.contains(node) && !merged.is_broken(*node);
-        let missing = trusted.iter().filter(|one| works(&one.node)).flat_map(|one| {
-            one.unreachable().filter(works).map(|peer| (one.node.min(peer), one.node.max(peer)))
+        let is_healthy = |node: &NodeId| merged.reachable.contains(node) && !merged.is_broken(*node);
+        let missing = trusted.iter().filter(|one| is_healthy(&one.node)).flat_map(|one| {
+            one.unreachable().filter(is_healthy).map(|peer| (one.node.min(peer), one.node.max(peer)))
         });
         merged.missing_links = missing.collect();
         for group in &mut merged.groups {
-            if let Some(best) = best_informed(group, &trusted) {
+            if let Some(best) = most_reliable(group, &trusted) {
                 group.clone_from(best);
             }
         }
@@ -42,14 +42,14 @@ fn problems(observations: &[Health]) -> Vec<Problem> {
         .iter()
         .flat_map(|one| one.problems.iter().map(|problem| (problem, problem.node != one.node)))
         .collect();
-    all.sort_by_key(|&(problem, is_second_hand)| (problem.node, &problem.kind, is_second_hand));
+    all.sort_by_key(|&(problem, is_indirect)| (problem.node, &problem.kind, is_indirect));
     all.dedup_by_key(|&mut (problem, _)| (problem.node, &problem.kind));
     all.into_iter().map(|(problem, _)| problem.clone()).collect()
 }
 
 /// The most reliable observation of a group: that of its latest leader, or else that of the voter
 /// that reaches the most other voters.
-fn best_informed<'h>(group: &GroupHealth, observations: &[&'h Health]) -> Option<&'h GroupHealth> {
+fn most_reliable<'h>(group: &GroupHealth, observations: &[&'h Health]) -> Option<&'h GroupHealth> {
     let seen: Vec<(NodeId, &GroupHealth)> = observations
         .iter()
         .filter_map(|one| Some((one.node, one.groups.iter().find(|other| other.group == group.group)?)))

@@ -101,7 +101,7 @@ impl Health {
         // A peer that refuses this node keeps the connection open, but ignores its frames.
         for peer in log.refusing_peers() {
             self.reachable.remove(&peer);
-            self.groups.iter_mut().for_each(|group| group.lose(peer));
+            self.groups.iter_mut().for_each(|group| group.mark_unreachable(peer));
         }
         self
     }

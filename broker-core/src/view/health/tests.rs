@@ -109,13 +109,13 @@ fn leaders_own_report_overrides_peers() {
 fn a_refused_node_is_not_ready_until_the_link_ends() {
     let why = IdentityMismatch::OtherFolder;
     let mut log = logged(&[1, 2].map(|peer| Event::TakenForStranger { peer: NodeId(peer), why }));
-    let stranger = observed(3, 3, &[1, 2], None).with_log(&log);
-    assert_eq!((stranger.problems.len(), stranger.shards_without_quorum()), (1, 1));
-    assert!(stranger.why_unready().is_some_and(|why| why.starts_with("node 3 cannot serve: it has lost")));
+    let refused = observed(3, 3, &[1, 2], None).with_log(&log);
+    assert_eq!((refused.problems.len(), refused.shards_without_quorum()), (1, 1));
+    assert!(refused.why_unready().is_some_and(|why| why.starts_with("node 3 cannot serve: it has lost")));
     let refusal = logged(&[Event::StrangerRefused { peer: NodeId(3), why }]);
     let member = observed(1, 3, &[2], Some(1)).with_log(&refusal);
     assert_eq!(member.why_unready(), None);
-    let merged = Health::merge(&[stranger, member]);
+    let merged = Health::merge(&[refused, member]);
     assert_eq!((merged.problems.len(), merged.shards_without_leader()), (1, 0));
     assert_eq!(tolerated(&merged), Some((1, 0)));
     [1, 2].into_iter().for_each(|peer| log.on_peer_down(NodeId(peer)));

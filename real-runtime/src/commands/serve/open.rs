@@ -98,7 +98,7 @@ pub(super) fn open<S: Stream>(
 ) -> Result<Opened<S>, Failure> {
     let Loaded { mut broker, mut found, mark, clock } = loaded;
     let only_certified = config.listens_on().is_empty() && config.needs_certificates();
-    broker.let_anonymous_in((passwords.is_none() || config.allow_anonymous) && !only_certified);
+    broker.allow_anonymous((passwords.is_none() || config.allow_anonymous) && !only_certified);
     broker.bind_client_ids(config.client_ids());
     broker.accept_wide_subscriptions(config.wide_subscriptions);
     broker.limit_rates(config.protection.rates());

@@ -1,0 +1,241 @@
+//! The admission policy: validates an authenticated CONNECT against the node's settings and limits,
+//! and assigns client identifiers.
+
+use super::refusal::ConnRefusal;
+use crate::auth::{ClientIds, Permissions, ResolvedId};
+use crate::base::limits::Limits;
+use crate::base::rng::Rng;
+use crate::base::text;
+use crate::codec::packet::{Connect, PublishProperties, Version, Will as ConnectWill};
+use crate::codec::{Dialect, ReasonCode};
+use crate::gateway::connection::Attaching;
+use crate::gateway::inbound::publish::{TOPIC_LIMITS, validate_message};
+use crate::message::{Message, is_node};
+use crate::shard::entry::Will;
+use crate::shard::session::NEVER_S;
+use crate::shard::{Claim, Owner};
+use bytestring::ByteString;
+use std::sync::Arc;
+
+/// The protocol level of MQTT 3.1.
+pub(super) const MQTT_3_1: u8 = 3;
+
+/// The longest client identifier in MQTT 3.1.
+const CLIENT_ID_CHARS_MAX_3_1: usize = 23;
+
+/// The length of a client identifier that the broker assigns.
+const ASSIGNED_CLIENT_ID_BYTES: usize = "q-0123456789abcdef".len();
+
+/// The settings that decide whether a client may connect, and which session it may claim.
+#[derive(Debug)]
+pub(crate) struct Admission {
+    client_ids: ClientIds,
+    auth_methods: Vec<ByteString>,
+    /// The source of assigned client identifiers.
+    rng: Rng,
+    /// Whether the node is draining, and redirects clients to other nodes.
+    is_draining: bool,
+    /// Whether sessions are owned by users. If so, a user cannot take over another user's
+    /// connection.
+    sessions_have_owners: bool,
+    /// Whether clients without a user name may connect.
+    allows_anonymous: bool,
+}
+
+impl Admission {
+    pub(crate) fn new(rng: Rng) -> Self {
+        Admission {
+            client_ids: ClientIds::Any,
+            auth_methods: Vec::new(),
+            rng,
+            is_draining: false,
+            sessions_have_owners: false,
+            allows_anonymous: true,
+        }
+    }
+
+    pub(super) fn set_client_ids(&mut self, client_ids: ClientIds) {
+        self.client_ids = client_ids;
+    }
+
+    pub(super) fn set_auth_methods(&mut self, methods: Vec<ByteString>) {
+        self.auth_methods = methods;
+    }
+
+    pub(super) fn set_draining(&mut self, is_draining: bool) {
+        self.is_draining = is_draining;
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining
+    }
+
+    pub(super) fn enable_session_ownership(&mut self) {
+        self.sessions_have_owners = true;
+    }
+
+    pub(super) fn sessions_have_owners(&self) -> bool {
+        self.sessions_have_owners
+    }
+
+    pub(super) fn allow_anonymous(&mut self, allowed: bool) {
+        self.allows_anonymous = allowed;
+    }
+
+    /// Refuses an enhanced authentication method that the node does not offer.
+    pub(super) fn check_auth_method(&self, method: &ByteString) -> Result<(), ConnRefusal> {
+        if self.auth_methods.contains(method) {
+            return Ok(());
+        }
+        let why = "its authentication method is not offered here";
+        Err(ConnRefusal::connect(ReasonCode::BadAuthenticationMethod, why))
+    }
+
+    /// Returns the user identity with which a CONNECT claims its session.
+    pub(super) fn claim(&self, connect: &Connect) -> Claim {
+        Claim { user: Owner::of(connect.user_name.as_ref()), takes_anonymous: !self.allows_anonymous }
+    }
+
+    /// Validates an authenticated CONNECT and negotiates its parameters. Returns them with the will.
+    ///
+    /// `is_peer` is true for a connection of a peer node. If such a connection has the identifier of
+    /// a real client, it is a placeholder for that client's session and receives no messages.
+    pub(super) fn admit(
+        &mut self,
+        mut connect: Box<Connect>,
+        permissions: Arc<Permissions>,
+        is_peer: bool,
+        limits: &Limits,
+    ) -> Result<(Attaching, Option<Will>), ConnRefusal> {
+        if self.is_draining {
+            return Err(ConnRefusal::connect(ReasonCode::UseAnotherServer, "this node is being drained"));
+        }
+        let keep_alive_s = negotiate_keep_alive(&connect, limits)?;
+        let assigned = connect.client_id.is_empty();
+        let is_placeholder = is_peer && !is_node(&connect.client_id);
+        if !is_placeholder {
+            connect.client_id = match self.resolve_client_id(&connect, limits)? {
+                ResolvedId::Given(client_id) => text::own(&client_id),
+                ResolvedId::Assigned(prefix) => self.assign_client_id(&prefix),
+            };
+        }
+        let will_topic = connect.will.as_ref().map(|will| will.topic.owned());
+        let will = match connect.will.take() {
+            Some(will) => Some(validate_will(will, &connect.client_id, &permissions, limits)?),
+            None => None,
+        };
+        let expiry_max_s = if is_node(&connect.client_id) { NEVER_S } else { limits.session_expiry_max_s };
+        let expiry_s = session_expiry(&connect).min(expiry_max_s);
+        let inflight_max = if is_placeholder { 0 } else { limits.inflight_max };
+        let receive_max = connect.properties.receive_max.map_or(u16::MAX, u16::from).min(inflight_max);
+        let attaching = Attaching {
+            connect,
+            will_topic,
+            is_will_in_doubt: false,
+            assigned,
+            expiry_s,
+            keep_alive_s,
+            receive_max,
+            permissions,
+        };
+        Ok((attaching, will))
+    }
+
+    /// Resolves the client identifier under the per-user policy, and checks its length.
+    pub(super) fn resolve_client_id(
+        &self,
+        connect: &Connect,
+        limits: &Limits,
+    ) -> Result<ResolvedId, ConnRefusal> {
+        if is_node(&connect.client_id) {
+            return Ok(ResolvedId::Given(connect.client_id.clone()));
+        }
+        let name = self.client_ids.resolve(&connect.client_id, connect.user_name.as_ref());
+        let name = name.map_err(|why| ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, &why))?;
+        let bytes = match &name {
+            ResolvedId::Given(client_id) => client_id.len(),
+            ResolvedId::Assigned(prefix) if prefix.is_empty() => 0,
+            // The client must be able to reconnect with the assigned identifier.
+            ResolvedId::Assigned(prefix) => prefix.len() + ASSIGNED_CLIENT_ID_BYTES,
+        };
+        if bytes > usize::from(limits.client_id_bytes_max) {
+            return Err(ConnRefusal::limit("client_id_bytes_max", ReasonCode::ClientIdentifierNotValid));
+        }
+        Ok(name)
+    }
+
+    fn assign_client_id(&mut self, prefix: &str) -> ByteString {
+        ByteString::from(format!("{prefix}q-{:016x}", self.rng.next_u64()))
+    }
+}
+
+/// Checks the client identifier against the rules of MQTT 3.1 and 3.1.1, before authentication.
+pub(super) fn check_connect(connect: &Connect, dialect: Dialect) -> Result<(), ConnRefusal> {
+    if dialect.level == MQTT_3_1
+        && !(1..=CLIENT_ID_CHARS_MAX_3_1).contains(&connect.client_id.chars().count())
+    {
+        return Err(ConnRefusal::connect(
+            ReasonCode::ClientIdentifierNotValid,
+            "the client identifier of an MQTT 3.1 client has 1 to 23 characters",
+        ));
+    }
+    if connect.client_id.is_empty() && connect.version == Version::V3 && !connect.clean_start {
+        // [MQTT-3.1.3-8] of 3.1.1
+        return Err(ConnRefusal::connect(
+            ReasonCode::ClientIdentifierNotValid,
+            "a client without an identifier must ask for a clean session",
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the effective keep alive. MQTT 3.1.1 has no Server Keep Alive, so a 3.1.1 client
+/// that exceeds the limit is refused.
+fn negotiate_keep_alive(connect: &Connect, limits: &Limits) -> Result<u16, ConnRefusal> {
+    let (requested, max) = (connect.keep_alive_s, limits.keep_alive_max_s);
+    if max == 0 || (1..=max).contains(&requested) || is_node(&connect.client_id) {
+        return Ok(requested);
+    }
+    if connect.version == Version::V5 {
+        return Ok(max);
+    }
+    let why = "its keep alive is longer than `limits.keep_alive_max_s`, or 0";
+    Err(ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, why))
+}
+
+/// Checks that the client may publish its will, and converts the will to its stored form.
+fn validate_will(
+    will: ConnectWill,
+    client_id: &ByteString,
+    permissions: &Permissions,
+    limits: &Limits,
+) -> Result<Will, ConnRefusal> {
+    let format = will.properties.payload_format;
+    validate_message(limits, permissions, &will.topic, format, &will.payload).map_err(|reason| {
+        let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
+        ConnRefusal { limit, ..ConnRefusal::connect(reason, "its will is not a message that it may publish") }
+    })?;
+    let (delay_s, expiry_s) = (will.properties.delay_s.unwrap_or(0), will.properties.message_expiry_s);
+    let mut properties = PublishProperties::from(will.properties);
+    properties.message_expiry_s = None;
+    let message = Message {
+        topic: will.topic,
+        payload: will.payload,
+        qos: will.qos,
+        retain: will.retain,
+        properties,
+        publisher: client_id.clone(),
+        expires_at: None,
+    };
+    Ok(Will { delay_s, expiry_s, message: message.owned() })
+}
+
+/// Returns the requested session expiry in seconds. In MQTT 3.1.1 a session without Clean Session
+/// never expires.
+fn session_expiry(connect: &Connect) -> u32 {
+    match connect.version {
+        Version::V5 => connect.properties.session_expiry_s.unwrap_or(0),
+        Version::V3 if connect.clean_start => 0,
+        Version::V3 => NEVER_S,
+    }
+}

@@ -1,0 +1,98 @@
+//! Tests of delivery through a whole gateway.
+
+use super::{ConnId, Gateway, ShardId};
+use crate::api::Output;
+use crate::auth::{Decision, Permissions};
+use crate::base::ids::{Epoch, Incarnation};
+use crate::base::limits::Limits;
+use crate::base::rng::Rng;
+use crate::codec::packet::{Connect, Packet, PublishProperties, QoS, SubscriptionOptions, Version};
+use crate::codec::{self, Framer};
+use crate::gateway::connect::session_takeover::Attached;
+use crate::gateway::hub::DeliveryPath;
+use crate::gateway::{Intent, PacketIdRanges};
+use crate::message::Message;
+use crate::replication::Upstream;
+use crate::shard::Attachment;
+use crate::topic::{TopicFilter, TopicName};
+use bytes::BytesMut;
+use std::rc::Rc;
+
+const CLIENT: ConnId = ConnId(1);
+const SHARD: ShardId = ShardId(1);
+
+/// Returns a gateway with one clean session that is subscribed to all messages from `SHARD`.
+fn with_a_subscriber() -> Gateway {
+    let mut gateway = Gateway::new(Limits::default(), PacketIdRanges::of(2), Rng::from_seed(1));
+    gateway.open(CLIENT, "peer".to_owned());
+    let mut connect = BytesMut::new();
+    codec::encode(
+        Version::V5,
+        &Packet::Connect(Box::new(Connect::new(Version::V5, "subscriber"))),
+        &mut connect,
+    );
+    gateway.on_bytes(CLIENT, connect.freeze());
+    gateway.authenticated(CLIENT, Decision::Allowed(Permissions::all().into()));
+    let Some(Intent::Attach { receipt, .. }) = gateway.shared.intents.pop_front() else {
+        panic!("CONNECT must produce an attach intent")
+    };
+    let session = Attachment { incarnation: Incarnation(1), epoch: Epoch(1) };
+    let attached = Attached { session, present: false, durable: false, from: &[] };
+    gateway.confirm_attach(receipt, Upstream::<(), ()>::new().at_once(), &attached);
+    let filter = TopicFilter::parse(&"#".into()).expect("valid");
+    let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
+    assert_eq!(gateway.hub_prepare(CLIENT, &filter, options, None), Ok(true));
+    gateway.hub_activate(CLIENT, &filter, SHARD, DeliveryPath::Passing);
+    gateway.hub_activate(CLIENT, &filter, SHARD, DeliveryPath::Queued);
+    assert_eq!(received(&mut gateway), "", "nothing is published yet");
+    gateway
+}
+
+fn publish(gateway: &mut Gateway, path: DeliveryPath, qos: QoS, payload: &'static str) {
+    let message = Message {
+        topic: TopicName::parse("t".into()).expect("valid"),
+        payload: payload.into(),
+        qos,
+        retain: false,
+        properties: PublishProperties::default(),
+        publisher: "publisher".into(),
+        expires_at: None,
+    };
+    assert!(gateway.deliver_from_shard(SHARD, path, &Rc::new(message), true));
+}
+
+/// Returns the payloads sent to the client since the last call.
+fn received(gateway: &mut Gateway) -> String {
+    let (mut out, mut framer, mut payloads) = (Vec::new(), Framer::new(u32::MAX), Vec::new());
+    gateway.drain(&mut out);
+    for output in out {
+        if let Output::SendClient { bytes, .. } = output {
+            framer.push(bytes);
+        }
+    }
+    while let Some(frame) = framer.next_frame().expect("whole packets") {
+        if let Packet::Publish(publish) = codec::decode(Version::V5, frame).expect("valid") {
+            payloads.push(String::from_utf8(publish.payload.to_vec()).expect("a text"));
+        }
+    }
+    payloads.join(" ")
+}
+
+#[test]
+fn only_qos_0_waits_for_all_pending_subscriptions() {
+    let mut gateway = with_a_subscriber();
+    gateway.raise_retained_barrier(CLIENT, SHARD);
+    gateway.raise_retained_barrier(CLIENT, SHARD);
+    publish(&mut gateway, DeliveryPath::Passing, QoS::AtMostOnce, "zero");
+    // The next message of the same publisher may come through the queue.
+    publish(&mut gateway, DeliveryPath::Passing, QoS::AtLeastOnce, "one");
+    publish(&mut gateway, DeliveryPath::Passing, QoS::ExactlyOnce, "two");
+    publish(&mut gateway, DeliveryPath::Queued, QoS::AtLeastOnce, "queued");
+    assert_eq!(received(&mut gateway), "one two queued");
+    gateway.lower_retained_barrier(CLIENT, SHARD);
+    assert_eq!(received(&mut gateway), "", "another subscription is pending");
+    gateway.lower_retained_barrier(CLIENT, SHARD);
+    assert_eq!(received(&mut gateway), "zero");
+    publish(&mut gateway, DeliveryPath::Passing, QoS::AtMostOnce, "later");
+    assert_eq!(received(&mut gateway), "later");
+}

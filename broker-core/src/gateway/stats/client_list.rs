@@ -1,0 +1,61 @@
+//! The list of connected clients, for the admin API.
+
+use super::counters::ConnCounters;
+use crate::base::time::Instant;
+use crate::codec::packet::Version;
+use crate::gateway::connected_client::ConnectedClient;
+use crate::gateway::connection::Conn;
+use crate::gateway::connection_table::ConnectionTable;
+use crate::view::{ClientOrder, ClientView, ListPage, ListQuery};
+use std::cmp::Ordering;
+
+/// Lists the connected clients that match `query`, sorted by `order`.
+pub(super) fn list_clients(
+    conns: &ConnectionTable,
+    now: Instant,
+    query: &ListQuery,
+    order: ClientOrder,
+) -> ListPage<ClientView> {
+    let matching = conns.clients().filter(|(conn, connected)| {
+        let user = connected.user_name().map_or("", |name| &**name);
+        query.includes([&*connected.client_id, user, &conn.peer])
+    });
+    let first = ListPage::first_of(matching, query.limit, |one, other| compare(order, *one, *other));
+    first.map(|(conn, connected)| client_view(conn, connected, now))
+}
+
+fn client_view(conn: &Conn, connected: &ConnectedClient, now: Instant) -> ClientView {
+    let ConnCounters { since, messages_received, messages_sent, bytes_received, bytes_sent } = conn.counters;
+    ClientView {
+        client: connected.client_id.clone(),
+        user: connected.user_name().cloned(),
+        address: conn.peer.to_string(),
+        protocol: match connected.version {
+            Version::V3 => "3.1.1",
+            Version::V5 => "5.0",
+        },
+        connected_s: now.saturating_since(since).as_secs(),
+        clean: !connected.durable,
+        subscriptions: connected.subscriptions.len() as u64,
+        messages_received,
+        messages_sent,
+        bytes_received,
+        bytes_sent,
+        bytes_waiting: conn.send_buffer.bytes() as u64,
+    }
+}
+
+fn compare(order: ClientOrder, one: (&Conn, &ConnectedClient), other: (&Conn, &ConnectedClient)) -> Ordering {
+    let number = |(conn, connected): (&Conn, &ConnectedClient)| match order {
+        ClientOrder::Name => 0,
+        // The oldest connection sorts first.
+        ClientOrder::Connected => u64::MAX - conn.counters.since.as_nanos(),
+        ClientOrder::Subscriptions => connected.subscriptions.len() as u64,
+        ClientOrder::MessagesReceived => conn.counters.messages_received,
+        ClientOrder::MessagesSent => conn.counters.messages_sent,
+        ClientOrder::BytesReceived => conn.counters.bytes_received,
+        ClientOrder::BytesSent => conn.counters.bytes_sent,
+        ClientOrder::BytesWaiting => conn.send_buffer.bytes() as u64,
+    };
+    number(other).cmp(&number(one)).then_with(|| one.1.client_id.cmp(&other.1.client_id))
+}

@@ -1,0 +1,204 @@
+//! The statistics that a node publishes under `$SYS`:
+//!
+//! - `$SYS/brokers/NODE/...` are retained messages that go through the routing layer.
+//! - `$SYS/broker/...` are compatible with Mosquitto. Each node sends its own values to its local
+//!   clients only, and does not persist them.
+
+use super::counters::LeaderTotals;
+use crate::api::TimerKind;
+use crate::base::ids::NodeId;
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::codec::packet::{PublishProperties, QoS};
+use crate::gateway::client::Client;
+use crate::gateway::connection_table::ConnectionTable;
+use crate::gateway::outbound::delivery_queues::{DeliveryOptions, LiveMessage};
+use crate::gateway::shared::Shared;
+use crate::message::Message;
+use crate::topic::{TopicFilter, TopicName};
+use bytes::Bytes;
+use bytestring::ByteString;
+use std::rc::Rc;
+
+/// The first level of topics that are reserved for the broker.
+const RESERVED: &str = "$SYS";
+
+/// A retained value expires after this many reporting periods without an update.
+const EXPIRY_PERIODS: u32 = 3;
+
+/// The common prefix of the Mosquitto-compatible topics.
+const BROKER: &str = "$SYS/broker";
+
+/// Schedules and builds a node's `$SYS` statistics.
+#[derive(Debug, Default)]
+pub(crate) struct SysPublisher {
+    /// Set if the node publishes its statistics.
+    schedule: Option<Schedule>,
+    /// The most recently published `$SYS/broker` statistics.
+    latest: Vec<Rc<Message>>,
+}
+
+#[derive(Debug)]
+struct Schedule {
+    node: NodeId,
+    period: Duration,
+    started_at: Instant,
+    is_due: bool,
+}
+
+impl SysPublisher {
+    /// Schedules a report now, and then once every `period`.
+    pub(super) fn start(&mut self, node: NodeId, period: Duration, shared: &mut Shared) {
+        self.schedule = Some(Schedule { node, period, started_at: shared.now, is_due: false });
+        shared.timers.set(TimerKind::Report, shared.now);
+    }
+
+    /// Marks a report as due, and schedules the next one.
+    pub(crate) fn on_timer(&mut self, shared: &mut Shared) {
+        let Some(schedule) = &mut self.schedule else { return };
+        schedule.is_due = true;
+        shared.timers.set(TimerKind::Report, shared.now + schedule.period);
+    }
+
+    /// Whether a report is due. True once in each period.
+    pub(super) fn take_due(&mut self) -> bool {
+        self.schedule.as_mut().is_some_and(|schedule| std::mem::take(&mut schedule.is_due))
+    }
+
+    /// Builds the `$SYS/brokers/NODE` statistics, as one message for each value.
+    pub(super) fn report(
+        &self,
+        conns: &ConnectionTable,
+        shared: &Shared,
+        totals: LeaderTotals,
+    ) -> Vec<Message> {
+        let Some(schedule) = &self.schedule else { return Vec::new() };
+        let uptime_s = self.uptime_s(shared.now);
+        let traffic = shared.stats.clients();
+        let values = [
+            ("version", concat!("quorate ", env!("CARGO_PKG_VERSION")).to_owned()),
+            ("uptime", uptime_s.to_string()),
+            ("clients/connected", conns.client_count().to_string()),
+            ("publish/messages/received", traffic.publishes_received.to_string()),
+            ("publish/messages/sent", traffic.publishes_sent.to_string()),
+            ("publish/messages/dropped", shared.stats.publishes_dropped().to_string()),
+            ("bytes/received", traffic.bytes_received.to_string()),
+            ("bytes/sent", traffic.bytes_sent.to_string()),
+            ("shards/led", totals.shards.to_string()),
+            ("sessions", totals.sessions.to_string()),
+            ("store/messages", totals.messages.to_string()),
+        ];
+        let expires_at = Some(shared.wall + schedule.period * EXPIRY_PERIODS);
+        let topic = |name| format!("{RESERVED}/brokers/{}/{name}", schedule.node);
+        values.into_iter().map(|(name, value)| sys_message(topic(name), value, expires_at)).collect()
+    }
+
+    /// Updates the `$SYS/broker` statistics.
+    pub(super) fn update_latest(&mut self, conns: &ConnectionTable, shared: &Shared, totals: LeaderTotals) {
+        let traffic = shared.stats.clients();
+        let connected = conns.client_count();
+        let local: usize = conns.clients().map(|(_, client)| client.subscriptions.len()).sum();
+        let uptime_s = self.uptime_s(shared.now);
+        let values = [
+            ("version", concat!("quorate ", env!("CARGO_PKG_VERSION")).to_owned()),
+            ("uptime", format!("{uptime_s} seconds")),
+            ("clients/connected", connected.to_string()),
+            ("clients/active", connected.to_string()),
+            ("clients/disconnected", totals.away.to_string()),
+            ("clients/inactive", totals.away.to_string()),
+            ("clients/total", (connected + totals.away).to_string()),
+            ("messages/received", traffic.packets_received.to_string()),
+            ("messages/sent", traffic.packets_sent.to_string()),
+            ("messages/stored", totals.messages.to_string()),
+            ("store/messages/count", totals.messages.to_string()),
+            ("retained messages/count", totals.retained.to_string()),
+            ("subscriptions/count", (local + totals.subscriptions).to_string()),
+            ("publish/messages/received", traffic.publishes_received.to_string()),
+            ("publish/messages/sent", traffic.publishes_sent.to_string()),
+            ("publish/messages/dropped", shared.stats.publishes_dropped().to_string()),
+            ("bytes/received", traffic.bytes_received.to_string()),
+            ("bytes/sent", traffic.bytes_sent.to_string()),
+        ];
+        let messages =
+            values.into_iter().map(|(name, value)| sys_message(format!("{BROKER}/{name}"), value, None));
+        self.latest = messages.map(Rc::new).collect();
+    }
+
+    /// Sends a client the latest `$SYS/broker` statistics that match `filter`, or that match any of
+    /// its subscriptions if `filter` is `None`.
+    pub(super) fn send_latest(&self, client: &mut Client<'_>, filter: Option<&TopicFilter>) {
+        for message in &self.latest {
+            let is_match = |filter: &TopicFilter| filter.matches(&message.topic);
+            let is_subscribed = match filter {
+                Some(filter) => is_match(filter),
+                None => client
+                    .conn
+                    .connected()
+                    .is_some_and(|connected| connected.cold.sys_filters.iter().any(is_match)),
+            };
+            if is_subscribed {
+                let options = DeliveryOptions { qos: QoS::AtMostOnce, retain: filter.is_some(), ids: &[] };
+                client.deliver(&mut LiveMessage::owned(message), options);
+            }
+        }
+    }
+
+    /// Returns the seconds since the first report.
+    fn uptime_s(&self, now: Instant) -> u64 {
+        self.schedule.as_ref().map_or(0, |schedule| now.saturating_since(schedule.started_at).as_secs())
+    }
+}
+
+/// Whether only the broker may publish to `topic`. As an exception within `$SYS`, a mosquitto
+/// bridge may publish its state under `$SYS/broker/connection/`.
+pub(crate) fn is_reserved(topic: &TopicName) -> bool {
+    if !topic.is_dollar() || topic.levels().next() != Some(RESERVED) {
+        return false;
+    }
+    let levels: Vec<&str> = topic.levels().skip(1).take(5).collect();
+    !matches!(levels[..], ["broker", "connection", _, "state"])
+}
+
+/// Builds a broker-generated retained QoS 0 message.
+pub(super) fn sys_message(topic: String, value: String, expires_at: Option<WallTime>) -> Message {
+    Message {
+        topic: TopicName::of_parsed(ByteString::from(topic)),
+        payload: Bytes::from(value),
+        qos: QoS::AtMostOnce,
+        retain: true,
+        properties: PublishProperties::default(),
+        publisher: ByteString::new(),
+        expires_at,
+    }
+}
+
+/// Whether `filter` is a non-shared filter that can match topics under `$SYS/broker`.
+pub(crate) fn matches_sys_broker(filter: &TopicFilter) -> bool {
+    let mut levels = filter.levels();
+    let begins = levels.next() == Some("$SYS") && matches!(levels.next(), Some("broker" | "+" | "#"));
+    begins && filter.share().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{TopicFilter, matches_sys_broker};
+    use bytestring::ByteString;
+
+    #[test]
+    fn recognizes_filters_that_match_sys_broker() {
+        let cases = [
+            ("$SYS/#", true),
+            ("$SYS/broker/#", true),
+            ("$SYS/broker/uptime", true),
+            ("$SYS/+/uptime", true),
+            ("$SYS/brokers/1/#", false),
+            ("$SYS", false),
+            ("#", false),
+            ("+/broker/#", false),
+            ("$share/g/$SYS/broker/#", false),
+        ];
+        for (text, expected) in cases {
+            let filter = TopicFilter::parse(&ByteString::from(text)).expect("valid");
+            assert_eq!(matches_sys_broker(&filter), expected, "{text}");
+        }
+    }
+}
