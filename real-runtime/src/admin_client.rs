@@ -101,10 +101,10 @@ impl<N: Net> OperatorClient<N> {
     /// Creates an unconnected client. It will contact the members listed in `cluster`, and the node
     /// that this configuration belongs to.
     pub(crate) fn new(net: N, cluster: &ClusterOptions, secret: Secret) -> Self {
-        let identity = Identity { cluster: cluster.known_as(), node: OPERATOR, life: 0, secret };
-        let mut members = cluster.reached_at();
-        members.entry(NodeId(cluster.node)).or_insert_with(|| cluster.listens_on());
-        let (members, configured) = (members.into_iter().collect(), cluster.reached_at());
+        let identity = Identity { cluster: cluster.handshake_name(), node: OPERATOR, life: 0, secret };
+        let mut members = cluster.member_addresses();
+        members.entry(NodeId(cluster.node)).or_insert_with(|| cluster.listen_address());
+        let (members, configured) = (members.into_iter().collect(), cluster.member_addresses());
         OperatorClient { net, identity, members, at: 0, connection: None, configured, grace: Duration::ZERO }
     }
 

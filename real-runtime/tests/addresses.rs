@@ -46,8 +46,7 @@ fn node_waits_for_unavailable_listen_address() {
     let config = folder.path().join("q.toml");
     fs::write(&config, format!("listen = [\"{listen}\"]\nallow_anonymous = true\n")).expect("writable");
     let mut broker = Running::start(&mut serve(folder.path(), &config));
-    broker
-        .log_line(&format!("cannot listen on {listen} yet: this machine does not have the address; waiting"));
+    broker.log_line(&format!("cannot listen on {listen} yet: this host does not have the address; retrying"));
     broker.terminate();
     let ended = broker.end();
     assert!(ended.status.success() && ended.stdout.is_empty(), "{ended:?}");

@@ -92,10 +92,10 @@ fn check_and_serve_reject_the_same_configurations() {
         ("audit_file = '.'", "cannot write the audit"),
         ("audit_file = 'quorate-data'", "cannot write the audit"),
         ("alerts.webhook = 'http://'", "`alerts.webhook`"),
-        ("data = 'short'", "is no folder"),
+        ("data = 'short'", "is not a directory"),
         ("data = 'short/data'", "cannot be created"),
         ("data = 'dangling'", "cannot be created"),
-        (&taken, "another program uses it"),
+        (&taken, "the address is in use"),
     ] {
         let folder = folder_with(&format!("{BASE}{options}"));
         write(folder.path(), "short", "abc\n");
@@ -190,7 +190,7 @@ fn check_rejects_certificates_that_peers_would_reject() {
         (&ours, "127.77.0.1", vec![ClientAuth], false, Some("serverAuth and clientAuth")),
         (&ours, "127.0.0.2", vec![], false, Some("this node's address")),
         (&ours, "127.77.0.1", vec![], true, Some("expired")),
-        (&foreign, "127.77.0.1", vec![], false, Some("not signed by an authority in ca.crt")),
+        (&foreign, "127.77.0.1", vec![], false, Some("not signed by a CA in ca.crt")),
     ] {
         let mut params = CertificateParams::new([name.to_owned()]).expect("an address");
         params.distinguished_name.push(rcgen::DnType::CommonName, "node");
@@ -228,7 +228,7 @@ fn a_node_finds_its_files_and_its_data_from_any_working_directory() {
         reader.subscribe("a");
         assert_eq!(reader.message("a"), "kept");
         node.hang_up();
-        node.log_line("the password file was read anew");
+        node.log_line("reloaded the password file");
         node.kill();
     }
     assert!(contents(elsewhere.path()).is_empty() && contents(links.path()).len() == 1);

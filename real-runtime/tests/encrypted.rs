@@ -152,7 +152,7 @@ fn a_new_certificate_is_used_without_a_restart() {
     let after = CertificateDer::from_pem_file(folder.path().join("certs/broker.crt")).expect("made anew");
     assert_ne!(std::fs::read(folder.path().join("certs/broker.crt")).expect("made anew"), before);
     broker.hang_up();
-    broker.log_line("the certificates were read anew");
+    broker.log_line("reloaded the certificates");
     let mut late = encrypt(folder.path(), address, Some("lamp"));
     late.flush().expect("it is trusted");
     assert_eq!(late.conn.peer_certificates().and_then(|chain| chain.first()), Some(&after));
@@ -160,7 +160,7 @@ fn a_new_certificate_is_used_without_a_restart() {
     // An invalid key file leaves the current certificate in use.
     std::fs::write(folder.path().join("certs/broker.key"), "no key").expect("writable");
     broker.hang_up();
-    broker.log_line("the certificates stay as they were read before");
+    broker.log_line("cannot reload the certificates; the previous ones stay in effect");
     encrypt(folder.path(), address, Some("lamp")).flush().expect("it still serves");
     broker.terminate();
     assert!(broker.end().status.success());
@@ -201,7 +201,7 @@ fn invalid_certificate_files_are_rejected_at_startup() {
     assert!(sentence.contains("ca.crt has a certificate that is not of an authority"), "{sentence}");
     std::fs::remove_file(certs.join("ca.key")).expect("it was there");
     let more = run(quorate().arg("certs").arg(&certs).arg("bulb"));
-    assert!(more.sentence(1).contains("has ca.crt and no ca.key; bring that back"), "{more:?}");
+    assert!(more.sentence(1).contains("has ca.crt but no ca.key; restore the missing file"), "{more:?}");
     for wrong in ["ca", "a b", "../x", "x,a b", ""] {
         let refused = run(quorate().arg("certs").arg(&certs).arg(wrong));
         assert_eq!(refused.status.code(), Some(2), "{wrong:?}: {refused:?}");

@@ -69,7 +69,7 @@ fn new_host_joins_with_a_token() {
     assert!(!token.contains(secret.trim()) && token.lines().count() == 1, "{token}");
 
     let wrong = run(&mut in_folder(folder, &["join", &token[..token.len() - 9]]));
-    assert!(wrong.sentence(2).contains("no whole token"), "{wrong:?}");
+    assert!(wrong.sentence(2).contains("the token is incomplete"), "{wrong:?}");
 
     let mut joined = Running::start(in_folder(folder, &["join", token]).stdin(Stdio::null()));
     joined.line("cluster ready");
@@ -97,13 +97,13 @@ fn new_host_joins_with_a_token() {
 
     let again = run(&mut in_folder(folder, &["join", token]));
     assert_eq!(again.status.code(), Some(1));
-    assert!(again.stderr.contains("already has a node"), "{again:?}");
+    assert!(again.stderr.contains("already contains a node"), "{again:?}");
 
     // The token cannot add a second member, whether or not the first one is running.
     let twice = || run(&mut in_folder(folder, &["join", "--folder", "again", token]));
     assert!(twice().sentence(1).starts_with("node 4 is already a member at"));
     let busy = run(&mut in_folder(folder, &["join", "--folder", "again", "--replace", "4", token]));
-    assert!(busy.sentence(1).contains("another program uses it"), "{busy:?}");
+    assert!(busy.sentence(1).contains("the address is in use"), "{busy:?}");
     joined.terminate();
     assert!(joined.end().status.success());
     assert!(twice().sentence(1).starts_with("node 4 is already a member at"));
@@ -119,7 +119,7 @@ fn new_host_joins_with_a_token() {
     let token = run(&mut in_folder(folder, &["invite", "lab", &host(3)])).stdout;
     let mut successor =
         Running::start(&mut in_folder(folder, &["join", "--folder", "new", "--replace", "3", token.trim()]));
-    successor.line("node 5 joins; from now on start it in new with `quorate serve --config quorate.toml`");
+    successor.line("node 5 joins; to restart it later, run `quorate serve --config quorate.toml` in new");
     successor.line("cluster ready");
     assert!(!folder.join("data").exists(), "each node keeps its data in its own folder");
 }

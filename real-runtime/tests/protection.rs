@@ -52,7 +52,7 @@ fn memory_limit_rejects_publishes_and_new_clients() {
     });
     let kept = kept.count();
     assert!((40..400).contains(&kept), "{kept} messages of half a MiB were kept");
-    node.log_line("memory is full");
+    node.log_line("memory usage has reached the limit");
     assert!(!Client::is_let_in(address, "new"));
     bystander.ping();
     node.terminate();

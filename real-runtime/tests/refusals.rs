@@ -88,7 +88,7 @@ fn without_authentication_only_loopback_is_served() {
     let data = folder.path().join("data");
     let ended = run(serve(&data).args(["--listen", "0.0.0.0:0"]));
     let sentence = ended.sentence(2);
-    assert!(sentence.contains("will not listen on 0.0.0.0:0"), "{sentence}");
+    assert!(sentence.contains("refusing to listen on 0.0.0.0:0"), "{sentence}");
     assert!(sentence.contains("allow_anonymous = true"), "{sentence}");
     assert!(!data.exists());
     let path = config(&folder, "allow_anonymous = true\n");
@@ -105,7 +105,7 @@ fn port_conflict_is_reported_before_data_is_touched() {
     let address = taken.local_addr().expect("bound").to_string();
     let ended = run(serve(&data).args(["--listen", &address]));
     let sentence = ended.sentence(1);
-    assert!(sentence.contains(&address) && sentence.contains("another program uses it"), "{sentence}");
+    assert!(sentence.contains(&address) && sentence.contains("the address is in use"), "{sentence}");
     assert!(!data.exists());
 }
 
@@ -245,13 +245,13 @@ fn members_command_needs_config_of_a_reachable_member() {
     let members = |arguments: &[&str]| run(crate::support::quorate().arg("members").args(arguments));
     let ended = members(&[]);
     assert!(
-        ended.sentence(2).ends_with("Give the configuration of any member with --config FILE"),
+        ended.sentence(2).ends_with("pass the configuration file of any member with --config FILE"),
         "{ended:?}"
     );
     let path = config(&folder, "");
     let shown = path.to_str().expect("our names are ASCII");
     let ended = members(&["--config", shown]);
-    assert!(ended.sentence(2).contains("is the configuration of a node that stands alone"), "{ended:?}");
+    assert!(ended.sentence(2).contains("configures a standalone node"), "{ended:?}");
     // A port that was free a moment ago.
     let address =
         TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");

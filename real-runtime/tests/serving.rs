@@ -212,8 +212,8 @@ fn write_failure_stops_node_and_keeps_acknowledged_messages() {
     let ended = broker.end();
     assert_eq!(ended.status.code(), Some(1));
     let sentence = ended.stderr.lines().last().expect("a sentence");
-    assert!(sentence.starts_with("quorate: the data folder"), "{sentence}");
-    assert!(sentence.contains("nothing more is acknowledged"), "{sentence}");
+    assert!(sentence.starts_with("quorate: cannot write to the data directory"), "{sentence}");
+    assert!(sentence.contains("stops acknowledging messages"), "{sentence}");
     let mut broker = Running::start(serve(&data).arg("--config").arg(&config));
     let (mut reader, connack) = Client::connect(broker.address(), "reader", false, None);
     assert_eq!(connack, [1, 0]);
@@ -235,7 +235,7 @@ fn password_file_and_acl_are_enforced() {
     let data = folder.path().join("data");
     let mut broker = Running::start(serve(&data).arg("--config").arg(&config));
     let address = broker.address();
-    broker.log_line("applies to nobody user=\"Alice\"");
+    broker.log_line("with `quorate passwd` user=\"Alice\"");
     let code = |login| Client::connect(address, "c", true, login).1[1];
     assert_eq!(code(Some(("alice", "one"))), 0);
     assert_eq!(code(Some(("alice", "two"))), 4, "bad user name or password");
@@ -299,14 +299,14 @@ fn sighup_reloads_password_file_and_ignores_an_invalid_one() {
     set_password(&passwords, "alice", "three");
     assert_eq!((code(("bob", "two")), code(("alice", "one"))), (4, 0), "nobody has said so yet");
     broker.hang_up();
-    broker.log_line("the password file was read anew");
+    broker.log_line("reloaded the password file");
     assert_eq!((code(("bob", "two")), code(("alice", "one")), code(("alice", "three"))), (0, 4, 0));
     alice.publish("a", "she was connected, and stays so", false);
 
     let good = std::fs::read(&passwords).expect("it is there");
     std::fs::write(&passwords, "alice\n").expect("writable");
     broker.hang_up();
-    broker.log_line("the passwords stay as they were read before");
+    broker.log_line("the previous users stay in effect");
     assert_eq!(code(("bob", "two")), 0);
     std::fs::remove_file(&passwords).expect("ours");
     broker.hang_up();
@@ -315,7 +315,7 @@ fn sighup_reloads_password_file_and_ignores_an_invalid_one() {
 
     std::fs::write(&passwords, good).expect("writable");
     broker.hang_up();
-    broker.log_line("the password file was read anew");
+    broker.log_line("reloaded the password file");
     broker.terminate();
     assert!(broker.end().status.success());
 }
@@ -332,13 +332,13 @@ fn sighup_reloads_log_levels() {
     Client::connect(address, "unseen", true, None);
     write("info,clients=debug");
     broker.hang_up();
-    broker.log_line("the log has new options level=info,clients=debug before=info,clients=off");
+    broker.log_line("reloaded the [log] options level=info,clients=debug before=info,clients=off");
     Client::connect(address, "seen", true, None);
     broker.log_line("connected conn=2 client=\"seen\"");
     write("loud");
     broker.hang_up();
     broker.log_line(&format!(
-        "the log stays as it was: {}:2: `log.level`: `loud` is no level",
+        "cannot reload the [log] options; the previous ones stay in effect: {}:2: `log.level`: `loud` is not a log level",
         config.display()
     ));
     Client::connect(address, "again", true, None);
@@ -370,14 +370,14 @@ fn reload_revokes_permissions_of_connected_clients() {
 
     write("open");
     broker.hang_up();
-    broker.log_line("the access rules were read anew");
+    broker.log_line("reloaded the access rules");
     bob.publish("open", "after", false);
     assert_eq!(alice.message("open"), "after");
     assert_eq!(alice.try_subscribe("secret"), 0x80);
 
     write("a/#/b");
     broker.hang_up();
-    broker.log_line("the access rules stay as they were read before");
+    broker.log_line("the previous rules stay in effect");
     write("open");
     let mut delete = quorate();
     assert!(run(delete.arg("passwd").arg(&passwords).args(["bob", "--delete"])).status.success());
@@ -441,9 +441,9 @@ fn missing_password_file_is_logged_and_sighup_is_harmless() {
     let folder = tempdir().expect("a temporary folder");
     let mut broker = Running::start(&mut serve(folder.path()));
     let address = broker.address();
-    broker.log_line("there is no password file: whoever connects can read and write every message");
+    broker.log_line("no password file is configured, so any client can read and publish every message");
     broker.hang_up();
-    broker.log_line("nothing has changed");
+    broker.log_line("no configuration file or password file to reload");
     assert_eq!(Client::connect(address, "c", true, None).1, [0, 0]);
 }
 

@@ -18,7 +18,7 @@ use broker_core::wal::disk::Disk as _;
 use broker_core::wal::{DataId, Wal, WalOptions};
 use bytes::Bytes;
 use real_runtime::auth::Passwords;
-use real_runtime::commands::import_acl::import;
+use real_runtime::commands::import_acl::convert;
 use real_runtime::config::{Source, template};
 use real_runtime::peer::admin_protocol;
 use real_runtime::peer::admin_protocol::{AdminRequest, AdminResponse};
@@ -124,7 +124,7 @@ impl Fuzz {
                 read.is_ok_and(|passwords| !passwords.knows("nobody"))
             }),
             target("access files of mosquitto", text(&[ACCESS]), |input, _| {
-                str::from_utf8(&input[0]).is_ok_and(|text| import(text).is_ok())
+                str::from_utf8(&input[0]).is_ok_and(|text| convert(text).is_ok())
             }),
         ];
         Fuzz {

@@ -2,7 +2,7 @@
 
 use broker_core::rng::Rng;
 use real_runtime::commands::certs::CertsArgs;
-use real_runtime::commands::certs::{DAYS, make};
+use real_runtime::commands::certs::{DAYS, issue};
 use real_runtime::config::Config;
 use real_runtime::transport::Net;
 use real_runtime::transport::tls::Keys;

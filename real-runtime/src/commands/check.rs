@@ -5,7 +5,7 @@
 
 use crate::commands::args::value;
 use crate::commands::output::print;
-use crate::commands::serve::{Findings, dry_run};
+use crate::commands::serve::{DryRunReport, dry_run};
 use crate::config::replica_count;
 use crate::config::{ClusterOptions, Config, Source, shadowed_rules};
 use crate::error::Failure;
@@ -41,29 +41,36 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// certificate that its peers reject.
 pub fn run(path: &Path) -> Result<(), Failure> {
     let config = Source::read(path)?.checked()?;
-    let findings = dry_run(&config)?;
-    print(&summary(&config, &findings))
+    let report = dry_run(&config)?;
+    print(&summary(&config, &report))
 }
 
-fn summary(config: &Config, findings: &Findings) -> String {
+fn summary(config: &Config, report: &DryRunReport) -> String {
     let mut out = String::new();
-    let mut line = |what: &str, value: String| {
-        writeln!(out, "{what:<10}{value}").expect("a String takes everything");
+    let mut line = |label: &str, value: String| {
+        writeln!(out, "{label:<10}{value}").expect("writing to a String cannot fail");
     };
     let list =
         |addresses: &[Address]| addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let tls = config.tls.as_ref().map_or(&[][..], |tls| &tls.listen);
-    let (web, plain) = (&config.websocket, config.listens_on());
-    let doors = [("mqtt", &plain[..]), ("mqtts", tls), ("ws", &web.listen[..]), ("wss", &web.listen_tls[..])];
-    for (protocol, addresses) in doors.into_iter().filter(|(_, addresses)| !addresses.is_empty()) {
+    let (websocket, plain) = (&config.websocket, config.plaintext_addresses());
+    let listeners = [
+        ("mqtt", &plain[..]),
+        ("mqtts", tls),
+        ("ws", &websocket.listen[..]),
+        ("wss", &websocket.listen_tls[..]),
+    ];
+    for (protocol, addresses) in listeners.into_iter().filter(|(_, addresses)| !addresses.is_empty()) {
         line(protocol, list(addresses));
     }
     line(
         "users",
-        match findings.users {
+        match report.users {
             Some(count) => count.to_string(),
-            None if config.needs_certificates() => "those with a certificate, where there is TLS".to_owned(),
-            None => "everybody, without a password".to_owned(),
+            None if config.needs_certificates() => {
+                "clients with a certificate, on the TLS listeners".to_owned()
+            }
+            None => "anyone, without a password".to_owned(),
         },
     );
     line(
@@ -74,12 +81,15 @@ fn summary(config: &Config, findings: &Findings) -> String {
         },
     );
     line("data", config.data.display().to_string());
-    if findings.is_running {
-        line("running", "a node uses this data, so its log and its ports were not checked".to_owned());
+    if report.is_running {
+        line(
+            "running",
+            "a running node holds the data directory, so its log and its ports were not checked".to_owned(),
+        );
     }
     if let Some(cluster) = &config.cluster {
-        let encrypted = if cluster.ca.is_some() { "encrypted" } else { "in the clear" };
-        let directory = findings.directory.as_ref();
+        let encrypted = if cluster.ca.is_some() { "encrypted" } else { "not encrypted" };
+        let directory = report.directory.as_ref();
         let members = directory.map_or(cluster.members.len(), |directory| directory.members().len());
         line(
             "cluster",
@@ -87,10 +97,10 @@ fn summary(config: &Config, findings: &Findings) -> String {
         );
         line("failures", fault_tolerance(cluster, directory));
     }
-    for warning in findings.warnings.iter().cloned().chain(shadowed_rules(&config.acl)) {
+    for warning in report.warnings.iter().cloned().chain(shadowed_rules(&config.acl)) {
         line("warning", warning);
     }
-    out + "A node can start with this.\n"
+    out + "A node can start with this configuration.\n"
 }
 
 /// Describes how many nodes may fail while every shard keeps a quorum.
@@ -104,33 +114,37 @@ fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> S
     let (replicas, source) = match assigned {
         Some(replicas) => (replicas, ""),
         // The configuration of a joining node does not give the size of the cluster.
-        None if cluster.joins => (cluster.replicas.into(), ", by the configuration"),
-        None => (cluster.members.len().min(cluster.replicas.into()), ", by the configuration"),
+        None if cluster.joins => (cluster.replicas.into(), ", according to the configuration"),
+        None => (cluster.members.len().min(cluster.replicas.into()), ", according to the configuration"),
     };
     format!("{}{source}", replica_count::fault_tolerance(replicas))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterOptions, Config, Directory, Findings, fault_tolerance, run, summary};
+    use super::{ClusterOptions, Config, Directory, DryRunReport, fault_tolerance, run, summary};
     use broker_core::ids::NodeId;
     use broker_core::membership::Member;
     use std::fs;
 
     #[test]
     fn summary_describes_the_configuration() {
-        let said = summary(&Config::default(), &Findings::default());
-        assert!(said.starts_with("mqtt      127.0.0.1:1883, [::1]:1883\nusers     everybody"), "{said}");
+        let text = summary(&Config::default(), &DryRunReport::default());
+        assert!(text.starts_with("mqtt      127.0.0.1:1883, [::1]:1883\nusers     anyone"), "{text}");
     }
 
     #[test]
     fn missing_referenced_file_is_reported() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("q.toml");
         fs::write(&path, "password_file = \"/nowhere/passwords\"\n").expect("writable");
-        assert!(run(&path).expect_err("it is missing").to_string().contains("/nowhere/passwords"));
+        assert!(
+            run(&path).expect_err("the password file is missing").to_string().contains("/nowhere/passwords")
+        );
         fs::write(&path, "listen = [\"127.0.0.1:0\"]\ndata = \"/dev/null\"\n").expect("writable");
-        assert!(run(&path).expect_err("a device").to_string().contains("is no folder"));
+        assert!(
+            run(&path).expect_err("/dev/null is not a directory").to_string().contains("is not a directory")
+        );
     }
 
     #[test]
@@ -138,7 +152,7 @@ mod tests {
         let text = "name = 'lab'\nnode = 9\nlisten = '127.0.0.1:1'\njoins = true";
         let cluster: ClusterOptions = toml::from_str(text).expect("well-formed");
         let expected =
-            "the cluster tolerates 1 node failure (3 replicas of each shard), by the configuration";
+            "the cluster tolerates 1 node failure (3 replicas of each shard), according to the configuration";
         assert_eq!(fault_tolerance(&cluster, None), expected);
         for (members, replicas, expected) in [
             (5, 5, "the cluster tolerates 2 node failures (5 replicas of each shard)"),

@@ -23,7 +23,7 @@ pub(super) fn command() -> Command {
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    run(&node_selector::find(matches).map_err(Failure::run)?)
+    run(&node_selector::find(matches).map_err(|error| Failure::run(error.to_string()))?)
 }
 
 /// Requests `/ready` through `client`, and prints `ready` if the node can serve clients.

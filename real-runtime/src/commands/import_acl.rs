@@ -9,12 +9,12 @@
 
 use crate::commands::args::value;
 use crate::commands::output::print;
-use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
+use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule, InvalidFilter};
 use crate::error::Failure;
 use crate::util::text_file;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 /// Maximum size of the ACL file in bytes.
@@ -43,9 +43,9 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// If the file cannot be read, or has a line that is invalid or cannot be converted.
 pub fn run(path: &Path) -> Result<(), Failure> {
     let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
-        Failure::run(format!("cannot read {}: {error}; give the `acl_file` of mosquitto", path.display()))
+        Failure::run(format!("cannot read {}: {error}; pass mosquitto's `acl_file`", path.display()))
     })?;
-    let imported = import(&text).map_err(|why| Failure::run(format!("{}:{why}", path.display())))?;
+    let imported = convert(&text).map_err(|why| Failure::run(format!("{}:{why}", path.display())))?;
     print(&imported)
 }
 
@@ -54,15 +54,77 @@ pub fn run(path: &Path) -> Result<(), Failure> {
 /// # Errors
 /// If a line is invalid or cannot be converted. The message gives the first such line's number and
 /// the reason.
-pub fn import(text: &str) -> Result<String, String> {
+pub fn convert(text: &str) -> Result<String, ImportError> {
     let mut file = AclFile::default();
     for (line, number) in text.lines().zip(1..) {
         // Trim ASCII only: mosquitto treats other whitespace as part of a name or topic.
         let line = line.trim_ascii();
-        file.add(line).map_err(|why| format!("{number}: {why}"))?;
+        file.add(line).map_err(|kind| ImportError { line: number, kind })?;
     }
     Ok(file.to_toml())
 }
+
+/// The error returned when a line of an ACL file is invalid or cannot be converted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportError {
+    /// The line number, from 1.
+    line: usize,
+    kind: LineError,
+}
+
+impl fmt::Display for ImportError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.line, self.kind)
+    }
+}
+
+impl std::error::Error for ImportError {}
+
+/// The defect of a line, with the offending text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum LineError {
+    CarriageReturn,
+    Tab(String),
+    UnknownKeyword(String),
+    WildcardInUser(String),
+    PlaceholderInTopic(String),
+    UnknownAccess(String),
+    InvalidFilter(String, InvalidFilter),
+}
+
+impl fmt::Display for LineError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CarriageReturn => {
+                f.write_str("lines are separated by CR alone; save the file with LF or CRLF")
+            }
+            Self::Tab(line) => {
+                write!(f, "{line:?} has a tab, which mosquitto does not treat as a separator; use a space")
+            }
+            Self::UnknownKeyword(line) => {
+                write!(f, "{line:?} is not `user`, `topic` or `pattern` with a value; correct the line")
+            }
+            Self::WildcardInUser(name) => write!(
+                f,
+                "no [[acl]] rule can match exactly the user {name:?}, because `*` is a wildcard there and NUL \
+                 is not allowed; rename the user"
+            ),
+            Self::PlaceholderInTopic(value) => write!(
+                f,
+                "{value:?} has `%c` or `%u`, which is literal text in a `topic` line but always substituted \
+                 in [[acl]] rules; spell out the name, or use a `pattern` line, which applies to all clients"
+            ),
+            Self::UnknownAccess(word) => write!(
+                f,
+                "{word:?} is not an access type; write `read`, `write`, `readwrite` or `deny` (required if \
+                 the topic contains a space)"
+            ),
+            Self::InvalidFilter(value, error) => write!(f, "{value:?} has an invalid topic filter: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for LineError {}
 
 /// Parser state for an ACL file.
 #[derive(Default)]
@@ -76,9 +138,9 @@ struct AclFile<'a> {
 }
 
 impl<'a> AclFile<'a> {
-    fn add(&mut self, line: &'a str) -> Result<(), String> {
+    fn add(&mut self, line: &'a str) -> Result<(), LineError> {
         if line.contains('\r') {
-            return Err("lines are separated by CR alone; save the file with LF or CRLF".to_owned());
+            return Err(LineError::CarriageReturn);
         }
         if line.is_empty() || line.starts_with('#') {
             return Ok(());
@@ -91,31 +153,21 @@ impl<'a> AclFile<'a> {
         match (keyword, value.trim_ascii()) {
             ("user", name) if !name.is_empty() => self.user = Some(name),
             ("topic" | "pattern", _) if has_tab_in_access => {
-                return Err(format!(
-                    "{line:?} has a tab, which mosquitto does not take as a separator; use a space"
-                ));
+                return Err(LineError::Tab(line.to_owned()));
             }
             ("pattern", value) if !value.is_empty() => self.rules.push((usize::MAX, rule(None, value)?)),
             ("topic", value) if !value.is_empty() => self.add_topic(value)?,
-            _ => {
-                return Err(format!("{line:?} is not `user`, `topic` or `pattern` with a value; correct it"));
-            }
+            _ => return Err(LineError::UnknownKeyword(line.to_owned())),
         }
         Ok(())
     }
 
-    fn add_topic(&mut self, value: &str) -> Result<(), String> {
+    fn add_topic(&mut self, value: &str) -> Result<(), LineError> {
         if let Some(name) = self.user.filter(|name| name.contains(['*', '\0'])) {
-            return Err(format!(
-                "no [[acl]] rule can match exactly the user {name:?}, because `*` is a wildcard there and NUL is not allowed; \
-                 rename the user"
-            ));
+            return Err(LineError::WildcardInUser(name.to_owned()));
         }
         if value.contains("%c") || value.contains("%u") {
-            return Err(format!(
-                "{value:?} has `%c` or `%u`, which mosquitto takes literally in a `topic` line, and [[acl]] rules always \
-                 replace; write the name out, or use a `pattern` line, which applies to all clients"
-            ));
+            return Err(LineError::PlaceholderInTopic(value.to_owned()));
         }
         let next = self.ranks.len();
         let rank = *self.ranks.entry(self.user).or_insert(next);
@@ -125,9 +177,9 @@ impl<'a> AclFile<'a> {
 
     fn to_toml(&self) -> String {
         let mut out = format!(
-            "# {} rules from mosquitto. Without any rule everything is allowed here.\n\
-             # Belongs to the top of the file, before any section: as in mosquitto, clients may subscribe\n\
-             # to more than they may read, and get what they may read.\n\
+            "# {} rules from mosquitto. Quorate allows everything if there are no rules.\n\
+             # Keep this option at the top of the file, before any section. As in mosquitto, clients may\n\
+             # subscribe to wider filters than their rules allow, and receive only the permitted messages.\n\
              wide_subscriptions = true\n",
             self.rules.len()
         );
@@ -150,45 +202,41 @@ impl<'a> AclFile<'a> {
         rules.sort_by_key(|(rank, rule)| (*rank, rule.access != AclAccess::Deny));
         for (_, rule) in rules {
             let text = toml::to_string(&rule).expect("a rule can be written as TOML");
-            write!(out, "\n[[acl]]\n{text}").expect("a String takes everything");
+            write!(out, "\n[[acl]]\n{text}").expect("writing to a String cannot fail");
         }
         out
     }
 }
 
 /// Parses `[read|write|readwrite|deny] TOPIC` into a rule.
-fn rule(user: Option<&str>, value: &str) -> Result<AclRule, String> {
+fn rule(user: Option<&str>, value: &str) -> Result<AclRule, LineError> {
     let (word, filter) = value.split_once([' ', '\t']).unwrap_or(("readwrite", value));
     let (access, action) = match word {
         "read" => (AclAccess::Allow, AclAction::Subscribe),
         "write" => (AclAccess::Allow, AclAction::Publish),
         "readwrite" => (AclAccess::Allow, AclAction::All),
         "deny" => (AclAccess::Deny, AclAction::All),
-        _ => {
-            return Err(format!(
-                "{word:?} is not an access type; write `read`, `write`, `readwrite` or `deny` (a topic with a space needs one)"
-            ));
-        }
+        _ => return Err(LineError::UnknownAccess(word.to_owned())),
     };
     let filter = filter.trim_ascii().to_owned();
     let rule = AclRule { user: user.map(str::to_owned), client: None, access, action, filter };
-    rule.check().map_err(|why| format!("{value:?} has no topic filter: {why}"))?;
+    rule.check().map_err(|error| LineError::InvalidFilter(value.to_owned(), error))?;
     Ok(rule)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::import;
+    use super::convert;
     use crate::config::{Config, permissions};
     use broker_core::auth::Action;
     use broker_core::topic::TopicName;
 
     /// The permissions of client `c1` on `topic` after importing `file`: "r", "w", "rw" or "".
     fn rights(file: &str, user: Option<&str>, topic: &str) -> String {
-        let text = import(file).expect("a good file");
+        let text = convert(file).expect("a valid ACL file");
         let config: Config = toml::from_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
         assert_eq!(config.check(), Ok(()));
-        let permissions = permissions(&config.acl, "c1", user).expect("plain names");
+        let permissions = permissions(&config.acl, "c1", user).expect("safe names");
         let topic = TopicName::parse(topic.into()).expect("a topic");
         let actions = [(Action::Subscribe, 'r'), (Action::Publish, 'w')].into_iter();
         actions.filter(|(action, _)| permissions.allows(*action, &topic)).map(|(_, letter)| letter).collect()
@@ -235,8 +283,8 @@ mod tests {
         for (text, expected) in [
             ("user a\ntopc b\n", "2: \"topc b\" is not `user`, `topic` or `pattern`"),
             ("user\n", "1: \"user\" is not"),
-            ("pattern read a/#/b\n", "1: \"read a/#/b\" has no topic filter: "),
-            ("topic deny a/#/b\n", "1: \"deny a/#/b\" has no topic filter: "),
+            ("pattern read a/#/b\n", "1: \"read a/#/b\" has an invalid topic filter: "),
+            ("topic deny a/#/b\n", "1: \"deny a/#/b\" has an invalid topic filter: "),
             ("user a\ntopic Deny b\n", "2: \"Deny\" is not an access type"),
             ("pattern none %u/b\n", "1: \"none\" is not an access type"),
             ("topic living room\n", "1: \"living\" is not an access type"),
@@ -245,7 +293,7 @@ mod tests {
             ("user a\ntopic deny %u/b\n", "2: \"deny %u/b\" has `%c` or `%u`"),
             ("# ours\rtopic deny a\r", "1: lines are separated by CR alone"),
         ] {
-            let why = import(text).expect_err(text);
+            let why = convert(text).expect_err(text).to_string();
             assert!(why.starts_with(expected), "{why}");
         }
     }

@@ -5,7 +5,7 @@ use crate::commands::certs;
 use crate::commands::certs::CertsArgs;
 use crate::commands::invitation::token::{Token, now_s};
 use crate::commands::output::print_line;
-use crate::commands::prepare::{PORTS, Ports};
+use crate::commands::prepare::{DEFAULT_PORTS, Ports};
 use crate::config::{ClusterOptions, Config, Source};
 use crate::error::Failure;
 use crate::peer::Secret;
@@ -76,44 +76,45 @@ pub fn run(args: &InviteArgs) -> Result<(), Failure> {
     let certs = folder.join("certs");
     if !certs.join("ca.key").is_file() {
         return Err(Failure::run(format!(
-            "{} has no authority's key (certs/ca.key), which signs the certificate of the new machine; give the folder that `quorate \
-             prepare` made",
+            "{} has no CA key (certs/ca.key) to sign the new host's certificate; specify the directory \
+             that `quorate prepare` created",
             folder.display()
         )));
     }
-    let own = first_member_dir(folder)?;
-    let source = Source::read(&own.join("quorate.toml"))?.without_resolving_paths();
+    let member_dir = first_member_dir(folder)?;
+    let source = Source::read(&member_dir.join("quorate.toml"))?.without_resolving_paths();
     let config = source.checked()?;
     let cluster =
         config.cluster.as_ref().filter(|cluster| cluster.ca.is_some() && cluster.federation().is_none());
     let Some((cluster, secret)) = cluster.and_then(|cluster| Some((cluster, cluster.secret_file.as_ref()?)))
     else {
         return Err(Failure::usage(format!(
-            "{} is not the configuration of a member that can be joined over TLS; set `cluster.ca` and `cluster.secret_file`",
-            own.join("quorate.toml").display()
+            "{} does not configure a cluster that can be joined over TLS; set `cluster.ca` and \
+             `cluster.secret_file`",
+            member_dir.join("quorate.toml").display()
         )));
     };
     // Do not search the working directory, which may hold the secret of another cluster.
-    let secret = Secret::read(&own.join(secret))?;
+    let secret = Secret::read(&member_dir.join(secret))?;
     let name = format!("node-{}", host.replace(':', "-"));
     let names = vec![format!("{name},{}", host.trim_end_matches('.'))];
-    certs::make(&CertsArgs { folder: certs.clone(), names, days: certs::DAYS }, &|_| Ok(()))?;
+    certs::issue(&CertsArgs { folder: certs.clone(), names, days: certs::DAYS }, &|_| Ok(()))?;
     let read = |file: &str| {
         let path = certs.join(file);
         text_file::read(&path, FILE_BYTES_MAX)
             .map_err(|error| Failure::run(format!("cannot read {}: {error}", path.display())))
     };
-    let until_s = now_s() + 3_600 * u64::from(args.hours);
+    let expires_at_s = now_s() + 3_600 * u64::from(args.hours);
     let token = Token {
-        until_s,
-        key: secret.invitation(until_s).bytes().to_vec(),
+        expires_at_s,
+        key: secret.invitation(expires_at_s).bytes().to_vec(),
         cluster: cluster.name.clone(),
-        shards: cluster.shards_held(),
+        shards: cluster.effective_shards(),
         replicas: cluster.replicas,
-        members: cluster.reached_at().into_iter().map(|(node, address)| (node.0, address)).collect(),
+        members: cluster.member_addresses().into_iter().map(|(node, address)| (node.0, address)).collect(),
         ports: ports(&config, cluster),
         host,
-        authority: read("ca.crt")?,
+        ca_certificate: read("ca.crt")?,
         certificate: read(&format!("{name}.crt"))?,
         certificate_key: read(&format!("{name}.key"))?,
     };
@@ -123,23 +124,24 @@ pub fn run(args: &InviteArgs) -> Result<(), Failure> {
 /// The ports of an existing member, which the new member will use too.
 fn ports(config: &Config, cluster: &ClusterOptions) -> Ports {
     let clients = config.tls.as_ref().and_then(|tls| tls.listen.first());
-    let watchers = config.monitoring.as_ref().and_then(|watchers| watchers.listen.first());
+    let monitoring = config.monitoring.as_ref().and_then(|monitoring| monitoring.listen.first());
     Ports {
-        clients: clients.map_or(PORTS.clients, Address::port),
-        members: cluster.listens_on().port(),
-        monitoring: watchers.map_or(PORTS.monitoring, Address::port),
+        clients: clients.map_or(DEFAULT_PORTS.clients, Address::port),
+        members: cluster.listen_address().port(),
+        monitoring: monitoring.map_or(DEFAULT_PORTS.monitoring, Address::port),
     }
 }
 
 /// The first member directory from `quorate prepare` that still exists in `folder`.
 fn first_member_dir(folder: &Path) -> Result<PathBuf, Failure> {
     let entries = fs::read_dir(folder)
-        .map_err(|error| Failure::run(format!("cannot read the folder {}: {error}", folder.display())))?;
+        .map_err(|error| Failure::run(format!("cannot read the directory {}: {error}", folder.display())))?;
     let members =
         entries.flatten().map(|entry| entry.path()).filter(|path| path.join("quorate.toml").is_file());
     members.min().ok_or_else(|| {
         Failure::run(format!(
-            "{} has no folder of a member, such as node-1; give the one that `quorate prepare` made",
+            "{} has no node directory, such as node-1; specify the directory that `quorate prepare` \
+             created",
             folder.display()
         ))
     })

@@ -4,9 +4,9 @@
 use crate::commands::args::value;
 use crate::commands::invitation::settings::Settings;
 use crate::commands::invitation::token::{Token, now_s};
-use crate::commands::members::{client_for, members_at, request_from_any_node};
+use crate::commands::members::{client_from_config, members_at, request_from_any_node};
 use crate::commands::output::print_line;
-use crate::commands::prepare::{TOKEN, monitoring, node_text};
+use crate::commands::prepare::{MONITORING_TOKEN_FILE, monitoring_section, node_config_text};
 use crate::commands::runtime;
 use crate::commands::serve;
 use crate::commands::serve::ServeArgs;
@@ -32,11 +32,11 @@ use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 use toml::Table;
 
-const CONFIGURATION: &str = "quorate.toml";
+const CONFIG_FILE: &str = "quorate.toml";
 /// The name of the configuration file until the join is committed. An interrupted attempt is
 /// retried with the node ID in this file, because the cluster may have committed the join and would
 /// otherwise wait for that member forever.
-const PENDING_CONFIGURATION: &str = "quorate.toml.asked";
+const PENDING_CONFIG_FILE: &str = "quorate.toml.asked";
 
 /// Arguments of `quorate join`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,17 +98,21 @@ fn run_replacing(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
     };
     let decoded = Token::decode(&text).and_then(|token| Some((token.host()?, token)));
     let Some((host, token)) = decoded else {
-        return Err(Failure::usage("this is no whole token; copy the line that `quorate invite` printed"));
+        return Err(Failure::usage(
+            "the token is incomplete or malformed; copy the whole line that `quorate invite` printed",
+        ));
     };
-    if token.until_s < now_s() {
+    if token.expires_at_s < now_s() {
         return Err(Failure::run(
-            "the token is not good any more; make another one with `quorate invite` (and see whether the clock of this machine is right)",
+            "the token has expired; create a new token with `quorate invite`, and check this host's clock",
         ));
     }
-    enter(&args.folder)?;
-    for (file, text) in
-        [("ca.crt", &token.authority), ("node.crt", &token.certificate), ("node.key", &token.certificate_key)]
-    {
+    enter_directory(&args.folder)?;
+    for (file, text) in [
+        ("ca.crt", &token.ca_certificate),
+        ("node.crt", &token.certificate),
+        ("node.key", &token.certificate_key),
+    ] {
         write(file, text)?;
     }
     let runtime = runtime::current_thread()?;
@@ -118,19 +122,19 @@ fn run_replacing(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
     let node = node?;
     let folder = args.folder.display();
     print_line(&format!(
-        "node {node} joins; from now on start it in {folder} with `quorate serve --config {CONFIGURATION}`"
+        "node {node} joins; to restart it later, run `quorate serve --config {CONFIG_FILE}` in {folder}"
     ))?;
-    serve::run(&ServeArgs { config: Some(PathBuf::from(CONFIGURATION)), ..ServeArgs::default() })
+    serve::run(&ServeArgs { config: Some(PathBuf::from(CONFIG_FILE)), ..ServeArgs::default() })
 }
 
 /// Creates `folder` and makes it the working directory, because the paths in the member's
 /// configuration are relative to it.
-fn enter(folder: &Path) -> Result<(), Failure> {
+fn enter_directory(folder: &Path) -> Result<(), Failure> {
     let shown = folder.display();
-    if folder.join(CONFIGURATION).exists() {
+    if folder.join(CONFIG_FILE).exists() {
         return Err(Failure::run(format!(
-            "{shown} already has a node; start it there with `quorate serve --config {CONFIGURATION}`, or choose another folder with \
-             --folder"
+            "{shown} already contains a node; start it there with `quorate serve --config \
+             {CONFIG_FILE}`, or choose another directory with --folder"
         )));
     }
     DirBuilder::new()
@@ -139,7 +143,7 @@ fn enter(folder: &Path) -> Result<(), Failure> {
         .create(folder)
         .and_then(|()| env::set_current_dir(folder))
         .map_err(|error| {
-            Failure::run(format!("cannot use the folder {shown}: {error}; choose another with --folder"))
+            Failure::run(format!("cannot use the directory {shown}: {error}; choose another with --folder"))
         })
 }
 
@@ -160,9 +164,9 @@ fn join_cluster(
     // The real node ID is not known yet. This placeholder is never sent to a member.
     let provisional = token.members.iter().map(|(node, _)| *node).max().unwrap_or(0).saturating_add(1);
     let config = checked(template(token, host, provisional, ""))?;
-    let (papers, settings) = tasks.block_on(runtime, papers(token, &config))?;
-    let configure = |node: u32| write_files(token, host, node, &papers, &settings);
-    let mut client = client_for(&checked(configure(provisional)?)?, Path::new(CONFIGURATION))?;
+    let (bundle, settings) = tasks.block_on(runtime, fetch_bundle(token, &config))?;
+    let configure = |node: u32| write_files(token, host, node, &bundle, &settings);
+    let mut client = client_from_config(&checked(configure(provisional)?)?, Path::new(CONFIG_FILE))?;
     let directory = tasks.block_on(runtime, client.directory())?;
     let address = host.at(token.ports.members);
     let node = choose_node_id(&address.to_string(), pending_node_id(), &directory);
@@ -170,33 +174,34 @@ fn join_cluster(
     let mut others = members_at(&address, &directory, &listed).filter(|other| *other != node);
     if let Some(other) = others.find(|other| Some(*other) != old) {
         return Err(Failure::run(format!(
-            "node {other} is already a member at {address}; start it in its folder with `quorate serve --config {CONFIGURATION}`, \
-             or if its data is lost, join with --replace {other}"
+            "node {other} is already a member at {address}; start it in its directory with `quorate serve \
+             --config {CONFIG_FILE}`, or, if its data is lost, join with --replace {other}"
         )));
     }
     let text = configure(node.0)?;
     // A member that never starts would weaken the quorum of every shard that it is assigned to.
     if serve::dry_run(&checked(text.clone())?)?.lacks_address {
         return Err(Failure::run(format!(
-            "the token is for {host}, and this machine cannot listen there; use it on that machine, or make another one with \
-             `quorate invite`"
+            "the token is for {host}, which is not an address of this host; use the token on that host, \
+             or create a new token with `quorate invite`"
         )));
     }
-    write(PENDING_CONFIGURATION, &text)?;
+    write(PENDING_CONFIG_FILE, &text)?;
     let change = match old {
         Some(old) => Change::Replace { old, new: node, address: address.to_string() },
         None => Change::Join { node, member: Member::plain(node, address.to_string()) },
     };
     old.into_iter().for_each(|old| client.avoid(old));
     tasks.block_on(runtime, client.decide(&change, |_| Ok(())))?;
-    fs::rename(PENDING_CONFIGURATION, CONFIGURATION)
-        .map_err(|error| Failure::run(format!("cannot write {CONFIGURATION}: {error}")))?;
+    fs::rename(PENDING_CONFIG_FILE, CONFIG_FILE)
+        .map_err(|error| Failure::run(format!("cannot write {CONFIG_FILE}: {error}")))?;
     if settings.is_partial {
         // Ignore write errors: the node can serve without this warning.
         let _ = writeln!(
             io::stderr(),
-            "warning: the members run an older version, which passes on only users and [[acl]] rules; copy their other options \
-             for clients, such as `client_id_prefixes` and [limits], to {CONFIGURATION}, and restart this node"
+            "warning: the members run an older version, which sends only users and [[acl]] rules; copy \
+             their other client options, such as `client_id_prefixes` and [limits], to {CONFIG_FILE}, \
+             and restart this node"
         );
     }
     Ok(node)
@@ -207,19 +212,18 @@ fn write_files(
     token: &Token,
     host: &Host,
     node: u32,
-    papers: &JoinBundle,
+    bundle: &JoinBundle,
     settings: &Settings,
 ) -> Result<String, Failure> {
-    write("cluster-secret", &papers.secret)?;
+    write("cluster-secret", &bundle.secret)?;
     let mut sections = String::new();
-    if let Some(text) = &papers.monitoring_token {
-        write(TOKEN, text)?;
-        sections = monitoring(host, token.ports.monitoring);
+    if let Some(text) = &bundle.monitoring_token {
+        write(MONITORING_TOKEN_FILE, text)?;
+        sections = monitoring_section(host, token.ports.monitoring);
     }
     let template = template(token, host, node, &sections);
-    let mut config: Table =
-        template.parse().expect("it differs from a checked one in numbers and [monitoring]");
-    match &papers.passwords {
+    let mut config: Table = template.parse().expect("the template is valid TOML");
+    match &bundle.passwords {
         Some(text) => write("passwords", text)?,
         None => drop(config.remove("password_file")),
     }
@@ -229,23 +233,23 @@ fn write_files(
 
 /// The node ID requested by an earlier attempt in this directory.
 fn pending_node_id() -> Option<NodeId> {
-    let config = Source::read(Path::new(PENDING_CONFIGURATION)).and_then(|source| source.parse()).ok()?;
+    let config = Source::read(Path::new(PENDING_CONFIG_FILE)).and_then(|source| source.parse()).ok()?;
     config.cluster.map(|cluster| NodeId(cluster.node))
 }
 
 /// Reuses the node ID of an earlier attempt, unless another node has or had it. Otherwise picks the
 /// next unused ID.
-fn choose_node_id(address: &str, asked: Option<NodeId>, directory: &Directory) -> NodeId {
-    let is_ours = |node: &NodeId| {
+fn choose_node_id(address: &str, pending: Option<NodeId>, directory: &Directory) -> NodeId {
+    let is_reusable = |node: &NodeId| {
         let member = directory.members().get(node);
         !directory.is_former(*node) && member.is_none_or(|member| member.address == address)
     };
-    asked.filter(is_ours).unwrap_or_else(|| next_number(directory))
+    pending.filter(is_reusable).unwrap_or_else(|| next_node_id(directory))
 }
 
 /// The configuration of a new member before inherited settings are applied.
 fn template(token: &Token, host: &Host, node: u32, sections: &str) -> String {
-    let mut text = node_text(host, token.ports, node, &token.cluster, sections);
+    let mut text = node_config_text(host, token.ports, node, &token.cluster, sections);
     text += &format!("joins = true\nshards = {}\nreplicas = {}\nmembers = [\n", token.shards, token.replicas);
     // Skip this node's own address, which may be listed for the member that it replaces.
     let own = host.at(token.ports.members);
@@ -256,57 +260,57 @@ fn template(token: &Token, host: &Host, node: u32, sections: &str) -> String {
 }
 
 fn checked(text: String) -> Result<Config, Failure> {
-    Source::of(Path::new(CONFIGURATION), text).checked()
+    Source::from_text(Path::new(CONFIG_FILE), text).checked()
 }
 
 /// Fetches the cluster's secrets and settings from a member, authenticating with the token. During
 /// a rolling upgrade, prefers a member that sends its complete settings.
-async fn papers(token: &Token, config: &Config) -> Result<(JoinBundle, Settings), Failure> {
+async fn fetch_bundle(token: &Token, config: &Config) -> Result<(JoinBundle, Settings), Failure> {
     let net = SecureNet::new(TokioNet, Keys::of(config).map_err(Failure::run)?);
     let secret = Secret::from_bytes(token.key.clone());
-    let identity = Identity { cluster: token.cluster.clone(), node: INVITED, life: token.until_s, secret };
-    let (mut troubles, mut partial) = (Vec::new(), None);
+    let identity =
+        Identity { cluster: token.cluster.clone(), node: INVITED, life: token.expires_at_s, secret };
+    let (mut errors, mut partial) = (Vec::new(), None);
     for (node, address) in &token.members {
-        let numbers = match net.look_up(address).await {
-            Ok(numbers) => numbers,
+        let resolved = match net.look_up(address).await {
+            Ok(resolved) => resolved,
             Err(error) => {
-                troubles.push(format!("node {node} at {address}: {error}"));
+                errors.push(format!("node {node} at {address}: {error}"));
                 continue;
             }
         };
-        for number in numbers {
-            match request_from_any_node(&net, &identity, address, number, &AdminRequest::Papers).await {
-                Ok(AdminResponse::Papers(papers)) => {
-                    match Settings::decode(&papers.rules, &token.authority) {
-                        Ok(settings) if settings.is_partial => partial = partial.or(Some((papers, settings))),
-                        Ok(settings) => return Ok((papers, settings)),
+        for socket_address in resolved {
+            match request_from_any_node(&net, &identity, address, socket_address, &AdminRequest::Papers).await
+            {
+                Ok(AdminResponse::Papers(bundle)) => {
+                    match Settings::decode(&bundle.rules, &token.ca_certificate) {
+                        Ok(settings) if settings.is_partial => partial = partial.or(Some((bundle, settings))),
+                        Ok(settings) => return Ok((bundle, settings)),
                         Err(why) => {
-                            troubles.push(format!(
-                                "node {node} at {address}: its settings cannot be read: {why}"
-                            ));
+                            errors.push(format!("node {node} at {address}: {why}"));
                         }
                     }
                 }
-                Ok(_) => troubles.push(format!(
-                    "node {node} at {address}: it gives nothing to who is invited; see its log"
+                Ok(_) => errors.push(format!(
+                    "node {node} at {address}: the member did not send a join bundle; see its log"
                 )),
-                Err(why) => troubles.push(format!("node {node} at {address}: {why}")),
+                Err(why) => errors.push(format!("node {node} at {address}: {why}")),
             }
         }
     }
     partial.ok_or_else(|| {
         Failure::run(format!(
-            "no member lets this machine in ({}); correct that, and try again",
-            troubles.join("; ")
+            "no member accepted the invitation ({}); fix the cause and try again",
+            errors.join("; ")
         ))
     })
 }
 
 /// A node ID that no current or former member has used.
-fn next_number(directory: &Directory) -> NodeId {
-    let most = directory.members().keys().next_back().map_or(0, |node| node.0);
-    let free = (most.saturating_add(1)..).map(NodeId).find(|node| !directory.is_former(*node));
-    free.expect("there are more numbers than members")
+fn next_node_id(directory: &Directory) -> NodeId {
+    let highest = directory.members().keys().next_back().map_or(0, |node| node.0);
+    let free = (highest.saturating_add(1)..).map(NodeId).find(|node| !directory.is_former(*node));
+    free.expect("an unused node ID exists")
 }
 
 #[cfg(test)]
@@ -318,13 +322,13 @@ mod tests {
     fn interrupted_join_resumes_with_the_same_node_id() {
         let member = |node: u32| (NodeId(node), Member::plain(NodeId(node), format!("192.0.2.{node}:7001")));
         let directory = Directory::found(16, 3, (1..=4).map(member).collect());
-        let number =
-            |address: &str, asked: Option<u32>| choose_node_id(address, asked.map(NodeId), &directory).0;
-        assert_eq!(number("192.0.2.8:7001", None), 5);
-        assert_eq!(number("192.0.2.4:7001", Some(4)), 4, "it was taken in");
-        assert_eq!(number("192.0.2.8:7001", Some(7)), 7, "that may still be decided");
-        assert_eq!(number("192.0.2.8:7001", Some(4)), 5, "another node was faster");
-        assert_eq!(number("192.0.2.4:7001", None), 5, "a node without its data is another one");
+        let node_id =
+            |address: &str, pending: Option<u32>| choose_node_id(address, pending.map(NodeId), &directory).0;
+        assert_eq!(node_id("192.0.2.8:7001", None), 5);
+        assert_eq!(node_id("192.0.2.4:7001", Some(4)), 4, "the earlier join was committed");
+        assert_eq!(node_id("192.0.2.8:7001", Some(7)), 7, "the earlier join may still commit");
+        assert_eq!(node_id("192.0.2.8:7001", Some(4)), 5, "another node has taken the ID");
+        assert_eq!(node_id("192.0.2.4:7001", None), 5, "a node that lost its data needs a new ID");
     }
 
     #[test]

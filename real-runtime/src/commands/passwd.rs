@@ -87,14 +87,15 @@ fn new_password(args: &PasswdArgs) -> Result<Vec<u8>, Failure> {
     let password = if args.stdin {
         read_line(&stdin)?
     } else if stdin.is_terminal() {
-        ask_twice(&stdin)?
+        prompt_twice(&stdin)?
     } else {
         return Err(Failure::usage(
-            "standard input is no terminal; give --stdin to read the password from it",
+            "cannot prompt for the password, because standard input is not a terminal; pass --stdin to \
+             read the password from it",
         ));
     };
     if password.is_empty() {
-        return Err(Failure::usage("an empty password protects nothing; nothing was changed"));
+        return Err(Failure::usage("the password is empty; the password file was not changed"));
     }
     Ok(password)
 }
@@ -106,22 +107,22 @@ fn failure(error: &PasswordFileError) -> Failure {
     }
 }
 
-fn ask_twice(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
-    let first = ask(stdin, "Password: ")?;
-    let second = ask(stdin, "The same again: ")?;
+fn prompt_twice(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
+    let first = prompt_once(stdin, "Password: ")?;
+    let second = prompt_once(stdin, "Repeat the password: ")?;
     if first != second {
-        return Err(Failure::usage("the two passwords differ; nothing was changed"));
+        return Err(Failure::usage("the two passwords differ; the password file was not changed"));
     }
     Ok(first)
 }
 
-fn ask(stdin: &Stdin, prompt: &str) -> Result<Vec<u8>, Failure> {
-    let silence = EchoOffGuard::on(stdin)?;
+fn prompt_once(stdin: &Stdin, prompt: &str) -> Result<Vec<u8>, Failure> {
+    let echo_off = EchoOffGuard::new(stdin)?;
     let mut stderr = io::stderr();
-    let asked = stderr.write_all(prompt.as_bytes()).and_then(|()| stderr.flush());
-    asked.map_err(|error| Failure::run(format!("cannot write to the terminal: {error}")))?;
+    let written = stderr.write_all(prompt.as_bytes()).and_then(|()| stderr.flush());
+    written.map_err(|error| Failure::run(format!("cannot write to the terminal: {error}")))?;
     let line = read_line(stdin);
-    drop(silence);
+    drop(echo_off);
     eprintln!();
     line
 }
@@ -140,7 +141,9 @@ fn read_line(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
         line.pop();
     }
     if line.len() as u64 > PASSWORD_BYTES_MAX {
-        return Err(Failure::usage(format!("a password has at most {PASSWORD_BYTES_MAX} bytes")));
+        return Err(Failure::usage(format!(
+            "the password is too long; MQTT allows at most {PASSWORD_BYTES_MAX} bytes"
+        )));
     }
     Ok(line)
 }
@@ -151,25 +154,25 @@ fn read_line(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
 /// off. The user can abort by entering an empty password instead.
 struct EchoOffGuard<'a> {
     terminal: &'a Stdin,
-    before: Termios,
+    original: Termios,
 }
 
 impl<'a> EchoOffGuard<'a> {
-    fn on(terminal: &'a Stdin) -> Result<Self, Failure> {
+    fn new(terminal: &'a Stdin) -> Result<Self, Failure> {
         let failed =
             |error| Failure::run(format!("cannot turn off the terminal's echo: {error}; use --stdin"));
-        let before = tcgetattr(terminal).map_err(failed)?;
-        let mut silent = before.clone();
-        silent.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
-        tcsetattr(terminal, OptionalActions::Flush, &silent).map_err(failed)?;
-        Ok(EchoOffGuard { terminal, before })
+        let original = tcgetattr(terminal).map_err(failed)?;
+        let mut no_echo = original.clone();
+        no_echo.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
+        tcsetattr(terminal, OptionalActions::Flush, &no_echo).map_err(failed)?;
+        Ok(EchoOffGuard { terminal, original })
     }
 }
 
 impl Drop for EchoOffGuard<'_> {
     fn drop(&mut self) {
-        if let Err(error) = tcsetattr(self.terminal, OptionalActions::Flush, &self.before) {
-            eprintln!("quorate: cannot turn the terminal's echo on again: {error}; type `stty sane`");
+        if let Err(error) = tcsetattr(self.terminal, OptionalActions::Flush, &self.original) {
+            eprintln!("quorate: cannot restore the terminal's echo: {error}; run `stty sane`");
         }
     }
 }

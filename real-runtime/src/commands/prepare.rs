@@ -36,18 +36,18 @@ pub(crate) struct Ports {
 }
 
 /// The default ports.
-pub(crate) const PORTS: Ports = Ports { clients: 8883, members: 7001, monitoring: MONITORING_PORT };
+pub(crate) const DEFAULT_PORTS: Ports = Ports { clients: 8883, members: 7001, monitoring: MONITORING_PORT };
 
 /// Minimum cluster size. A smaller cluster loses its quorum when one node fails.
 const NODES_MIN: usize = 3;
 /// Name of the file that holds the dashboard's access token.
-pub(crate) const TOKEN: &str = "monitoring-token";
+pub(crate) const MONITORING_TOKEN_FILE: &str = "monitoring-token";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The default access rules, used if no rules file is given.
 const RULES: &str = "\
-# Each user may publish and read below its own name, and read what is below `public`. Other rules:
-# `[[acl]]` in `quorate config`. After a change copy them to all nodes, and send each process SIGHUP.
+# Each user may publish and subscribe under its own name, and subscribe under `public`. For other rules, see
+# `[[acl]]` in `quorate config`. After a change, copy the rules to all nodes, and send each process SIGHUP.
 [[acl]]
 access = \"allow\"
 action = \"all\"
@@ -132,29 +132,33 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
     let folder = &args.folder;
     if args.addresses.len() < NODES_MIN {
         return Err(Failure::usage(format!(
-            "a cluster that goes on when a node fails needs at least {NODES_MIN} machines; give the address of each"
+            "a cluster needs at least {NODES_MIN} hosts to tolerate a node failure; specify the address \
+             of each host"
         )));
     }
     if args.addresses.iter().collect::<BTreeSet<_>>().len() < args.addresses.len() {
-        return Err(Failure::usage("two nodes have the same address; give one for each machine".to_owned()));
+        return Err(Failure::usage(
+            "two nodes have the same address; specify a different address for each host".to_owned(),
+        ));
     }
     let replicas = replica_count::choose(args.addresses.len(), replicas)?;
     if folder.join("node-1/quorate.toml").exists() {
         return Err(Failure::run(format!(
-            "{} already has a cluster; choose another folder, or add a node to that cluster with `quorate members join`",
+            "{} already contains a cluster; choose another directory, or add a node to that cluster with \
+             `quorate members join`",
             folder.display()
         )));
     }
     let passwords = read(
         &args.passwords,
-        "make it with `quorate passwd FILE USER`, and name it with --passwords if it is elsewhere",
+        "create it with `quorate passwd FILE USER`, or specify its path with --passwords",
     )?;
     Passwords::read(&args.passwords).map_err(|error| Failure::run(error.to_string()))?;
     let rules = match &args.rules {
         Some(path) => {
             let source = Source::read(path)?;
-            source.parse()?.check_acl().map_err(|complaint| source.failure(&complaint))?;
-            read(path, "give a file with [[acl]] rules")?
+            source.parse()?.check_acl().map_err(|error| source.failure(&error))?;
+            read(path, "specify a file with [[acl]] rules")?
         }
         None => RULES.to_owned(),
     };
@@ -162,10 +166,13 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
         .map(|number| configuration(&args.addresses, number, replicas, &rules))
         .collect();
     for (text, number) in configurations.iter().zip(1..) {
-        Source::of(&folder.join(format!("node-{number}/quorate.toml")), text.clone()).checked()?;
+        Source::from_text(&folder.join(format!("node-{number}/quorate.toml")), text.clone()).checked()?;
     }
-    let random =
-        || new_secret().map_err(|error| Failure::run(format!("the system gives no random numbers: {error}")));
+    let random = || {
+        new_secret().map_err(|error| {
+            Failure::run(format!("cannot get random numbers from the operating system: {error}"))
+        })
+    };
     let (secret, token) = (random()?, random()?);
     let certs = folder.join("certs");
     let names = args.addresses.iter().zip(1..).map(|(host, number)| {
@@ -175,29 +182,27 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
     certs::run(&CertsArgs { folder: certs.clone(), names: names.collect(), days: certs::DAYS })?;
     for ((address, text), number) in args.addresses.iter().zip(configurations).zip(1..) {
         let name = format!("node-{number}");
-        let own = folder.join(&name);
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&own)
-            .map_err(|error| Failure::run(format!("cannot make the folder {}: {error}", own.display())))?;
-        let copy = |from: &str| read(&certs.join(from), "it was just made");
+        let node_dir = folder.join(&name);
+        DirBuilder::new().recursive(true).mode(0o700).create(&node_dir).map_err(|error| {
+            Failure::run(format!("cannot create the directory {}: {error}", node_dir.display()))
+        })?;
+        let copy = |from: &str| read(&certs.join(from), "run the command again");
         let files = [
             ("ca.crt", copy("ca.crt")?),
             ("node.crt", copy(&format!("{name}.crt"))?),
             ("node.key", copy(&format!("{name}.key"))?),
             ("cluster-secret", format!("{secret}\n")),
             ("passwords", passwords.clone()),
-            (TOKEN, format!("{token}\n")),
+            (MONITORING_TOKEN_FILE, format!("{token}\n")),
             // Written last, so that an incomplete directory can be recognized by its absence.
             ("quorate.toml", text),
         ];
         for (file, text) in files {
-            let path = own.join(file);
+            let path = node_dir.join(file);
             text_file::replace(&path, &text, 0o600)
                 .map_err(|error| Failure::run(format!("cannot write {}: {error}", path.display())))?;
         }
-        print_line(&format!("{}: all that {address} needs", own.display()))?;
+        print_line(&format!("{}: the files for {address}", node_dir.display()))?;
     }
     print_line(&replica_count::fault_tolerance(usize::from(replicas)))
 }
@@ -209,9 +214,9 @@ fn read(path: &Path, remedy: &str) -> Result<String, Failure> {
 
 /// Renders a node's configuration. The text ends inside the `[cluster]` section, so that the caller
 /// can append `members`.
-pub(crate) fn node_text(host: &Host, ports: Ports, number: u32, cluster: &str, rules: &str) -> String {
+pub(crate) fn node_config_text(host: &Host, ports: Ports, number: u32, cluster: &str, rules: &str) -> String {
     format!(
-        "# Node {number} of a cluster. Start it in the folder of this file. `quorate config` prints every option.\n\
+        "# Node {number} of a cluster. Start it in the directory of this file. `quorate config` prints every option.\n\
          listen = []\ndata = \"./data\"\npassword_file = \"./passwords\"\n\n\
          {rules}\n\
          [tls]\nlisten = [\"{clients}\"]\ncertificate = \"./node.crt\"\nkey = \"./node.key\"\nclient_ca = \"./ca.crt\"\n\n\
@@ -223,29 +228,29 @@ pub(crate) fn node_text(host: &Host, ports: Ports, number: u32, cluster: &str, r
 
 /// Renders the `[monitoring]` section: plaintext on loopback, TLS on an external address, and a
 /// token file.
-pub(crate) fn monitoring(host: &Host, port: u16) -> String {
-    let outside = host.at(port);
-    let listen = match outside.is_loopback() {
+pub(crate) fn monitoring_section(host: &Host, port: u16) -> String {
+    let external = host.at(port);
+    let listen = match external.is_loopback() {
         // Nodes that share a host use different loopback addresses.
-        true => format!("listen = [\"{outside}\"]"),
-        false => format!("listen = [\"127.0.0.1:{port}\"]\nlisten_tls = [\"{outside}\"]"),
+        true => format!("listen = [\"{external}\"]"),
+        false => format!("listen = [\"127.0.0.1:{port}\"]\nlisten_tls = [\"{external}\"]"),
     };
-    format!("[monitoring]\n{listen}\ntoken_file = \"./{TOKEN}\"\n")
+    format!("[monitoring]\n{listen}\ntoken_file = \"./{MONITORING_TOKEN_FILE}\"\n")
 }
 
 fn configuration(addresses: &[Host], number: usize, replicas: u8, rules: &str) -> String {
-    let own = u32::try_from(number).expect("nodes are few");
+    let node_id = u32::try_from(number).expect("the number of nodes fits in u32");
     let host = &addresses[number - 1];
-    let rules = format!("{rules}\n{}", monitoring(host, PORTS.monitoring));
-    let mut text = node_text(host, PORTS, own, "lab", &rules);
+    let rules = format!("{rules}\n{}", monitoring_section(host, DEFAULT_PORTS.monitoring));
+    let mut text = node_config_text(host, DEFAULT_PORTS, node_id, "lab", &rules);
     if replicas != ClusterOptions::DEFAULT_REPLICAS {
-        writeln!(text, "replicas = {replicas}").expect("a String takes everything");
+        writeln!(text, "replicas = {replicas}").expect("writing to a String cannot fail");
     }
     text += "members = [\n";
     for (host, node) in addresses.iter().zip(1..) {
-        let address = host.at(PORTS.members);
+        let address = host.at(DEFAULT_PORTS.members);
         writeln!(text, "    {{ node = {node}, address = \"{address}\" }},")
-            .expect("a String takes everything");
+            .expect("writing to a String cannot fail");
     }
     text + "]\n"
 }
@@ -253,7 +258,7 @@ fn configuration(addresses: &[Host], number: usize, replicas: u8, rules: &str) -
 #[cfg(test)]
 mod tests {
     use super::{PrepareArgs, configuration, run, run_with_replicas};
-    use crate::commands::import_acl::import;
+    use crate::commands::import_acl::convert;
     use crate::config::Source;
     use std::fs;
     use std::path::Path;
@@ -264,27 +269,30 @@ mod tests {
             ["192.0.2.1", "broker-2.lab", "2001:db8::3"].map(|text| text.parse().expect("an address"));
         for number in 1..=3 {
             let text = configuration(&addresses, number as usize, 3, super::RULES);
-            let config = Source::of(Path::new("q.toml"), text).checked().expect("a configuration");
-            assert_eq!(config.cluster.expect("a member").node, number);
+            let config = Source::from_text(Path::new("q.toml"), text).checked().expect("a configuration");
+            assert_eq!(config.cluster.expect("a cluster member").node, number);
             assert_eq!(config.acl.len(), 2);
         }
     }
 
     #[test]
     fn five_nodes_get_five_replicas_unless_another_count_is_given() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let passwords = folder.path().join("passwords");
         fs::write(&passwords, "").expect("writable");
         let prepared = |nodes: u8, replicas: Option<u8>| {
             let args = PrepareArgs {
                 folder: folder.path().join(format!("{nodes}-{replicas:?}")),
-                addresses: (1..=nodes).map(|node| format!("127.0.0.{node}").parse().expect("one")).collect(),
+                addresses: (1..=nodes)
+                    .map(|node| format!("127.0.0.{node}").parse().expect("a valid host"))
+                    .collect(),
                 passwords: passwords.clone(),
                 rules: None,
             };
             run_with_replicas(&args, replicas).map_err(|_| args.folder.exists())?;
-            let source = Source::read(&args.folder.join("node-3/quorate.toml")).expect("it was written");
-            Ok(source.parse().expect("valid").cluster.expect("a member").replicas)
+            let source =
+                Source::read(&args.folder.join("node-3/quorate.toml")).expect("the file was written");
+            Ok(source.parse().expect("valid").cluster.expect("a cluster member").replicas)
         };
         assert_eq!([prepared(4, None), prepared(5, None), prepared(5, Some(3))], [Ok(3), Ok(5), Ok(3)]);
         assert_eq!(prepared(4, Some(5)), Err(false), "refused before anything is written");
@@ -292,29 +300,29 @@ mod tests {
 
     #[test]
     fn invalid_input_is_reported_before_anything_is_written() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let mut args = PrepareArgs {
             folder: folder.path().join("lab"),
             addresses: ["127.0.0.1", "127.0.0.2", "127.0.0.1"]
-                .map(|text| text.parse().expect("one"))
+                .map(|text| text.parse().expect("a valid host"))
                 .to_vec(),
             passwords: folder.path().join("passwords"),
             rules: None,
         };
-        let refusal = |args: &PrepareArgs| run(args).expect_err("it is wrong").to_string();
-        assert!(refusal(&args).contains("the same address"));
+        let error_of = |args: &PrepareArgs| run(args).expect_err("the arguments are invalid").to_string();
+        assert!(error_of(&args).contains("the same address"));
         args.addresses.truncate(2);
-        assert!(refusal(&args).contains("at least 3 machines"));
-        args.addresses.push("127.0.0.3".parse().expect("one"));
-        assert!(refusal(&args).contains("quorate passwd"));
+        assert!(error_of(&args).contains("at least 3 hosts"));
+        args.addresses.push("127.0.0.3".parse().expect("a valid host"));
+        assert!(error_of(&args).contains("quorate passwd"));
         fs::write(&args.passwords, "").expect("writable");
         args.rules = Some(folder.path().join("rules"));
         fs::write(folder.path().join("rules"), "[[acl]]\naccess = \"maybe\"\n").expect("writable");
-        assert!(refusal(&args).contains("maybe"), "{}", refusal(&args));
+        assert!(error_of(&args).contains("maybe"), "{}", error_of(&args));
         assert!(!args.folder.exists());
-        let imported = import("user alice\ntopic lab/#\n").expect("mosquitto takes it");
+        let imported = convert("user alice\ntopic lab/#\n").expect("a valid ACL file");
         fs::write(folder.path().join("rules"), imported).expect("writable");
-        run(&args).expect("all is there");
-        assert!(refusal(&args).contains("already has a cluster"));
+        run(&args).expect("the arguments are valid");
+        assert!(error_of(&args).contains("already contains a cluster"));
     }
 }

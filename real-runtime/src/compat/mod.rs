@@ -8,5 +8,6 @@
 
 #[cfg(not(madsim))]
 mod cli;
+mod config;
 pub(crate) mod modules;
 pub(crate) mod names;

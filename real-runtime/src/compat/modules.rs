@@ -32,7 +32,7 @@ pub mod belongs {
 
 #[cfg(not(madsim))]
 pub mod certs {
-    pub use crate::commands::certs::{DAYS, DAYS_MAX, Progress as Tell, make, run};
+    pub use crate::commands::certs::{DAYS, DAYS_MAX, Progress as Tell, issue as make, run};
 }
 
 #[cfg(not(madsim))]
@@ -73,7 +73,12 @@ pub mod files {
 
 #[cfg(not(madsim))]
 pub mod import_acl {
-    pub use crate::commands::import_acl::{import, run};
+    pub use crate::commands::import_acl::run;
+
+    /// Like [`convert`](crate::commands::import_acl::convert), with the error as text.
+    pub fn import(text: &str) -> Result<String, String> {
+        crate::commands::import_acl::convert(text).map_err(|error| error.to_string())
+    }
 }
 
 #[cfg(not(madsim))]
@@ -107,7 +112,7 @@ pub mod members {
 
 #[cfg(not(madsim))]
 pub mod memory {
-    pub use crate::commands::serve::memory_monitor::{bound, watch};
+    pub use crate::commands::serve::memory_monitor::{limit_bytes as bound, watch};
 }
 
 pub mod net {
@@ -159,8 +164,8 @@ pub mod process {
 #[cfg(not(madsim))]
 pub mod reload {
     pub use crate::commands::serve::reload::{
-        AccessFiles, reload_access, reload_certificates, reload_log, reload_passwords,
-        say_nothing_is_reloaded,
+        AccessFiles, log_nothing_to_reload as say_nothing_is_reloaded, reload_access, reload_certificates,
+        reload_log, reload_passwords,
     };
 }
 

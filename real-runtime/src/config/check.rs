@@ -1,8 +1,7 @@
 //! Validates the configuration, rejecting contradictory or unsafe values.
 
 use super::Config;
-use super::bounds::InvalidOption;
-use super::bounds::{complaint, within};
+use super::invalid_option::{InvalidOption, check_range, invalid};
 use super::listen_conflicts;
 use super::sections::alerts;
 use super::sections::cluster;
@@ -40,10 +39,10 @@ pub(super) fn check_acl(config: &Config) -> Result<(), InvalidOption> {
     for (index, rule) in config.acl.iter().enumerate() {
         rule.check().map_err(|why| {
             let filter = &rule.filter;
-            complaint(
+            invalid(
                 "acl",
                 format!(
-                    "the filter `{filter}` of [[acl]] number {} is no topic filter: {why}; correct it",
+                    "[[acl]] rule {} has an invalid topic filter `{filter}`: {why}; correct `filter`",
                     index + 1
                 ),
             )
@@ -53,22 +52,22 @@ pub(super) fn check_acl(config: &Config) -> Result<(), InvalidOption> {
 }
 
 fn check_listen(config: &Config) -> Result<(), InvalidOption> {
-    let listen = config.listens_on();
+    let listen = config.plaintext_addresses();
     if listen.is_empty() && config.tls.is_none() && config.websocket.listen.is_empty() {
-        let sentence = "`listen` is empty; give at least one address, like \"127.0.0.1:1883\"";
-        return Err(complaint("listen", sentence.to_owned()));
+        let message = "`listen` is empty; add at least one address, such as \"127.0.0.1:1883\"";
+        return Err(invalid("listen", message.to_owned()));
     }
     if config.password_file.is_some() || config.allow_anonymous {
         return Ok(());
     }
     match listen.iter().find(|address| !address.is_loopback()) {
         None => Ok(()),
-        Some(address) => Err(complaint(
+        Some(address) => Err(invalid(
             "listen",
             format!(
-                "will not listen on {address}, because without a password file everybody who reaches that address \
-                 could read and write every message; set `password_file` (see `quorate passwd`), or \
-                 `allow_anonymous = true` if that is what you want"
+                "refusing to listen on {address} without authentication: anyone who can reach this \
+                 address could read and publish every message; set `password_file` (see `quorate \
+                 passwd`), or `allow_anonymous = true` to accept the risk"
             ),
         )),
     }
@@ -80,29 +79,30 @@ fn check_client_ids(config: &Config) -> Result<(), InvalidOption> {
     let prefixes = &config.client_id_prefixes;
     let replaced = config.user_name_as_client_id;
     let key = if replaced { "user_name_as_client_id" } else { "client_id_prefixes" };
-    let wrong = |sentence: &str| Err(complaint(key, sentence.to_owned()));
+    let reject = |message: &str| Err(invalid(key, message.to_owned()));
     if replaced && !prefixes.is_empty() {
-        return wrong(
-            "`user_name_as_client_id` leaves clients no identifier of their own that could begin with one of \
-             `client_id_prefixes`; leave one of the two out",
+        return reject(
+            "`user_name_as_client_id` and `client_id_prefixes` cannot be combined, because the user name \
+             replaces the client identifier; remove one of the two",
         );
     }
     if prefixes.iter().any(String::is_empty) {
-        return wrong(
-            "`client_id_prefixes` has an empty text, with which every identifier begins; remove it",
+        return reject(
+            "`client_id_prefixes` contains an empty prefix, which matches every client identifier; remove \
+             it",
         );
     }
     let needs_name = |prefix: &String| prefix.contains("%u");
     if config.password_file.is_none() && (replaced || prefixes.iter().any(needs_name)) {
-        return wrong(&format!(
-            "`{key}` relies on user names, which nobody checks without a password file; set `password_file` (see \
-             `quorate passwd`)"
+        return reject(&format!(
+            "`{key}` relies on user names, which are not authenticated without a password file; set \
+             `password_file` (see `quorate passwd`)"
         ));
     }
     if config.allow_anonymous && (replaced || (!prefixes.is_empty() && prefixes.iter().all(needs_name))) {
-        return wrong(&format!(
-            "`allow_anonymous` lets in clients without a user name, and `{key}` leaves them no identifier; remove \
-             `allow_anonymous`, or add a prefix without %u"
+        return reject(&format!(
+            "`allow_anonymous` admits clients without a user name, but `{key}` requires a user name; \
+             remove `allow_anonymous`, or add a prefix without %u"
         ));
     }
     Ok(())
@@ -127,23 +127,27 @@ fn check_limits(config: &Config) -> Result<(), InvalidOption> {
         ("storage.sync_delay_max_ms", u64::from(storage.sync_delay_max_ms)),
     ];
     for (key, value) in at_least_one {
-        within(key, value, 1..=u64::MAX)?;
+        check_range(key, value, 1..=u64::MAX)?;
     }
     let packet_bytes = u64::from(limits.packet_bytes_max);
-    within("limits.packet_bytes_max", packet_bytes, PACKET_BYTES_MIN..=u64::from(PACKET_BYTES_MAX))?;
-    within("limits.inflight_max", u64::from(limits.inflight_max), 1..=u64::from(INFLIGHT_CEILING))?;
+    check_range("limits.packet_bytes_max", packet_bytes, PACKET_BYTES_MIN..=u64::from(PACKET_BYTES_MAX))?;
+    check_range("limits.inflight_max", u64::from(limits.inflight_max), 1..=u64::from(INFLIGHT_CEILING))?;
     // MQTT 3.1.1 lets every client choose an identifier of 23 bytes. [MQTT-3.1.3-5]
-    within("limits.client_id_bytes_max", u64::from(limits.client_id_bytes_max), 23..=u64::from(u16::MAX))?;
+    check_range(
+        "limits.client_id_bytes_max",
+        u64::from(limits.client_id_bytes_max),
+        23..=u64::from(u16::MAX),
+    )?;
     // A message larger than the outbox would block its session forever. A message larger than the
     // queue would be acknowledged but never delivered.
-    within(
+    check_range(
         "limits.outbox_bytes_max",
         u64::from(limits.outbox_bytes_max),
         packet_bytes..=u64::from(u32::MAX),
     )?;
-    within("limits.queue_bytes_max", limits.queue_bytes_max, packet_bytes..=u64::MAX)?;
-    within("auth.checks_at_once_max", u64::from(auth.checks_at_once_max), 1..=CONCURRENT_CHECKS_MAX)?;
-    within("storage.segment_bytes", storage.segment_bytes, SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX)
+    check_range("limits.queue_bytes_max", limits.queue_bytes_max, packet_bytes..=u64::MAX)?;
+    check_range("auth.checks_at_once_max", u64::from(auth.checks_at_once_max), 1..=CONCURRENT_CHECKS_MAX)?;
+    check_range("storage.segment_bytes", storage.segment_bytes, SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -162,7 +166,7 @@ mod tests {
 
     #[test]
     fn without_authentication_only_loopback_is_served() {
-        let failure = check(&open_to_all()).expect_err("open to everybody");
+        let failure = check(&open_to_all()).expect_err("no authentication is set");
         assert!(failure.sentence.contains("0.0.0.0:1883"), "{}", failure.sentence);
         assert!(failure.sentence.contains("allow_anonymous = true"), "{}", failure.sentence);
         assert_eq!(check(&Config { allow_anonymous: true, ..open_to_all() }), Ok(()));
@@ -174,9 +178,9 @@ mod tests {
 
     #[test]
     fn client_id_options_require_authenticated_user_names() {
-        let refusal = |text: &str| {
+        let rejection = |text: &str| {
             let config: Config = toml::from_str(text).expect("well-formed");
-            check(&config).err().map(|complaint| (complaint.key, complaint.sentence))
+            check(&config).err().map(|error| (error.key, error.sentence))
         };
         let good = [
             "password_file = 'p'\nuser_name_as_client_id = true",
@@ -185,16 +189,16 @@ mod tests {
             "client_id_prefixes = ['sensor-']",
         ];
         for text in good {
-            assert_eq!(refusal(text), None, "{text}");
+            assert_eq!(rejection(text), None, "{text}");
         }
         let bad = [
             ("user_name_as_client_id = true", "user_name_as_client_id", "set `password_file`"),
             ("client_id_prefixes = ['%u:']", "client_id_prefixes", "set `password_file`"),
-            ("client_id_prefixes = ['']", "client_id_prefixes", "an empty text"),
+            ("client_id_prefixes = ['']", "client_id_prefixes", "an empty prefix"),
             (
                 "password_file = 'p'\nuser_name_as_client_id = true\nclient_id_prefixes = ['a']",
                 "user_name_as_client_id",
-                "leave one of the two out",
+                "remove one of the two",
             ),
             (
                 "password_file = 'p'\nallow_anonymous = true\nuser_name_as_client_id = true",
@@ -208,8 +212,8 @@ mod tests {
             ),
         ];
         for (text, key, remedy) in bad {
-            let (named, sentence) = refusal(text).expect(text);
-            assert!(named == key && sentence.contains(remedy), "{text}: {named}: {sentence}");
+            let (named, message) = rejection(text).expect(text);
+            assert!(named == key && message.contains(remedy), "{text}: {named}: {message}");
         }
     }
 
@@ -250,18 +254,15 @@ mod tests {
             ("storage.sync_delay_max_ms", 1, None),
             ("storage.queue_bytes_max", 1, None),
         ];
-        let refusal = |key, value: u64| check(&with(key, value)).err().map(|complaint| complaint.sentence);
-        for (key, least, most) in bounds {
-            assert_eq!(refusal(key, least), None);
-            let sentence = refusal(key, least - 1).expect("less than the least");
-            assert!(
-                sentence.starts_with(&format!("`{key}` cannot be {}; set it to ", least - 1)),
-                "{sentence}"
-            );
-            if let Some(most) = most {
-                assert_eq!(refusal(key, most), None);
-                let sentence = refusal(key, most + 1).expect("more than the most");
-                assert!(sentence.ends_with(&format!("from {least} to {most}")), "{sentence}");
+        let rejection = |key, value: u64| check(&with(key, value)).err().map(|error| error.sentence);
+        for (key, min, max) in bounds {
+            assert_eq!(rejection(key, min), None);
+            let message = rejection(key, min - 1).expect("below the minimum");
+            assert!(message.starts_with(&format!("`{key}` cannot be {}; set it to ", min - 1)), "{message}");
+            if let Some(max) = max {
+                assert_eq!(rejection(key, max), None);
+                let message = rejection(key, max + 1).expect("above the maximum");
+                assert!(message.ends_with(&format!("from {min} to {max}")), "{message}");
             }
         }
     }
@@ -278,9 +279,9 @@ mod tests {
             ("net.shutdown_timeout_ms", u64::from(u32::MAX)),
             ("net.io_threads_max", u64::from(u16::MAX)),
         ];
-        for (key, most) in free {
+        for (key, max) in free {
             assert_eq!(check(&with(key, 0)), Ok(()), "{key}");
-            assert_eq!(check(&with(key, most)), Ok(()), "{key}");
+            assert_eq!(check(&with(key, max)), Ok(()), "{key}");
         }
     }
 
@@ -289,6 +290,6 @@ mod tests {
         let text = "[[acl]]\naccess = \"allow\"\naction = \"all\"\nfilter = \"a/#/b\"\n";
         let config: Config = toml::from_str(text).expect("well-formed");
         let failure = check(&config).expect_err("'#' in the middle");
-        assert!(failure.sentence.contains("[[acl]] number 1"), "{}", failure.sentence);
+        assert!(failure.sentence.contains("[[acl]] rule 1"), "{}", failure.sentence);
     }
 }

@@ -49,7 +49,7 @@ impl fmt::Display for Discovery {
 
 impl fmt::Display for ParseDiscoveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("no way to find members; write \"dns:NAME:PORT\" or \"mdns\"")
+        f.write_str("not a discovery method; write \"dns:NAME:PORT\" or \"mdns\"")
     }
 }
 

@@ -8,17 +8,17 @@ use serde::{Deserialize, Deserializer};
 use std::fmt;
 
 /// Deserializes either the string form or the table form.
-pub(super) fn for_all_or_each<'de, D: Deserializer<'de>>(from: D) -> Result<PartitionPolicy, D::Error> {
-    from.deserialize_any(AllOrEach)
+pub(super) fn deserialize_policy<'de, D: Deserializer<'de>>(from: D) -> Result<PartitionPolicy, D::Error> {
+    from.deserialize_any(PolicyVisitor)
 }
 
-struct AllOrEach;
+struct PolicyVisitor;
 
-impl<'de> Visitor<'de> for AllOrEach {
+impl<'de> Visitor<'de> for PolicyVisitor {
     type Value = PartitionPolicy;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("\"serve\", \"refuse\", or a table with one of them for register, publish, subscribe and unsubscribe")
+        out.write_str("\"serve\", \"refuse\", or a table with one of these values for register, publish, subscribe and unsubscribe")
     }
 
     fn visit_str<E: Error>(self, word: &str) -> Result<PartitionPolicy, E> {
@@ -32,13 +32,13 @@ impl<'de> Visitor<'de> for AllOrEach {
 
 #[cfg(test)]
 mod tests {
-    use super::for_all_or_each;
+    use super::deserialize_policy;
     use broker_core::api::{Availability, PartitionPolicy};
     use serde::Deserialize;
 
     #[derive(Debug, Deserialize)]
     struct Section {
-        #[serde(default, deserialize_with = "for_all_or_each")]
+        #[serde(default, deserialize_with = "deserialize_policy")]
         during_partition: PartitionPolicy,
     }
 
@@ -66,7 +66,7 @@ mod tests {
             ("true", "\"serve\", \"refuse\", or a table"),
             ("{ connect = \"refuse\" }", "expected one of `register`"),
         ] {
-            let error = read(value).expect_err("to be refused");
+            let error = read(value).expect_err("the input is invalid");
             assert!(error.contains(hint), "{error}");
         }
     }

@@ -1,8 +1,8 @@
 //! Reads the configuration file. Every error names the file, the line, the key and the remedy.
 
-use super::bounds::InvalidOption;
-use super::host_names::{Names, Wrong};
+use super::host_names::{HostNames, InvalidValue};
 use super::hostname_node_id::HostnameNodeId;
+use super::invalid_option::InvalidOption;
 use super::{Config, options, paths};
 use crate::error::Failure;
 use crate::util::text_file;
@@ -35,8 +35,8 @@ impl Source {
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
             Failure::usage(format!(
-                "cannot read the configuration {}: {error}; give a file that can be read, or none to use the defaults \
-                 (`quorate config` prints them)",
+                "cannot read the configuration file {}: {error}; check the path and its permissions, or \
+                 omit the file to use the defaults (`quorate config` prints them)",
                 path.display()
             ))
         })?;
@@ -44,7 +44,7 @@ impl Source {
     }
 
     /// Wraps in-memory `text`, using `path` in error messages. Relative paths are not resolved.
-    pub(crate) fn of(path: &Path, text: String) -> Self {
+    pub(crate) fn from_text(path: &Path, text: String) -> Self {
         Source { path: path.to_owned(), text, resolves_paths: false }
     }
 
@@ -62,15 +62,16 @@ impl Source {
     /// and remedy.
     pub fn parse(&self) -> Result<Config, Failure> {
         let table = DeTable::parse(&self.text).map_err(|error| self.toml_failure(&error, None))?;
-        self.refuse_unknown(table.get_ref())?;
-        let wrong = |Wrong { key, at, why }| self.wrong_value(at, Some(key), &why);
-        let mut with_numbers = table.clone();
-        let own_number = HostnameNodeId::take(with_numbers.get_mut()).map_err(wrong)?;
-        let names = Names::take(with_numbers.get_mut()).map_err(wrong)?;
-        let mut config = Config::deserialize(toml::Deserializer::from(with_numbers))
+        self.reject_unknown_keys(table.get_ref())?;
+        let value_failure =
+            |InvalidValue { key, offset, reason }| self.invalid_value(offset, Some(key), &reason);
+        let mut preprocessed = table.clone();
+        let node_id = HostnameNodeId::extract(preprocessed.get_mut()).map_err(value_failure)?;
+        let names = HostNames::extract(preprocessed.get_mut()).map_err(value_failure)?;
+        let mut config = Config::deserialize(toml::Deserializer::from(preprocessed))
             .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
-        own_number.put(&mut config);
-        names.put(&mut config);
+        node_id.apply(&mut config);
+        names.apply(&mut config);
         if self.resolves_paths {
             paths::resolve(&mut config, &self.path);
         }
@@ -84,39 +85,39 @@ impl Source {
     /// and remedy.
     pub fn checked(&self) -> Result<Config, Failure> {
         let config = self.parse()?;
-        config.check().map_err(|complaint| self.failure(&complaint))?;
+        config.check().map_err(|error| self.failure(&error))?;
         Ok(config)
     }
 
-    /// Converts `complaint` to a `Failure` that names the file and, if the file sets the key, its
+    /// Converts `error` to a `Failure` that names the file and, if the file sets the key, its
     /// line.
-    pub fn failure(&self, complaint: &InvalidOption) -> Failure {
+    pub fn failure(&self, error: &InvalidOption) -> Failure {
         let line = DeTable::parse(&self.text)
             .ok()
-            .and_then(|table| span_of(table.get_ref(), &complaint.key))
+            .and_then(|table| span_of(table.get_ref(), &error.key))
             .map_or_else(String::new, |span| format!(":{}", self.line(span.start)));
-        Failure::usage(format!("{}{line}: {}", self.path.display(), complaint.sentence))
+        Failure::usage(format!("{}{line}: {}", self.path.display(), error.sentence))
     }
 
-    fn refuse_unknown(&self, table: &DeTable<'_>) -> Result<(), Failure> {
+    fn reject_unknown_keys(&self, table: &DeTable<'_>) -> Result<(), Failure> {
         for (key, value) in table {
             let name = key.get_ref().as_ref();
             if !options::names("").contains(&name) {
-                return Err(self.unknown("", key));
+                return Err(self.unknown_key("", key));
             }
             for (section_key, _) in tables_in(value.get_ref()).flatten() {
                 if !options::names(name).contains(&section_key.get_ref().as_ref()) {
-                    return Err(self.unknown(name, section_key));
+                    return Err(self.unknown_key(name, section_key));
                 }
             }
         }
         Ok(())
     }
 
-    fn unknown(&self, section: &str, key: &Spanned<std::borrow::Cow<'_, str>>) -> Failure {
+    fn unknown_key(&self, section: &str, key: &Spanned<std::borrow::Cow<'_, str>>) -> Failure {
         let name = key.get_ref().as_ref();
-        let place = self.place(key.span().start);
-        let what = if section.is_empty() { format!("`{name}`") } else { format!("`{section}.{name}`") };
+        let location = self.location(key.span().start);
+        let full_key = if section.is_empty() { format!("`{name}`") } else { format!("`{section}.{name}`") };
         let remedy = suggestion(section, name).map_or_else(
             || "remove it".to_owned(),
             |(other_section, other_name)| {
@@ -129,27 +130,27 @@ impl Source {
             },
         );
         Failure::usage(format!(
-            "{place}: unknown option {what}; {remedy} (`quorate config` lists every option)"
+            "{location}: unknown option {full_key}; {remedy} (`quorate config` lists every option)"
         ))
     }
 
     fn toml_failure(&self, error: &toml::de::Error, table: Option<&DeTable<'_>>) -> Failure {
-        let at = error.span().map_or(0, |span| span.start);
-        let key = table.and_then(|table| key_at(table, at));
+        let offset = error.span().map_or(0, |span| span.start);
+        let key = table.and_then(|table| key_at(table, offset));
         // The parser's message may span several lines, but a `Failure` is a single line.
         let message = error.message().split_whitespace().collect::<Vec<_>>().join(" ");
-        self.wrong_value(at, key.as_deref(), &message)
+        self.invalid_value(offset, key.as_deref(), &message)
     }
 
-    fn wrong_value(&self, at: usize, key: Option<&str>, why: &str) -> Failure {
+    fn invalid_value(&self, offset: usize, key: Option<&str>, reason: &str) -> Failure {
         let key = key.map_or_else(String::new, |key| format!("`{key}`: "));
         Failure::usage(format!(
-            "{}: {key}{why}; correct the line (`quorate config` shows every option with its default)",
-            self.place(at)
+            "{}: {key}{reason}; correct the line (`quorate config` shows every option with its default)",
+            self.location(offset)
         ))
     }
 
-    fn place(&self, offset: usize) -> String {
+    fn location(&self, offset: usize) -> String {
         format!("{}:{}", self.path.display(), self.line(offset))
     }
 
@@ -206,11 +207,11 @@ mod tests {
     use std::path::Path;
 
     fn source(text: &str) -> Source {
-        Source::of(Path::new("q.toml"), text.to_owned())
+        Source::from_text(Path::new("q.toml"), text.to_owned())
     }
 
-    fn refusal(text: &str) -> String {
-        source(text).parse().expect_err("to be refused").to_string()
+    fn rejection(text: &str) -> String {
+        source(text).parse().expect_err("the input is invalid").to_string()
     }
 
     #[test]
@@ -235,8 +236,8 @@ mod tests {
             ("[[acl]]\nfilters = \"a\"\n", "`acl.filters`; did you mean `filter`?"),
         ];
         for (text, expected) in cases {
-            let refusal = refusal(text);
-            assert!(refusal.contains(expected), "{text:?}: {refusal}");
+            let rejection = rejection(text);
+            assert!(rejection.contains(expected), "{text:?}: {rejection}");
         }
     }
 
@@ -252,17 +253,17 @@ mod tests {
             ("[[acl]]\naccess = \"allow\"\n", "q.toml:1: `acl`: missing field"),
         ];
         for (text, expected) in cases {
-            let refusal = refusal(text);
-            assert!(refusal.starts_with(expected), "{text:?}: {refusal}");
-            assert!(!refusal.contains('\n'), "{text:?}: one line: {refusal:?}");
+            let rejection = rejection(text);
+            assert!(rejection.starts_with(expected), "{text:?}: {rejection}");
+            assert!(!rejection.contains('\n'), "{text:?}: one line: {rejection:?}");
         }
     }
 
     #[test]
     fn validation_error_points_at_the_line_that_sets_the_key() {
         let source = source("data = \"x\"\n[limits]\n# more\nreceive_max = 0\n");
-        let complaint = |key: &str| InvalidOption { key: key.to_owned(), sentence: "no".to_owned() };
-        assert_eq!(source.failure(&complaint("limits.receive_max")).to_string(), "q.toml:4: no");
-        assert_eq!(source.failure(&complaint("listen")).to_string(), "q.toml: no");
+        let invalid = |key: &str| InvalidOption { key: key.to_owned(), sentence: "no".to_owned() };
+        assert_eq!(source.failure(&invalid("limits.receive_max")).to_string(), "q.toml:4: no");
+        assert_eq!(source.failure(&invalid("listen")).to_string(), "q.toml: no");
     }
 }

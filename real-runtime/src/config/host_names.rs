@@ -21,7 +21,7 @@ pub struct MemberNames {
 
 /// The host names extracted from a configuration file.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct HostNames {
     listen: Vec<Address>,
     cluster_listen: Option<Address>,
     /// Each named address in `cluster.members`, with its index in that list.
@@ -30,31 +30,31 @@ pub(super) struct Names {
 
 /// An invalid value found while preprocessing the TOML table.
 #[derive(Debug)]
-pub(super) struct Wrong {
+pub(super) struct InvalidValue {
     /// The dotted key, including its section.
     pub(super) key: &'static str,
     /// The byte offset of the value in the file.
-    pub(super) at: usize,
+    pub(super) offset: usize,
     /// The error message.
-    pub(super) why: String,
+    pub(super) reason: String,
 }
 
 type Value<'i> = Spanned<DeValue<'i>>;
 
-impl Names {
+impl HostNames {
     /// Extracts the host names from `table`. Non-string values are left for deserialization to
     /// reject.
-    pub(super) fn take(table: &mut DeTable<'_>) -> Result<Names, Wrong> {
-        let mut names = Names::default();
+    pub(super) fn extract(table: &mut DeTable<'_>) -> Result<HostNames, InvalidValue> {
+        let mut names = HostNames::default();
         if let Some(DeValue::Array(listen)) = table.get_mut("listen").map(Spanned::get_mut) {
-            let mut numbers = DeArray::default();
+            let mut ip_addresses = DeArray::default();
             for value in listen.iter() {
                 match named_address_in("listen", value)? {
                     Some(name) => names.listen.push(name),
-                    None => numbers.push(value.clone()),
+                    None => ip_addresses.push(value.clone()),
                 }
             }
-            *listen = numbers;
+            *listen = ip_addresses;
         }
         let Some(DeValue::Table(cluster)) = table.get_mut("cluster").map(Spanned::get_mut) else {
             return Ok(names);
@@ -65,26 +65,26 @@ impl Names {
         let Some(DeValue::Array(members)) = cluster.get_mut("members").map(Spanned::get_mut) else {
             return Ok(names);
         };
-        for (place, member) in members.iter_mut().enumerate() {
+        for (index, member) in members.iter_mut().enumerate() {
             let DeValue::Table(member) = member.get_mut() else { continue };
             let Some(address) = member.get_mut("address") else { continue };
-            names.members.extend(replace("cluster.members", address)?.map(|name| (place, name)));
+            names.members.extend(replace("cluster.members", address)?.map(|name| (index, name)));
         }
         Ok(names)
     }
 
     /// Stores the extracted names in `config`.
-    pub(super) fn put(self, config: &mut Config) {
+    pub(super) fn apply(self, config: &mut Config) {
         config.listen_names = self.listen;
         let Some(cluster) = &mut config.cluster else { return };
         let named = self.members.into_iter();
-        let members = named.filter_map(|(place, name)| Some((cluster.members.get(place)?.node, name)));
+        let members = named.filter_map(|(index, name)| Some((cluster.members.get(index)?.node, name)));
         cluster.names = MemberNames { listen: self.cluster_listen, members: members.collect() };
     }
 }
 
 /// If `value` has a host name, returns that address and substitutes `0.0.0.0` with the same port.
-fn replace(key: &'static str, value: &mut Value<'_>) -> Result<Option<Address>, Wrong> {
+fn replace(key: &'static str, value: &mut Value<'_>) -> Result<Option<Address>, InvalidValue> {
     let name = named_address_in(key, value)?;
     if let Some(name) = &name {
         *value.get_mut() = DeValue::String(Cow::Owned(format!("0.0.0.0:{}", name.port())));
@@ -93,12 +93,14 @@ fn replace(key: &'static str, value: &mut Value<'_>) -> Result<Option<Address>, 
 }
 
 /// The address in `value`, if it has a host name instead of an IP address.
-fn named_address_in(key: &'static str, value: &Value<'_>) -> Result<Option<Address>, Wrong> {
+fn named_address_in(key: &'static str, value: &Value<'_>) -> Result<Option<Address>, InvalidValue> {
     let Some(text) = value.get_ref().as_str() else { return Ok(None) };
     match text.parse() {
         Ok(Address::Number(_)) => Ok(None),
         Ok(name) => Ok(Some(name)),
-        Err(error) => Err(Wrong { key, at: value.span().start, why: format!("{text:?} is {error}") }),
+        Err(error) => {
+            Err(InvalidValue { key, offset: value.span().start, reason: format!("{text:?} is {error}") })
+        }
     }
 }
 
@@ -108,7 +110,7 @@ mod tests {
     use std::path::Path;
 
     fn read(text: &str) -> Result<Config, String> {
-        Source::of(Path::new("q.toml"), text.to_owned()).parse().map_err(|error| error.to_string())
+        Source::from_text(Path::new("q.toml"), text.to_owned()).parse().map_err(|error| error.to_string())
     }
 
     #[test]
@@ -117,18 +119,19 @@ mod tests {
             "listen = [\"localhost:1883\", \"192.0.2.1:1883\"]\n[cluster]\nname = \"lab\"\nnode = 2\nlisten = \"b:7001\"\n\
              members = [{ address = \"192.0.2.1:7001\", node = 1 }, { address = \"b:7001\", node = 2 }]",
         )
-        .expect("it is valid");
+        .expect("a valid configuration");
         let texts = |addresses: Vec<crate::util::address::Address>| {
             addresses.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
-        assert_eq!(texts(config.listens_on()), ["192.0.2.1:1883", "localhost:1883"]);
-        assert_eq!(config.listen.len(), 1, "numbers are where they always were");
-        let cluster = config.cluster.expect("a member");
-        assert_eq!(cluster.listens_on().to_string(), "b:7001");
-        assert_eq!(texts(cluster.reached_at().into_values().collect()), ["192.0.2.1:7001", "b:7001"]);
-        assert_eq!(cluster.addresses().len(), 1, "of those with a number");
-        let told: Vec<String> = cluster.setup().founders.into_values().map(|member| member.address).collect();
-        assert_eq!(told, ["192.0.2.1:7001", "b:7001"]);
+        assert_eq!(texts(config.plaintext_addresses()), ["192.0.2.1:1883", "localhost:1883"]);
+        assert_eq!(config.listen.len(), 1, "`listen` holds only IP addresses");
+        let cluster = config.cluster.expect("a cluster member");
+        assert_eq!(cluster.listen_address().to_string(), "b:7001");
+        assert_eq!(texts(cluster.member_addresses().into_values().collect()), ["192.0.2.1:7001", "b:7001"]);
+        assert_eq!(cluster.addresses().len(), 1, "host names are omitted");
+        let founders: Vec<String> =
+            cluster.setup().founders.into_values().map(|member| member.address).collect();
+        assert_eq!(founders, ["192.0.2.1:7001", "b:7001"]);
     }
 
     #[test]
@@ -146,8 +149,8 @@ mod tests {
             ),
             ("listen = [1883]".to_owned(), "q.toml:1: `listen`: "),
         ] {
-            let refusal = read(&text).expect_err("no address");
-            assert!(refusal.starts_with(expected), "{refusal}");
+            let rejection = read(&text).expect_err("an invalid address");
+            assert!(rejection.starts_with(expected), "{rejection}");
         }
     }
 }

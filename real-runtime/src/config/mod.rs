@@ -7,13 +7,13 @@
 
 mod acl;
 mod architecture;
-mod bounds;
 mod check;
 mod discovery;
 mod during_partition;
 mod file;
 mod host_names;
 mod hostname_node_id;
+mod invalid_option;
 mod listen_conflicts;
 mod options;
 mod paths;
@@ -25,13 +25,13 @@ pub(crate) mod webhook_url;
 
 pub(crate) use acl::permissions;
 #[cfg(not(madsim))]
-pub(crate) use acl::{ANONYMOUS, shadowed_rules};
+pub(crate) use acl::{ANONYMOUS, InvalidFilter, shadowed_rules};
 pub use acl::{AclAccess, AclAction, AclRule};
 pub use architecture::ArchitectureOption;
-pub use bounds::InvalidOption;
 pub use discovery::{Discovery, ParseDiscoveryError};
 pub use file::Source;
 pub use host_names::MemberNames;
+pub use invalid_option::InvalidOption;
 pub use options::{markdown, template};
 pub use sections::alerts::AlertOptions;
 pub use sections::auth::AuthOptions;
@@ -189,7 +189,7 @@ impl Config {
     }
 
     /// All plaintext MQTT listen addresses, with IP addresses first and host names after them.
-    pub fn listens_on(&self) -> Vec<Address> {
+    pub fn plaintext_addresses(&self) -> Vec<Address> {
         let numbers = self.listen.iter().copied().map(Address::from);
         numbers.chain(self.listen_names.iter().cloned()).collect()
     }

@@ -100,10 +100,10 @@ fn join(directory: &Path, path: &Path) -> PathBuf {
 /// Whether `directory` holds a node's data. An unreadable directory also counts, so that startup
 /// fails with a clear error instead of creating a new WAL elsewhere.
 fn has_log(directory: &Path) -> bool {
-    let is_ours =
+    let is_data_file =
         |name: &str| name == "member.toml" || name.starts_with("wal-") || name.starts_with("snapshot-");
     match fs::read_dir(directory) {
-        Ok(entries) => entries.flatten().any(|entry| entry.file_name().to_str().is_some_and(is_ours)),
+        Ok(entries) => entries.flatten().any(|entry| entry.file_name().to_str().is_some_and(is_data_file)),
         Err(_) => directory.is_dir(),
     }
 }
@@ -135,12 +135,12 @@ mod tests {
         resolve_in(&mut config, directories.to_vec());
         let token = config.monitoring.and_then(|monitoring| monitoring.token_file);
         let paths = [config.password_file, token, Some(config.data), config.audit_file];
-        let place =
+        let top_directory =
             |path: &Path| path.strip_prefix(root.path()).ok()?.iter().next()?.to_str().map(str::to_owned);
         paths
             .iter()
             .flatten()
-            .map(|path| place(path).unwrap_or_else(|| "absolute".to_owned()))
+            .map(|path| top_directory(path).unwrap_or_else(|| "absolute".to_owned()))
             .collect::<Vec<_>>()
             .join(" ")
     }

@@ -7,7 +7,7 @@ use broker_core::membership::Directory;
 
 /// The default replica count for clusters of at least this many nodes. More replicas would slow
 /// down every write.
-const LARGE: u8 = 5;
+const LARGE_CLUSTER_REPLICAS: u8 = 5;
 
 /// Describes how many node failures a cluster tolerates with `replicas` actual replicas per shard,
 /// which is the lower of the configured count and the number of members.
@@ -23,7 +23,11 @@ pub(crate) fn fault_tolerance(replicas: usize) -> String {
 
 /// The count that `prepare` and `dev` choose for a cluster of `nodes` nodes.
 pub(crate) fn default_for(nodes: usize) -> u8 {
-    if nodes >= usize::from(LARGE) { LARGE } else { ClusterOptions::DEFAULT_REPLICAS }
+    if nodes >= usize::from(LARGE_CLUSTER_REPLICAS) {
+        LARGE_CLUSTER_REPLICAS
+    } else {
+        ClusterOptions::DEFAULT_REPLICAS
+    }
 }
 
 /// The count of `--replicas`, or the default for a cluster of `nodes` nodes.

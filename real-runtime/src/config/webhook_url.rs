@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Uri;
 use percent_encoding::{CONTROLS, percent_decode_str, utf8_percent_encode};
+use std::fmt;
 
 /// An `http` or `https` URL with a host.
 #[derive(Clone)]
@@ -18,32 +19,68 @@ pub(crate) struct WebhookUrl {
     authorization: Option<String>,
 }
 
+/// The reason why a URL cannot be used for a webhook.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UrlError {
+    Malformed,
+    UnsupportedScheme,
+    MissingHost,
+    InvalidPort,
+    /// A redirect leads from HTTPS to HTTP.
+    Downgrade,
+}
+
+impl fmt::Display for UrlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Malformed => "the URL is malformed",
+            Self::UnsupportedScheme => "the URL does not start with http:// or https://",
+            Self::MissingHost => "the URL has no host",
+            Self::InvalidPort => "the port is not a number from 1 to 65535",
+            Self::Downgrade => "the redirect leads from HTTPS to HTTP",
+        })
+    }
+}
+
+impl std::error::Error for UrlError {}
+
+/// The error returned when the value of `alerts.webhook` is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct InvalidWebhook(UrlError);
+
+impl fmt::Display for InvalidWebhook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "`alerts.webhook` is invalid: {}; write it like \"https://chat.example/hook\", with special \
+             characters percent-encoded",
+            self.0
+        )
+    }
+}
+
+impl std::error::Error for InvalidWebhook {}
+
 impl WebhookUrl {
     /// Parses the value of `alerts.webhook`.
     ///
     /// # Errors
     /// If the URL is invalid. The message names the option, the defect and the expected form.
-    pub(crate) fn from_option(text: &str) -> Result<Self, String> {
-        Self::parse(text).map_err(|why| {
-            format!(
-                "`alerts.webhook` is no web address: {why}; write it like \"https://chat.example/hook\", with special \
-                 characters percent-encoded"
-            )
-        })
+    pub(crate) fn from_option(text: &str) -> Result<Self, InvalidWebhook> {
+        Self::parse(text).map_err(InvalidWebhook)
     }
 
-    fn parse(text: &str) -> Result<Self, &'static str> {
-        const MALFORMED: &str = "it is malformed";
-        let uri: Uri = text.parse().map_err(|_| MALFORMED)?;
+    fn parse(text: &str) -> Result<Self, UrlError> {
+        let uri: Uri = text.parse().map_err(|_| UrlError::Malformed)?;
         let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"));
-        let scheme = scheme.ok_or("it does not start with http:// or https://")?;
+        let scheme = scheme.ok_or(UrlError::UnsupportedScheme)?;
         let authority = uri.authority().map_or("", |authority| authority.as_str());
         let (user_info, address) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let host = uri.host().filter(|host| !host.is_empty()).ok_or("it names no host")?;
-        let address = match address.strip_prefix(host).ok_or(MALFORMED)? {
+        let host = uri.host().filter(|host| !host.is_empty()).ok_or(UrlError::MissingHost)?;
+        let address = match address.strip_prefix(host).ok_or(UrlError::Malformed)? {
             "" | ":" => host,
             _ if uri.port_u16().is_some_and(|port| port > 0) => address,
-            _ => return Err("its port is not a number from 1 to 65535"),
+            _ => return Err(UrlError::InvalidPort),
         };
         let target =
             uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path()));
@@ -53,7 +90,7 @@ impl WebhookUrl {
             let decoded: Vec<u8> = percent_decode_str(user_info).chain(separator.bytes()).collect();
             format!("Basic {}", STANDARD.encode(decoded))
         });
-        let uri = format!("{scheme}://{address}{target}").parse().map_err(|_| MALFORMED)?;
+        let uri = format!("{scheme}://{address}{target}").parse().map_err(|_| UrlError::Malformed)?;
         Ok(WebhookUrl { uri, authorization })
     }
 
@@ -62,7 +99,7 @@ impl WebhookUrl {
     ///
     /// # Errors
     /// If `location` is not a valid HTTP or HTTPS URL, or downgrades from HTTPS to HTTP.
-    pub(crate) fn redirected(&self, location: &str) -> Result<Self, &'static str> {
+    pub(crate) fn redirected(&self, location: &str) -> Result<Self, UrlError> {
         let (scheme, path) = (self.uri.scheme_str().unwrap_or_default(), self.uri.path());
         let origin =
             format!("{scheme}://{}", self.uri.authority().map_or("", |authority| authority.as_str()));
@@ -75,7 +112,7 @@ impl WebhookUrl {
             _ => format!("{origin}{}/{location}", path.rsplit_once('/').map_or("", |(parent, _)| parent)),
         })?;
         if self.is_encrypted() && !next.is_encrypted() {
-            return Err("it leads from HTTPS to HTTP");
+            return Err(UrlError::Downgrade);
         }
         let is_same_service = match (self.is_encrypted(), next.is_encrypted()) {
             (false, true) => (self.port(), next.port()) == (80, 443),
@@ -148,7 +185,7 @@ mod tests {
             "http://bot:SECRET/x@h.example/",
             "http://h.example/SECRET b",
         ] {
-            let why = WebhookUrl::from_option(text).err().expect(text);
+            let why = WebhookUrl::from_option(text).err().expect(text).to_string();
             assert!(why.contains("`alerts.webhook`") && !why.contains("SECRET"), "{why}");
         }
     }

@@ -32,7 +32,7 @@ impl Announcement {
         let name = format!("quorate-{}", cluster.node);
         let host = format!("{name}-{:08x}.local.", getrandom::u32().unwrap_or_default());
         let instance = format!("{} {}", &cluster.name[..cluster.name.len().min(48)], cluster.node);
-        let properties = [(CLUSTER, cluster.known_as())];
+        let properties = [(CLUSTER, cluster.handshake_name())];
         let service = match listen.ip().is_unspecified() {
             true => ServiceInfo::new(SERVICE, &instance, &host, "", listen.port(), &properties[..])?
                 .enable_addr_auto(),
@@ -64,7 +64,7 @@ pub(super) struct Browser {
 impl Browser {
     /// Starts browsing for members of `cluster`.
     pub(super) fn start(cluster: &ClusterOptions) -> mdns_sd::Result<Self> {
-        let listen = cluster.listens_on();
+        let listen = cluster.listen_address();
         let near = match listen.number() {
             Some(number) => number.ip(),
             None if listen.is_loopback() => Ipv4Addr::LOCALHOST.into(),
@@ -72,7 +72,7 @@ impl Browser {
         };
         let daemon = daemon(near)?;
         let events = daemon.browse(SERVICE)?;
-        Ok(Browser { daemon, events, cluster: cluster.known_as(), found: BTreeMap::new() })
+        Ok(Browser { daemon, events, cluster: cluster.handshake_name(), found: BTreeMap::new() })
     }
 
     /// Processes pending mDNS events and returns all candidate addresses discovered so far.

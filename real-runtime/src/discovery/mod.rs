@@ -36,7 +36,7 @@ pub(crate) async fn discover<N: Net>(
     secret: Secret,
     node: SharedNode<N::Stream>,
 ) {
-    let identity = Identity { cluster: cluster.known_as(), node: OPERATOR, life: 0, secret };
+    let identity = Identity { cluster: cluster.handshake_name(), node: OPERATOR, life: 0, secret };
     let mut browser = match &cluster.discover {
         Discovery::Listed => return,
         Discovery::Dns(_) => None,

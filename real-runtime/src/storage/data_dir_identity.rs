@@ -67,7 +67,7 @@ impl DataDirIdentity {
             cluster: options.name.clone(),
             node: options.node,
             members,
-            shards: options.shards_held(),
+            shards: options.effective_shards(),
             replicas: options.replicas,
             architecture: options.federation().map(|_| options.architecture),
         }

@@ -41,7 +41,7 @@ fn write(folder: &Path, name: &str, content: impl AsRef<[u8]>) {
 
 fn reload(broker: &mut Running) {
     broker.hang_up();
-    broker.log_line("the certificates were read anew");
+    broker.log_line("reloaded the certificates");
 }
 
 fn issuer(folder: &Path, name: &str) -> Issuer<'static, KeyPair> {

@@ -21,7 +21,7 @@ fn a_killed_node_comes_back_and_all_end_with_the_one_that_started_them() {
     let mut dev = start(folder.path());
     let nodes = await_nodes(&mut dev);
     signal("KILL", nodes[1].pid);
-    let ended = format!("node 2 pid {} ended by signal 9; it is started again in 2 s", nodes[1].pid);
+    let ended = format!("node 2 pid {} ended by signal 9; restarting in 2 s", nodes[1].pid);
     dev.expect(&ended, LIMIT, |line| (line == ended).then_some(()));
     let again = dev.expect("node 2 again", LIMIT, node_line);
     assert_eq!((again.number, again.address), (2, nodes[1].address));
@@ -171,7 +171,7 @@ fn a_fourth_node_joins_the_three_that_are_there() {
     let refused = start_with(folder.path(), port, 3).finish(LIMIT);
     let last = refused.lines.last().expect("it says why");
     assert!(
-        last.contains("is that of a cluster of 4 nodes, and cannot be that of 3; give --nodes 4"),
+        last.contains("holds the data of 4 nodes, which does not match the requested 3; pass --nodes 4"),
         "{last}"
     );
     assert!(last.contains("`quorate members leave`"), "{last}");

@@ -33,7 +33,7 @@ pub const DAYS: u16 = 3_650;
 pub const DAYS_MAX: i64 = 7_300;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-const AUTHORITY: &str = "ca";
+const CA_NAME: &str = "ca";
 /// Maximum length of a name in bytes. Names are also used as file names, and few file systems allow
 /// much longer ones.
 const NAME_BYTES_MAX: usize = 200;
@@ -120,7 +120,7 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// If a name is not valid in a certificate, or a file cannot be read or written. Names are
 /// validated before anything is written.
 pub fn run(args: &CertsArgs) -> Result<(), Failure> {
-    make(args, &print_line)
+    issue(args, &print_line)
 }
 
 /// `quorate certs --revoke`: revokes the certificates and keys of `args.names`.
@@ -131,7 +131,8 @@ fn revoke(args: &CertsArgs) -> Result<(), Failure> {
     let folder = &args.folder;
     if let Some(several) = args.names.iter().find(|names| names.contains(',')) {
         return Err(Failure::usage(format!(
-            "cannot revoke {several:?}; give only the first name of each certificate, separated by spaces"
+            "cannot revoke {several:?}; specify only the first name of each certificate, separated by \
+             spaces"
         )));
     }
     let names = parse_names(args)?;
@@ -152,21 +153,21 @@ fn replace_keys(args: &CertsArgs) -> Result<(), Failure> {
     if !issued.is_empty() {
         revoke_names(&args.folder, &issued)?;
     }
-    issue(args, true, &print_line)
+    issue_all(args, true, &print_line)
 }
 
 fn revoke_names(folder: &Path, names: &[&str]) -> Result<(), Failure> {
-    let Some((certificate, key)) = read(folder, AUTHORITY, "crt")?.zip(read(folder, AUTHORITY, "key")?)
-    else {
+    let Some((certificate, key)) = read(folder, CA_NAME, "crt")?.zip(read(folder, CA_NAME, "key")?) else {
         return Err(Failure::run(format!(
-            "{} lacks {AUTHORITY}.crt or {AUTHORITY}.key; give the folder in which the certificates were made",
+            "{} lacks {CA_NAME}.crt or {CA_NAME}.key; specify the directory in which the certificates \
+             were issued",
             folder.display()
         )));
     };
     revoke::revoke(folder, &load_authority(folder, &certificate, &key)?, names)?;
     print_line(&format!(
         "{}.crt: revokes {}; copy this file to every node, and send SIGHUP",
-        folder.join(AUTHORITY).display(),
+        folder.join(CA_NAME).display(),
         names.join(", ")
     ))
 }
@@ -175,41 +176,45 @@ fn parse_names(args: &CertsArgs) -> Result<Vec<Names<'_>>, Failure> {
     args.names.iter().map(|names| Names::parse(names)).collect()
 }
 
-/// Like `run`, but passes the progress messages to `tell` instead of printing them.
+/// Like `run`, but passes the progress messages to `progress` instead of printing them.
 ///
 /// # Errors
-/// As [`run`], and if `tell` fails.
-pub fn make(args: &CertsArgs, tell: &Progress) -> Result<(), Failure> {
-    issue(args, false, tell)
+/// As [`run`], and if `progress` fails.
+pub fn issue(args: &CertsArgs, progress: &Progress) -> Result<(), Failure> {
+    issue_all(args, false, progress)
 }
 
 /// Issues the certificates. An existing key is reused unless it is revoked or `new_keys` is set.
-fn issue(args: &CertsArgs, new_keys: bool, tell: &Progress) -> Result<(), Failure> {
+fn issue_all(args: &CertsArgs, new_keys: bool, progress: &Progress) -> Result<(), Failure> {
     let names = parse_names(args)?;
     let folder = &args.folder;
     DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(|error| {
-        Failure::run(format!("cannot make the folder {}: {error}; choose another", folder.display()))
+        Failure::run(format!(
+            "cannot create the directory {}: {error}; choose another path",
+            folder.display()
+        ))
     })?;
-    let authority = authority(folder, tell)?;
+    let authority = authority(folder, progress)?;
     let revoked = RevokedKeys::read(folder)?;
     for mut names in names {
         let previous = read(folder, names.first, "crt")?;
         let before = previous.as_deref().map_or_else(Vec::new, names_in);
         names.all.extend(before.into_iter().filter(|name| !names.all.contains(name)).collect::<Vec<_>>());
         let mut key = if new_keys { new_key(folder, names.first)? } else { key(folder, names.first)? };
-        if revoked.has(&key, previous.as_deref()) {
+        if revoked.contains(&key, previous.as_deref()) {
             key = new_key(folder, names.first)?;
-            tell(&format!(
+            progress(&format!(
                 "{}.key: replaced, because the old key is revoked",
                 folder.join(names.first).display()
             ))?;
         }
-        let params = names.params(args.days).map_err(|error| cannot_sign(names.first, &error))?;
-        let signed =
-            params.signed_by(&key, &authority.issuer).map_err(|error| cannot_sign(names.first, &error))?;
-        let chain = signed.pem() + &authority.above;
+        let params = names.params(args.days).map_err(|error| signing_failure(names.first, &error))?;
+        let signed = params
+            .signed_by(&key, &authority.issuer)
+            .map_err(|error| signing_failure(names.first, &error))?;
+        let chain = signed.pem() + &authority.intermediate_pem;
         write(folder, names.first, "crt", &chain, CERTIFICATE_MODE)?;
-        tell(&line(folder, names.first, &format!("for {}", names.all.join(", "))))?;
+        progress(&progress_line(folder, names.first, &format!("for {}", names.all.join(", "))))?;
     }
     Ok(())
 }
@@ -230,7 +235,7 @@ struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// For an intermediate CA, its certificate in PEM, which is appended to each issued certificate
     /// to complete the chain. Empty for a root CA.
-    above: String,
+    intermediate_pem: String,
 }
 
 impl<'a> Names<'a> {
@@ -238,21 +243,23 @@ impl<'a> Names<'a> {
         let all: Vec<_> = text.split(',').map(str::trim).collect();
         let first = all[0];
         let is_plain = |name: &str| {
-            let good = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
-            (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(good) && !name.starts_with('.')
+            let is_allowed = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
+            (1..=NAME_BYTES_MAX).contains(&name.len())
+                && name.chars().all(is_allowed)
+                && !name.starts_with('.')
         };
-        if first == AUTHORITY || !is_plain(first) {
+        if first == CA_NAME || !is_plain(first) {
             return Err(Failure::usage(format!(
-                "{first:?} cannot be the name of a certificate; take 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' and '.', \
-                 and not \"{AUTHORITY}\""
+                "{first:?} is not a valid certificate name; use 1 to {NAME_BYTES_MAX} letters, digits, \
+                 '-', '_' and '.', other than \"{CA_NAME}\""
             )));
         }
         let is_wildcard = |name: &str| name.strip_prefix("*.").is_some_and(is_plain);
         match all.iter().find(|name| !is_plain(name) && !is_wildcard(name) && name.parse::<IpAddr>().is_err())
         {
             None => Ok(Names { first, all: all.into_iter().map(str::to_owned).collect() }),
-            Some(wrong) => Err(Failure::usage(format!(
-                "{wrong:?} is neither a name nor an address of a machine; correct it"
+            Some(invalid) => Err(Failure::usage(format!(
+                "{invalid:?} is neither a host name nor an IP address; correct the argument"
             ))),
         }
     }
@@ -289,18 +296,18 @@ fn names_in(text: &str) -> Vec<String> {
 }
 
 /// Loads the CA from `folder`, or creates one if there is none.
-fn authority(folder: &Path, tell: &Progress) -> Result<Authority, Failure> {
-    let (certificate, key) = (read(folder, AUTHORITY, "crt")?, read(folder, AUTHORITY, "key")?);
+fn authority(folder: &Path, progress: &Progress) -> Result<Authority, Failure> {
+    let (certificate, key) = (read(folder, CA_NAME, "crt")?, read(folder, CA_NAME, "key")?);
     match (certificate, key) {
         (Some(certificate), Some(key)) => load_authority(folder, &certificate, &key),
-        (None, None) => new_authority(folder, tell),
+        (None, None) => new_authority(folder, progress),
         // An earlier run was interrupted between writing the key and writing the certificate.
-        (None, Some(_)) if !has_certificates(folder) => new_authority(folder, tell),
+        (None, Some(_)) if !has_certificates(folder) => new_authority(folder, progress),
         (found, _) => {
-            let (there, missing) = if found.is_some() { ("crt", "key") } else { ("key", "crt") };
+            let (present, missing) = if found.is_some() { ("crt", "key") } else { ("key", "crt") };
             Err(Failure::run(format!(
-                "{} has {AUTHORITY}.{there} and no {AUTHORITY}.{missing}; bring that back, or choose another folder for a new \
-                 authority",
+                "{} has {CA_NAME}.{present} but no {CA_NAME}.{missing}; restore the missing file, or \
+                 choose another directory for a new CA",
                 folder.display()
             )))
         }
@@ -308,49 +315,54 @@ fn authority(folder: &Path, tell: &Progress) -> Result<Authority, Failure> {
 }
 
 fn load_authority(folder: &Path, certificate: &str, key: &str) -> Result<Authority, Failure> {
-    let unusable = |why: &dyn Display| {
+    let ca_failure = |why: &dyn Display| {
         Failure::run(format!(
-            "cannot use the authority in {}: {why}; bring its files back, or choose another folder for a new one",
+            "cannot use the CA in {}: {why}; restore its files, or choose another directory for a new CA",
             folder.display()
         ))
     };
-    let key = parse_key(&folder.join(format!("{AUTHORITY}.key")), key)?;
-    let (_, pem) = parse_x509_pem(certificate.as_bytes()).map_err(|error| unusable(&error))?;
-    let parsed = pem.parse_x509().map_err(|error| unusable(&error))?;
+    let key = parse_key(&folder.join(format!("{CA_NAME}.key")), key)?;
+    let (_, pem) = parse_x509_pem(certificate.as_bytes()).map_err(|error| ca_failure(&error))?;
+    let parsed = pem.parse_x509().map_err(|error| ca_failure(&error))?;
     if parsed.public_key().raw != key.subject_public_key_info() {
-        return Err(unusable(&format_args!("{AUTHORITY}.key does not belong to {AUTHORITY}.crt")));
+        return Err(ca_failure(&format_args!("{CA_NAME}.key does not match {CA_NAME}.crt")));
     }
     if !parsed.is_ca() {
-        return Err(unusable(&format_args!("{AUTHORITY}.crt is the certificate of no authority")));
+        return Err(ca_failure(&format_args!("{CA_NAME}.crt is not a CA certificate")));
     }
-    let above =
+    let intermediate_pem =
         if parsed.issuer() == parsed.subject() { String::new() } else { revoke::without_crls(certificate) };
-    let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(|error| unusable(&error))?;
-    Ok(Authority { issuer, above })
+    let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(|error| ca_failure(&error))?;
+    Ok(Authority { issuer, intermediate_pem })
 }
 
 fn has_certificates(folder: &Path) -> bool {
-    let is_certificate = |path: &Path| path.extension().is_some_and(|kind| kind == "crt");
+    let is_certificate = |path: &Path| path.extension().is_some_and(|extension| extension == "crt");
     // Assume that an unreadable directory contains certificates.
     fs::read_dir(folder).map_or(true, |files| files.flatten().any(|file| is_certificate(&file.path())))
 }
 
-fn new_authority(folder: &Path, tell: &Progress) -> Result<Authority, Failure> {
-    let failed = |error: rcgen::Error| cannot_sign(AUTHORITY, &error);
-    let key = key(folder, AUTHORITY)?;
-    let days = u32::try_from(DAYS_MAX).expect("a small number");
+fn new_authority(folder: &Path, progress: &Progress) -> Result<Authority, Failure> {
+    let failed = |error: rcgen::Error| signing_failure(CA_NAME, &error);
+    let key = key(folder, CA_NAME)?;
+    let days = u32::try_from(DAYS_MAX).expect("DAYS_MAX fits in u32");
     let mut params = valid_for(CertificateParams::default(), days);
     params.distinguished_name = Default::default();
     // Devices look up a CA by its subject name, so the name must be unique.
-    let number = getrandom::u32()
-        .map_err(|error| Failure::run(format!("the system gives no random numbers: {error}")))?;
+    let number = getrandom::u32().map_err(|error| {
+        Failure::run(format!("cannot get random numbers from the operating system: {error}"))
+    })?;
     params.distinguished_name.push(DnType::CommonName, format!("Quorate authority {number:08x}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let certificate = params.self_signed(&key).map_err(failed)?;
-    write(folder, AUTHORITY, "crt", &certificate.pem(), CERTIFICATE_MODE)?;
-    tell(&line(folder, AUTHORITY, "the authority; whoever has its key can sign, so keep that to yourself"))?;
-    Ok(Authority { issuer: Issuer::new(params, key), above: String::new() })
+    write(folder, CA_NAME, "crt", &certificate.pem(), CERTIFICATE_MODE)?;
+    progress(&progress_line(
+        folder,
+        CA_NAME,
+        "the CA; anyone with its key can issue certificates, so keep the key private",
+    ))?;
+    Ok(Authority { issuer: Issuer::new(params, key), intermediate_pem: String::new() })
 }
 
 /// Makes the certificate valid from yesterday until `days` days from now. The start is backdated to
@@ -374,7 +386,8 @@ fn key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
 
 /// Generates and writes an ECDSA P-256 key, a type that even small embedded devices support.
 fn new_key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| cannot_sign(name, &error))?;
+    let key =
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| signing_failure(name, &error))?;
     write(folder, name, "key", &key.serialize_pem(), KEY_MODE)?;
     Ok(key)
 }
@@ -383,18 +396,18 @@ fn parse_key(path: &Path, text: &str) -> Result<KeyPair, Failure> {
     KeyPair::from_pem(text).map_err(|error| {
         let path = path.display();
         Failure::run(format!(
-            "cannot use the key in {path}: {error}; bring it into the form that is read here: openssl pkcs8 -topk8 -nocrypt \
-             -in {path} -out NEW"
+            "cannot use the key in {path}: {error}; convert it to unencrypted PKCS #8: openssl pkcs8 \
+             -topk8 -nocrypt -in {path} -out NEW"
         ))
     })
 }
 
-fn cannot_sign(name: &str, error: &rcgen::Error) -> Failure {
-    Failure::run(format!("cannot make a certificate for {name}: {error}"))
+fn signing_failure(name: &str, error: &rcgen::Error) -> Failure {
+    Failure::run(format!("cannot issue a certificate for {name}: {error}"))
 }
 
-fn read(folder: &Path, name: &str, kind: &str) -> Result<Option<String>, Failure> {
-    let path = folder.join(format!("{name}.{kind}"));
+fn read(folder: &Path, name: &str, extension: &str) -> Result<Option<String>, Failure> {
+    let path = folder.join(format!("{name}.{extension}"));
     match text_file::read(&path, FILE_BYTES_MAX) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -405,14 +418,14 @@ fn read(folder: &Path, name: &str, kind: &str) -> Result<Option<String>, Failure
     }
 }
 
-fn write(folder: &Path, name: &str, kind: &str, text: &str, mode: u32) -> Result<(), Failure> {
-    let path = folder.join(format!("{name}.{kind}"));
+fn write(folder: &Path, name: &str, extension: &str, text: &str, mode: u32) -> Result<(), Failure> {
+    let path = folder.join(format!("{name}.{extension}"));
     text_file::replace(&path, text, mode)
         .map_err(|error| Failure::run(format!("cannot write {}: {error}", path.display())))
 }
 
-fn line(folder: &Path, name: &str, what: &str) -> String {
+fn progress_line(folder: &Path, name: &str, description: &str) -> String {
     let file = folder.join(name);
     let file = file.display();
-    format!("{file}.crt, {file}.key: {what}")
+    format!("{file}.crt, {file}.key: {description}")
 }

@@ -4,7 +4,7 @@
 //! file, and `quorate prepare` and `quorate invite` distribute it, so no node receives the CA
 //! without its revocations.
 
-use super::{AUTHORITY, Authority, CERTIFICATE_MODE, DAY, DAYS_MAX, read, write};
+use super::{Authority, CA_NAME, CERTIFICATE_MODE, DAY, DAYS_MAX, read, write};
 use crate::error::Failure;
 use crate::transport::tls::crl::{Crl, Revocations, key_serial};
 use rcgen::{
@@ -29,13 +29,13 @@ const CRL_END: &str = "-----END X509 CRL-----";
 /// all of them.
 pub(super) fn revoke(folder: &Path, authority: &Authority, names: &[&str]) -> Result<(), Failure> {
     let ca = CaFile::read(folder)?;
-    let own = parse(&ca.certificate, folder, AUTHORITY)?;
+    let ca_certificate = parse(&ca.certificate, folder, CA_NAME)?;
     let now = date_time_ymd(1970, 1, 1)
         + SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let (mut entries, mut number, mut foreign) = (BTreeMap::new(), 0, Vec::new());
     for (list, pem) in ca.lists.iter().zip(crl_sections(&ca.text)) {
         let list = list.parse().map_err(Failure::run)?;
-        if list.issuer().as_raw() != own.subject().as_raw() {
+        if list.issuer().as_raw() != ca_certificate.subject().as_raw() {
             foreign.push(pem);
             continue;
         }
@@ -54,9 +54,10 @@ pub(super) fn revoke(folder: &Path, authority: &Authority, names: &[&str]) -> Re
             ))
         })?;
         let parsed = parse(&der, folder, name)?;
-        if parsed.verify_signature(Some(own.public_key())).is_err() {
+        if parsed.verify_signature(Some(ca_certificate.public_key())).is_err() {
             return Err(Failure::run(format!(
-                "cannot revoke {name}: the authority in {} has not signed {name}.crt; revoke it where it was issued",
+                "cannot revoke {name}: {name}.crt was not issued by the CA in {}; revoke it with the CA \
+                 that issued it",
                 folder.display()
             )));
         }
@@ -73,17 +74,17 @@ pub(super) fn revoke(folder: &Path, authority: &Authority, names: &[&str]) -> Re
     let params = CertificateRevocationListParams {
         // Like certificates, the CRL is backdated by a day to tolerate clock skew.
         this_update: now - DAY,
-        next_update: now + DAY * u32::try_from(DAYS_MAX).expect("a small number"),
+        next_update: now + DAY * u32::try_from(DAYS_MAX).expect("DAYS_MAX fits in u32"),
         crl_number: number.saturating_add(1).into(),
         issuing_distribution_point: None,
         revoked_certs: entries.into_iter().map(entry).collect(),
-        key_identifier_method: key_identifier(&own),
+        key_identifier_method: key_identifier(&ca_certificate),
     };
     let list = params.signed_by(&authority.issuer).and_then(|list| list.pem()).map_err(|error| {
-        Failure::run(format!("the authority in {} cannot sign a revocation list: {error}", folder.display()))
+        Failure::run(format!("the CA in {} cannot sign a revocation list: {error}", folder.display()))
     })?;
     let foreign: String = foreign.into_iter().flat_map(|pem| [pem, "\n"]).collect();
-    write(folder, AUTHORITY, "crt", &(without_crls(&ca.text) + &foreign + &list), CERTIFICATE_MODE)
+    write(folder, CA_NAME, "crt", &(without_crls(&ca.text) + &foreign + &list), CERTIFICATE_MODE)
 }
 
 /// Detects revoked keys, which must not be given a new certificate.
@@ -96,8 +97,8 @@ impl RevokedKeys {
     /// Reads the CRLs of the CA in `folder` from the same files that a node reads.
     pub(super) fn read(folder: &Path) -> Result<Self, Failure> {
         let CaFile { certificate, mut lists, .. } = CaFile::read(folder)?;
-        lists.extend(Crl::all_beside(&folder.join(format!("{AUTHORITY}.crt"))).map_err(Failure::run)?);
-        let issuer = parse(&certificate, folder, AUTHORITY)?.subject().as_raw().to_vec();
+        lists.extend(Crl::all_beside(&folder.join(format!("{CA_NAME}.crt"))).map_err(Failure::run)?);
+        let issuer = parse(&certificate, folder, CA_NAME)?.subject().as_raw().to_vec();
         Ok(RevokedKeys {
             revocations: Revocations::of(&lists, &[certificate]).map_err(Failure::run)?,
             issuer,
@@ -106,7 +107,7 @@ impl RevokedKeys {
 
     /// Whether `key` is revoked, either directly or through the serial number of its certificate in
     /// `pem`.
-    pub(super) fn has(&self, key: &KeyPair, pem: Option<&str>) -> bool {
+    pub(super) fn contains(&self, key: &KeyPair, pem: Option<&str>) -> bool {
         let public_key = key.subject_public_key_info();
         let der = pem.and_then(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).ok());
         let parsed = der.as_ref().and_then(|der| X509Certificate::from_der(der).ok());
@@ -132,10 +133,10 @@ struct CaFile {
 
 impl CaFile {
     fn read(folder: &Path) -> Result<Self, Failure> {
-        let text = read(folder, AUTHORITY, "crt")?.unwrap_or_default();
+        let text = read(folder, CA_NAME, "crt")?.unwrap_or_default();
         let certificate = CertificateDer::from_pem_slice(text.as_bytes())
-            .map_err(|error| damaged(folder, AUTHORITY, &error))?;
-        let lists = Crl::all_in(&text, &folder.join(format!("{AUTHORITY}.crt"))).map_err(Failure::run)?;
+            .map_err(|error| parse_failure(folder, CA_NAME, &error))?;
+        let lists = Crl::all_in(&text, &folder.join(format!("{CA_NAME}.crt"))).map_err(Failure::run)?;
         Ok(CaFile { text, certificate, lists })
     }
 }
@@ -159,14 +160,16 @@ fn key_identifier(ca: &X509Certificate<'_>) -> KeyIdMethod {
 
 fn certificate(folder: &Path, name: &str) -> Result<Option<CertificateDer<'static>>, Failure> {
     let decode = |text: String| CertificateDer::from_pem_slice(text.as_bytes());
-    read(folder, name, "crt")?.map(decode).transpose().map_err(|error| damaged(folder, name, &error))
+    read(folder, name, "crt")?.map(decode).transpose().map_err(|error| parse_failure(folder, name, &error))
 }
 
 fn parse<'a>(der: &'a [u8], folder: &Path, name: &str) -> Result<X509Certificate<'a>, Failure> {
-    X509Certificate::from_der(der).map(|(_, parsed)| parsed).map_err(|error| damaged(folder, name, &error))
+    X509Certificate::from_der(der)
+        .map(|(_, parsed)| parsed)
+        .map_err(|error| parse_failure(folder, name, &error))
 }
 
-fn damaged(folder: &Path, name: &str, why: &dyn Display) -> Failure {
+fn parse_failure(folder: &Path, name: &str, why: &dyn Display) -> Failure {
     Failure::run(format!(
         "cannot read the certificate {}.crt: {why}; restore the file",
         folder.join(name).display()

@@ -43,10 +43,10 @@ impl DevArgs {
     /// Reads the arguments from the matches of [`command`].
     pub(crate) fn from_matches(matches: &ArgMatches) -> Self {
         let default = DevArgs::default();
-        let architecture = matches.get_one::<String>("architecture").and_then(|wanted| {
+        let architecture = matches.get_one::<String>("architecture").and_then(|requested| {
             ArchitectureOption::ALL
                 .into_iter()
-                .find(|(name, _)| name == wanted)
+                .find(|(name, _)| name == requested)
                 .map(|(_, architecture)| architecture)
         });
         let architecture = architecture.unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Finds the monitoring addresses of `quorate dev`, for commands that are given no address.
 
 use super::args::DevArgs;
-use super::layout::{DASHBOARD_PORT_OFFSET, written};
+use super::layout::{DASHBOARD_PORT_OFFSET, read_config};
 use crate::util::address::Address;
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -9,11 +9,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 /// addresses in the configurations under `args.data`, then those derived from `args.port`.
 pub(crate) fn dashboards(args: &DevArgs) -> Vec<SocketAddr> {
     // Treat an unreadable directory as containing no cluster of this user.
-    let configs = (1..=u16::MAX).map_while(|number| written(&args.data, number).ok().flatten());
+    let configs = (1..=u16::MAX).map_while(|number| read_config(&args.data, number).ok().flatten());
     let listed = configs.filter_map(|config| config.monitoring).flat_map(|monitoring| monitoring.listen);
     let listed = listed.filter(Address::is_loopback).filter_map(|address| address.number());
     let by_port =
-        (0..args.nodes).map(|place| (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORT_OFFSET + place).into());
+        (0..args.nodes).map(|index| (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORT_OFFSET + index).into());
     listed.chain(by_port).collect()
 }
 
@@ -34,6 +34,6 @@ mod tests {
             fs::write(own.join("quorate.toml"), format!("[monitoring]\nlisten = [{listen}]"))
                 .expect("writable");
         }
-        assert_eq!(ports(), [5, 7, 2083, 2084, 2085], "only this machine is asked");
+        assert_eq!(ports(), [5, 7, 2083, 2084, 2085], "only loopback addresses are queried");
     }
 }

@@ -1,7 +1,7 @@
 //! Joins newly added nodes to the cluster, and sets the cluster's replica count.
 
 use super::layout::DevNode;
-use crate::commands::members::client_of;
+use crate::commands::members::client_from_file;
 use crate::commands::output::print_line;
 use crate::config::replica_count;
 use crate::error::Failure;
@@ -20,7 +20,7 @@ pub(super) async fn reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) {
 
 async fn try_reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) -> Result<(), Failure> {
     let Some(first) = nodes.first() else { return Ok(()) };
-    let mut client = client_of(&first.config)?;
+    let mut client = client_from_file(&first.config)?;
     let known = client.directory().await?;
     let (mut version, mut joined) = (0, Vec::new());
     for (number, address) in nodes.iter().filter_map(|node| Some((node.number, node.joins_at?))) {

@@ -38,9 +38,9 @@ const SHUTDOWN_TIMEOUT_MS: i64 = 3_000;
 /// so the host needs no tuning.
 const CONNECTIONS_MAX: i64 = 900;
 /// How long to wait for the nodes of the previous run to exit.
-const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
+const PREVIOUS_RUN_TIMEOUT: Duration = Duration::from_secs(10);
 const SECRET: &str = "secret";
-const CONFIGURATION: &str = "quorate.toml";
+const CONFIG_FILE: &str = "quorate.toml";
 const NODE_PREFIX: &str = "node-";
 const DATA: &str = "data";
 
@@ -52,7 +52,7 @@ pub(super) struct DevNode {
     /// The node's peer address if it joins the cluster later; `None` for a founder.
     pub(super) joins_at: Option<SocketAddr>,
     /// Whether the node is a standalone broker.
-    pub(super) is_alone: bool,
+    pub(super) is_standalone: bool,
 }
 
 /// A cluster directory that is locked and holds the configuration of each node.
@@ -73,65 +73,66 @@ pub(super) fn is_replicated(args: &DevArgs) -> bool {
 pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, Failure> {
     if replicas.is_some() && !is_replicated(args) {
         return Err(Failure::usage(format!(
-            "the architecture {} has no replicas; leave out --replicas",
+            "the {} architecture has no replicas; omit --replicas",
             args.architecture.name()
         )));
     }
     let replicas = replica_count::choose(usize::from(args.nodes), replicas)?;
     let shown = args.data.display();
-    let cannot = |error: io::Error| {
-        Failure::run(format!("cannot prepare the folder {shown}: {error}; choose another one with --data"))
+    let io_failure = |error: io::Error| {
+        Failure::run(format!("cannot prepare the directory {shown}: {error}; choose another with --data"))
     };
-    let folder = std::path::absolute(&args.data).map_err(cannot)?;
+    let folder = std::path::absolute(&args.data).map_err(io_failure)?;
     let lock = || DirLock::take(&folder).map_err(|error| Failure::run(error.to_string()));
-    let is_new = !folder.try_exists().map_err(cannot)?;
+    let is_new = !folder.try_exists().map_err(io_failure)?;
     let held = if is_new { None } else { Some(lock()?) };
-    let found = nodes_in(&folder).map_err(cannot)?;
-    previous_run::wait_for_exit(found.iter().map(|number| data_of(&folder, *number)), LEFTOVER_TIMEOUT)?;
+    let found = nodes_in(&folder).map_err(io_failure)?;
+    previous_run::wait_for_exit(found.iter().map(|number| data_dir(&folder, *number)), PREVIOUS_RUN_TIMEOUT)?;
     let count = u16::try_from(found.len()).unwrap_or(u16::MAX);
     if count > args.nodes || found != (1..=count).collect() {
         return Err(Failure::run(format!(
-            "the data in {shown} is that of a cluster of {count} nodes, and cannot be that of {}; give --nodes {count}, or another folder with \
-             --data, or take the last nodes out with `quorate members leave` and delete their folders",
+            "{shown} holds the data of {count} nodes, which does not match the requested {}; pass --nodes \
+             {count}, choose another directory with --data, or remove the last nodes with `quorate \
+             members leave` and delete their directories",
             args.nodes
         )));
     }
     if args.architecture == ArchitectureOption::Centralized && args.nodes > 1 {
-        return Err(Failure::usage("a centralized broker is one node; leave out --nodes"));
+        return Err(Failure::usage("the centralized architecture has exactly one node; omit --nodes"));
     }
     let founders = founders(args, &folder)?;
     // All founders must start with the same replica count, so an existing directory keeps its
     // original count.
     let replicas =
-        written(&folder, 1)?.and_then(|config| config.cluster).map_or(replicas, |old| old.replicas);
+        read_config(&folder, 1)?.and_then(|config| config.cluster).map_or(replicas, |old| old.replicas);
     check_joined(args, &folder, found.iter().filter(|node| !founders.contains(node)))?;
     check_ports(args)?;
     let mut private = DirBuilder::new();
     private.recursive(true).mode(0o700);
-    private.create(&folder).map_err(cannot)?;
+    private.create(&folder).map_err(io_failure)?;
     let lock = held.map_or_else(lock, Ok)?;
-    make_secret(&folder).map_err(cannot)?;
+    create_secret(&folder).map_err(io_failure)?;
     let mut nodes = Vec::new();
     for number in 1..=args.nodes {
-        let own = folder.join(format!("{NODE_PREFIX}{number}"));
-        private.create(&own).map_err(cannot)?;
-        let config = own.join(CONFIGURATION);
-        let text = configuration(args, &folder, number, &founders, replicas).map_err(cannot)?;
-        fs::write(&config, text).map_err(cannot)?;
-        let joins_at = (!founders.contains(&number)).then(|| members_address(args, number));
-        let is_alone = args.architecture == ArchitectureOption::Centralized;
-        nodes.push(DevNode { number, config, joins_at, is_alone });
+        let node_dir = folder.join(format!("{NODE_PREFIX}{number}"));
+        private.create(&node_dir).map_err(io_failure)?;
+        let config = node_dir.join(CONFIG_FILE);
+        let text = configuration(args, &folder, number, &founders, replicas).map_err(io_failure)?;
+        fs::write(&config, text).map_err(io_failure)?;
+        let joins_at = (!founders.contains(&number)).then(|| peer_address(args, number));
+        let is_standalone = args.architecture == ArchitectureOption::Centralized;
+        nodes.push(DevNode { number, config, joins_at, is_standalone });
     }
     Ok(Prepared { nodes, lock })
 }
 
-fn data_of(folder: &Path, number: u16) -> PathBuf {
+fn data_dir(folder: &Path, number: u16) -> PathBuf {
     folder.join(format!("{NODE_PREFIX}{number}")).join(DATA)
 }
 
 /// The configuration that was last written for a node, if there is one.
-pub(super) fn written(folder: &Path, number: u16) -> Result<Option<Config>, Failure> {
-    let path = folder.join(format!("{NODE_PREFIX}{number}")).join(CONFIGURATION);
+pub(super) fn read_config(folder: &Path, number: u16) -> Result<Option<Config>, Failure> {
+    let path = folder.join(format!("{NODE_PREFIX}{number}")).join(CONFIG_FILE);
     if path.try_exists().is_ok_and(|exists| exists) {
         Source::read(&path)?.parse().map(Some)
     } else {
@@ -145,7 +146,7 @@ fn founders(args: &DevArgs, folder: &Path) -> Result<BTreeSet<u16>, Failure> {
         // A federation has no join procedure, so every node counts as a founder.
         return Ok((1..=args.nodes).collect());
     }
-    let cluster = written(folder, 1)?.and_then(|config| config.cluster);
+    let cluster = read_config(folder, 1)?.and_then(|config| config.cluster);
     let members = cluster.map(|cluster| cluster.members).unwrap_or_default();
     let founders: BTreeSet<u16> =
         members.iter().filter_map(|member| u16::try_from(member.node).ok()).collect();
@@ -160,24 +161,24 @@ fn check_joined<'a>(
     mut joined: impl Iterator<Item = &'a u16>,
 ) -> Result<(), Failure> {
     joined.try_for_each(|number| {
-        let cluster = written(folder, *number)?.and_then(|config| config.cluster);
+        let cluster = read_config(folder, *number)?.and_then(|config| config.cluster);
         let Some(known) = cluster.map(|cluster| cluster.listen) else { return Ok(()) };
-        if known == members_address(args, *number) {
+        if known == peer_address(args, *number) {
             return Ok(());
         }
         let port = known.port().saturating_sub(PEER_PORT_OFFSET + *number - 1);
         Err(Failure::run(format!(
-            "node {number} has joined the cluster at {known}, and the others know it there; give --port {port}, or another folder with \
-             --data"
+            "node {number} joined the cluster at {known}, and the other members expect it at that \
+             address; pass --port {port}, or choose another directory with --data"
         )))
     })
 }
 
-fn clients_address(args: &DevArgs, number: u16) -> SocketAddr {
+fn mqtt_address(args: &DevArgs, number: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, args.port + number - 1).into()
 }
 
-fn members_address(args: &DevArgs, number: u16) -> SocketAddr {
+fn peer_address(args: &DevArgs, number: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, args.port + PEER_PORT_OFFSET + number - 1).into()
 }
 
@@ -206,10 +207,12 @@ fn nodes_in(folder: &Path) -> io::Result<BTreeSet<u16>> {
 /// the other nodes had started.
 fn check_ports(args: &DevArgs) -> Result<(), Failure> {
     for number in 1..=args.nodes {
-        for address in [clients_address(args, number), members_address(args, number)] {
+        for address in [mqtt_address(args, number), peer_address(args, number)] {
             let Err(error) = TcpListener::bind(address) else { continue };
             let why = match error.kind() {
-                io::ErrorKind::AddrInUse => "another program uses it; stop that program, or".to_owned(),
+                io::ErrorKind::AddrInUse => {
+                    "the address is in use; stop the program that uses it, or".to_owned()
+                }
                 io::ErrorKind::PermissionDenied => "permission denied;".to_owned(),
                 _ => format!("{error};"),
             };
@@ -222,7 +225,7 @@ fn check_ports(args: &DevArgs) -> Result<(), Failure> {
 }
 
 /// Generates the cluster secret if it does not exist. The file is written atomically.
-fn make_secret(folder: &Path) -> io::Result<()> {
+fn create_secret(folder: &Path) -> io::Result<()> {
     let path = folder.join(SECRET);
     if path.try_exists()? {
         return Ok(());
@@ -243,11 +246,11 @@ fn configuration(
     replicas: u8,
 ) -> io::Result<String> {
     let path = |path: PathBuf| {
-        let text = path.to_str().ok_or_else(|| io::Error::other("its name is not UTF-8"))?;
+        let text = path.to_str().ok_or_else(|| io::Error::other("the path is not valid UTF-8"))?;
         Ok::<_, io::Error>(Value::from(text))
     };
     let members = founders.iter().map(|node| {
-        let address = Value::from(members_address(args, *node).to_string());
+        let address = Value::from(peer_address(args, *node).to_string());
         Value::from(Table::from_iter([
             ("node".to_owned(), Value::from(i64::from(*node))),
             ("address".to_owned(), address),
@@ -256,7 +259,7 @@ fn configuration(
     let mut cluster = Table::from_iter([
         ("name".to_owned(), Value::from("dev")),
         ("node".to_owned(), Value::from(i64::from(number))),
-        ("listen".to_owned(), Value::from(members_address(args, number).to_string())),
+        ("listen".to_owned(), Value::from(peer_address(args, number).to_string())),
         ("joins".to_owned(), Value::from(!founders.contains(&number))),
         ("members".to_owned(), Value::Array(members.collect())),
         ("architecture".to_owned(), Value::from(args.architecture.name())),
@@ -268,8 +271,8 @@ fn configuration(
     let net = Table::from_iter([("shutdown_timeout_ms".to_owned(), Value::from(SHUTDOWN_TIMEOUT_MS))]);
     let limits = Table::from_iter([("connections_max".to_owned(), Value::from(CONNECTIONS_MAX))]);
     let mut config = Table::from_iter([
-        ("listen".to_owned(), Value::from(vec![clients_address(args, number).to_string()])),
-        ("data".to_owned(), path(data_of(folder, number))?),
+        ("listen".to_owned(), Value::from(vec![mqtt_address(args, number).to_string()])),
+        ("data".to_owned(), path(data_dir(folder, number))?),
         ("limits".to_owned(), Value::from(limits)),
         ("net".to_owned(), Value::from(net)),
     ]);
@@ -281,7 +284,7 @@ fn configuration(
     if args.architecture != ArchitectureOption::Centralized {
         config.insert("cluster".to_owned(), Value::from(cluster));
     }
-    Ok(format!("# Written anew by `quorate dev` at each start.\n{config}"))
+    Ok(format!("# Regenerated by `quorate dev` at each start.\n{config}"))
 }
 
 #[cfg(test)]
@@ -305,13 +308,13 @@ mod tests {
     }
 
     fn config(node: &DevNode) -> Config {
-        let text = fs::read_to_string(&node.config).expect("it was written");
+        let text = fs::read_to_string(&node.config).expect("the file was written");
         toml::from_str(&text).unwrap_or_else(|error| panic!("{text}: {error}"))
     }
 
     #[test]
     fn each_node_gets_a_configuration_that_is_accepted() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let args = args(folder.path(), 3);
         let nodes = prepare(&args).expect("free ports").nodes;
         assert_eq!(nodes.iter().map(|node| node.number).collect::<Vec<_>>(), [1, 2, 3]);
@@ -319,12 +322,12 @@ mod tests {
             let config = config(node);
             assert_eq!(config.check(), Ok(()));
             assert_eq!(config.listen[0].port(), args.port + node.number - 1);
-            let cluster = config.cluster.expect("a member");
+            let cluster = config.cluster.expect("a cluster member");
             assert_eq!((cluster.node, cluster.members.len()), (u32::from(node.number), 3));
             assert_eq!(cluster.listen, cluster.members[usize::from(node.number) - 1].address);
-            let secret = cluster.secret_file.expect("there is one");
-            Secret::read(&secret).expect("long enough");
-            assert_eq!(fs::metadata(&secret).expect("it is there").permissions().mode() & 0o777, 0o600);
+            let secret = cluster.secret_file.expect("the option is set");
+            Secret::read(&secret).expect("a valid secret");
+            assert_eq!(fs::metadata(&secret).expect("the file exists").permissions().mode() & 0o777, 0o600);
         }
     }
 
@@ -332,10 +335,10 @@ mod tests {
     fn a_folder_keeps_the_replica_count_that_it_was_founded_with() {
         let count = |args: &DevArgs, replicas| {
             let nodes = super::prepare(args, replicas).expect("free ports").nodes;
-            config(nodes.last().expect("a node")).cluster.expect("a member").replicas
+            config(nodes.last().expect("a node")).cluster.expect("a cluster member").replicas
         };
         for (first, expected) in [(None, 5), (Some(3), 3)] {
-            let folder = tempfile::tempdir().expect("a temporary folder");
+            let folder = tempfile::tempdir().expect("a temporary directory");
             let args = args(folder.path(), 5);
             assert_eq!([first, None, Some(4)].map(|replicas| count(&args, replicas)), [expected; 3]);
         }
@@ -343,33 +346,34 @@ mod tests {
 
     #[test]
     fn an_impossible_replica_count_is_refused_before_anything_is_written() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let args = args(folder.path(), 3);
-        let refusal =
-            |args: &DevArgs, count| super::prepare(args, Some(count)).expect_err("wrong").to_string();
-        assert!(refusal(&args, 4).contains("needs 4 nodes"));
+        let error_of = |args: &DevArgs, count| {
+            super::prepare(args, Some(count)).expect_err("the arguments are invalid").to_string()
+        };
+        assert!(error_of(&args, 4).contains("needs 4 nodes"));
         let flooding = DevArgs { architecture: ArchitectureOption::Flooding, ..args.clone() };
-        assert!(refusal(&flooding, 3).contains("has no replicas"));
+        assert!(error_of(&flooding, 3).contains("has no replicas"));
         assert!(!args.data.exists());
     }
 
     #[test]
     fn the_secret_is_kept_between_runs() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let args = args(folder.path(), 1);
         let secret = || {
             prepare(&args).expect("free ports");
-            fs::read(folder.path().join("dev/secret")).expect("it is there")
+            fs::read(folder.path().join("dev/secret")).expect("the file exists")
         };
         assert_eq!(secret(), secret());
     }
 
     #[test]
     fn locked_directory_is_refused_with_owner_pid() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let args = args(folder.path(), 3);
         let running = prepare(&args).expect("free ports");
-        let refused = prepare(&args).expect_err("it is held").to_string();
+        let refused = prepare(&args).expect_err("the directory is locked").to_string();
         assert!(refused.contains(&format!("is in use by process {}", std::process::id())), "{refused}");
         drop(running);
         prepare(&args).expect("free ports");
@@ -377,11 +381,12 @@ mod tests {
 
     #[test]
     fn shrinking_the_cluster_is_refused() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         prepare(&args(folder.path(), 3)).expect("free ports");
-        let refused = prepare(&args(folder.path(), 2)).expect_err("it is of three").to_string();
+        let refused =
+            prepare(&args(folder.path(), 2)).expect_err("the directory holds three nodes").to_string();
         assert!(
-            refused.contains("of a cluster of 3 nodes, and cannot be that of 2; give --nodes 3"),
+            refused.contains("of 3 nodes, which does not match the requested 2; pass --nodes 3"),
             "{refused}"
         );
         assert!(refused.contains("`quorate members leave`"), "{refused}");
@@ -389,7 +394,7 @@ mod tests {
 
     #[test]
     fn added_nodes_join_and_must_keep_their_ports() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let args = args(folder.path(), 2);
         prepare(&args).expect("free ports");
         let more = DevArgs { nodes: 4, ..args };
@@ -400,27 +405,27 @@ mod tests {
             for (node, joins) in nodes.iter().zip(joins) {
                 let config = config(node);
                 assert_eq!(config.check(), Ok(()));
-                let cluster = config.cluster.expect("a member");
+                let cluster = config.cluster.expect("a cluster member");
                 assert_eq!((cluster.joins, cluster.members.len()), (joins, 2));
                 assert!(node.joins_at.is_none_or(|address| address == cluster.listen));
             }
         }
         let elsewhere = DevArgs { port: more.port + 10, ..more.clone() };
-        let refused = prepare(&elsewhere).expect_err("it is known elsewhere").to_string();
+        let refused = prepare(&elsewhere).expect_err("the peer address would change").to_string();
         assert!(
-            refused.contains(&format!("the others know it there; give --port {}", more.port)),
+            refused.contains(&format!("expect it at that address; pass --port {}", more.port)),
             "{refused}"
         );
     }
 
     #[test]
     fn port_conflict_is_reported_before_anything_is_written() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let port = taken.local_addr().expect("bound").port();
         let args = DevArgs { port: port - 100, ..args(folder.path(), 1) };
-        let refused = prepare(&args).expect_err("it is taken").to_string();
-        let expected = format!("cannot listen on 127.0.0.1:{port} for node 1: another program uses it");
+        let refused = prepare(&args).expect_err("the port is in use").to_string();
+        let expected = format!("cannot listen on 127.0.0.1:{port} for node 1: the address is in use");
         assert!(refused.contains(&expected), "{refused}");
         assert!(!args.data.exists());
     }

@@ -29,8 +29,7 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// killed, the nodes see EOF on stdin and exit too.
 ///
 /// # Errors
-/// Returns a one-sentence message with a remedy, for example if a port is in use, the data belongs
-/// to another cluster, or a node fails to start.
+/// If a port is in use, the data belongs to another cluster, or a node fails to start.
 pub fn run(args: &DevArgs) -> Result<(), Failure> {
     run_with_replicas(args, None)
 }
@@ -51,6 +50,8 @@ fn run_with_replicas(args: &DevArgs, replicas: Option<u8>) -> Result<(), Failure
 /// The path of the current executable.
 fn program() -> Result<PathBuf, Failure> {
     std::env::current_exe().map_err(|error| {
-        Failure::run(format!("cannot tell where this program is: {error}; start it by its path"))
+        Failure::run(format!(
+            "cannot determine the path of this executable: {error}; start it by its full path"
+        ))
     })
 }

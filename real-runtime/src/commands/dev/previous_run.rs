@@ -16,22 +16,27 @@ pub(super) fn wait_for_exit(
     mut folders: impl Iterator<Item = PathBuf>,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let end = Instant::now() + timeout;
-    folders.try_for_each(|folder| if folder.is_dir() { await_unused(&folder, end) } else { Ok(()) })
+    let deadline = Instant::now() + timeout;
+    folders
+        .try_for_each(|folder| if folder.is_dir() { wait_until_unlocked(&folder, deadline) } else { Ok(()) })
 }
 
-fn await_unused(folder: &Path, end: Instant) -> Result<(), Failure> {
-    let mut is_told = false;
+fn wait_until_unlocked(folder: &Path, deadline: Instant) -> Result<(), Failure> {
+    let mut is_reported = false;
     loop {
         match DirLock::look(folder) {
             Ok(_) => return Ok(()),
-            Err(DataDirError::InUse { process, .. }) if Instant::now() < end => {
-                if !is_told {
-                    let who = process.map_or("a process".to_owned(), |process| format!("process {process}"));
+            Err(DataDirError::InUse { process, .. }) if Instant::now() < deadline => {
+                if !is_reported {
+                    let owner =
+                        process.map_or("a process".to_owned(), |process| format!("process {process}"));
                     // Keep waiting even if stderr is closed.
-                    let _ =
-                        writeln!(io::stderr(), "waiting for {who} to end, which uses {}", folder.display());
-                    is_told = true;
+                    let _ = writeln!(
+                        io::stderr(),
+                        "waiting for {owner} to release the data directory {}",
+                        folder.display()
+                    );
+                    is_reported = true;
                 }
                 thread::sleep(LOCK_POLL_INTERVAL);
             }
@@ -46,10 +51,11 @@ mod tests {
 
     #[test]
     fn lock_timeout_reports_owner_pid() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let held = DirLock::take(folder.path()).expect("nobody else knows it");
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let held = DirLock::take(folder.path()).expect("the directory is not locked");
         let folders = || [folder.path().join("not there"), folder.path().to_owned()].into_iter();
-        let refused = wait_for_exit(folders(), Duration::ZERO).expect_err("it is held").to_string();
+        let refused =
+            wait_for_exit(folders(), Duration::ZERO).expect_err("the directory is locked").to_string();
         assert!(refused.contains(&format!("in use by process {}", std::process::id())), "{refused}");
         drop(held);
         assert_eq!(wait_for_exit(folders(), Duration::ZERO), Ok(()));

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
 /// The delay before a node that has exited is restarted.
-const RESTART_AFTER: Duration = Duration::from_secs(2);
+const RESTART_DELAY: Duration = Duration::from_secs(2);
 /// The shutdown timeout. Nodes that are still running after it are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -28,19 +28,19 @@ pub(super) struct Supervisor {
     nodes: Vec<Supervised>,
     restart: bool,
     signals: StopSignals,
-    joining: Joining,
+    joining: JoinState,
     /// The task to start when the founders are ready.
-    when_founded: Option<Task>,
+    join_task: Option<Task>,
     /// The output line with the dashboard URL, held back until the cluster is ready.
     dashboard: Option<String>,
     stopping: Option<Stopping>,
 }
 
 /// The progress of the task that adds the joining nodes to the cluster.
-enum Joining {
+enum JoinState {
     /// The founders are not ready yet.
     Waiting,
-    Asking(Task),
+    Running(Task),
     Done,
 }
 
@@ -49,18 +49,18 @@ struct Supervised {
     node: DevNode,
     state: ChildState,
     /// Whether the node has ever reported its MQTT listener.
-    has_served: bool,
+    has_listened: bool,
     ready: bool,
 }
 
 enum ChildState {
     Running(Box<Child>),
     Waiting(Pin<Box<Sleep>>),
-    Gone,
+    Exited,
 }
 
 struct Stopping {
-    time_is_up: Pin<Box<Sleep>>,
+    deadline: Pin<Box<Sleep>>,
     /// The error that caused the shutdown. `None` if a signal requested it.
     failure: Option<Failure>,
     killed: bool,
@@ -71,7 +71,7 @@ impl Supervisor {
     pub(super) fn start(
         program: PathBuf,
         nodes: Vec<DevNode>,
-        when_founded: Option<Task>,
+        join_task: Option<Task>,
         restart: bool,
         signals: StopSignals,
     ) -> Result<Self, Failure> {
@@ -80,19 +80,19 @@ impl Supervisor {
             nodes: Vec::new(),
             restart,
             signals,
-            joining: Joining::Waiting,
-            when_founded,
+            joining: JoinState::Waiting,
+            join_task,
             dashboard: None,
             stopping: None,
         };
         for node in nodes {
-            let state = supervisor.begin(&node)?;
-            supervisor.nodes.push(Supervised { node, state, has_served: false, ready: false });
+            let state = supervisor.spawn(&node)?;
+            supervisor.nodes.push(Supervised { node, state, has_listened: false, ready: false });
         }
         Ok(supervisor)
     }
 
-    fn begin(&self, node: &DevNode) -> Result<ChildState, Failure> {
+    fn spawn(&self, node: &DevNode) -> Result<ChildState, Failure> {
         let child = Child::start(&self.program, &node.config).map_err(|error| {
             Failure::run(format!("cannot start {} for node {}: {error}", self.program.display(), node.number))
         })?;
@@ -100,30 +100,30 @@ impl Supervisor {
     }
 
     /// Handles the output and exit of the node at `index`, and restarts it when that is due.
-    fn hear(&mut self, index: usize, context: &mut Context<'_>) -> Result<(), Failure> {
+    fn poll_node(&mut self, index: usize, context: &mut Context<'_>) -> Result<(), Failure> {
         loop {
             let supervised = &mut self.nodes[index];
             let number = supervised.node.number;
             match &mut supervised.state {
-                ChildState::Gone => return Ok(()),
+                ChildState::Exited => return Ok(()),
                 ChildState::Waiting(sleep) => {
                     if sleep.as_mut().poll(context).is_pending() {
                         return Ok(());
                     }
-                    let state = self.begin(&self.nodes[index].node)?;
+                    let state = self.spawn(&self.nodes[index].node)?;
                     self.nodes[index].state = state;
                 }
                 ChildState::Running(child) => {
                     let pid = child.pid();
-                    let Poll::Ready(news) = child.poll_news(context) else { return Ok(()) };
-                    match news {
+                    let Poll::Ready(event) = child.poll_news(context) else { return Ok(()) };
+                    match event {
                         ChildEvent::Logged(line) => {
                             // A closed stderr is no reason to exit.
                             let _ = writeln!(io::stderr(), "node {number}: {line}");
                         }
-                        ChildEvent::Said(line) => self.said(index, pid, &line)?,
+                        ChildEvent::Said(line) => self.on_stdout_line(index, pid, &line)?,
                         ChildEvent::Ended(how) => {
-                            self.ended(index, &format!("{number} pid {pid} ended {how}"))?;
+                            self.on_exit(index, &format!("{number} pid {pid} ended {how}"))?;
                         }
                     }
                 }
@@ -131,21 +131,21 @@ impl Supervisor {
         }
     }
 
-    fn said(&mut self, index: usize, pid: u32, line: &str) -> Result<(), Failure> {
+    fn on_stdout_line(&mut self, index: usize, pid: u32, line: &str) -> Result<(), Failure> {
         let supervised = &mut self.nodes[index];
-        let is_alone = supervised.node.is_alone;
+        let is_standalone = supervised.node.is_standalone;
         if let Some(address) = line.strip_prefix("listening mqtt ") {
-            supervised.has_served = true;
+            supervised.has_listened = true;
             print_line(&format!("node {} mqtt {address} pid {pid}", supervised.node.number))?;
-            if is_alone {
-                self.is_ready(index)?;
+            if is_standalone {
+                self.mark_ready(index)?;
             }
         } else if line == "cluster ready" {
-            self.is_ready(index)?;
-        } else if line.starts_with("dashboard ") && is_alone {
+            self.mark_ready(index)?;
+        } else if line.starts_with("dashboard ") && is_standalone {
             print_line(line)?;
         } else if line.starts_with("dashboard ")
-            && matches!(self.joining, Joining::Waiting)
+            && matches!(self.joining, JoinState::Waiting)
             && (self.dashboard.is_none() || supervised.node.number == 1)
         {
             self.dashboard = Some(line.to_owned());
@@ -154,13 +154,13 @@ impl Supervisor {
     }
 
     /// Records that the node at `index` is ready. Starts the join task once all founders are ready.
-    fn is_ready(&mut self, index: usize) -> Result<(), Failure> {
+    fn mark_ready(&mut self, index: usize) -> Result<(), Failure> {
         self.nodes[index].ready = true;
         let is_founder = |supervised: &&Supervised| supervised.node.joins_at.is_none();
-        if matches!(self.joining, Joining::Waiting)
+        if matches!(self.joining, JoinState::Waiting)
             && self.nodes.iter().filter(is_founder).all(|supervised| supervised.ready)
         {
-            self.joining = self.when_founded.take().map_or(Joining::Done, Joining::Asking);
+            self.joining = self.join_task.take().map_or(JoinState::Done, JoinState::Running);
         }
         if self.nodes.iter().all(|supervised| supervised.ready) {
             print_line("cluster ready")?;
@@ -169,24 +169,26 @@ impl Supervisor {
         Ok(())
     }
 
-    fn ended(&mut self, index: usize, what: &str) -> Result<(), Failure> {
+    fn on_exit(&mut self, index: usize, exit_report: &str) -> Result<(), Failure> {
         let is_stopping = self.stopping.is_some();
         let supervised = &mut self.nodes[index];
         supervised.ready = false;
-        supervised.state = ChildState::Gone;
+        supervised.state = ChildState::Exited;
         if is_stopping {
             return Ok(());
         }
-        if !supervised.has_served {
-            return Err(Failure::run(format!("node {what} before it served; its last line above says why")));
+        if !supervised.has_listened {
+            return Err(Failure::run(format!(
+                "node {exit_report} during startup; see its last log line above"
+            )));
         }
         if self.restart {
-            supervised.state = ChildState::Waiting(Box::pin(sleep(RESTART_AFTER)));
-            return print_line(&format!("node {what}; it is started again in {} s", RESTART_AFTER.as_secs()));
+            supervised.state = ChildState::Waiting(Box::pin(sleep(RESTART_DELAY)));
+            return print_line(&format!("node {exit_report}; restarting in {} s", RESTART_DELAY.as_secs()));
         }
-        print_line(&format!("node {what}"))?;
-        match self.nodes.iter().all(|supervised| matches!(supervised.state, ChildState::Gone)) {
-            true => Err(Failure::run("all nodes have ended; start them again, or leave out --no-restart")),
+        print_line(&format!("node {exit_report}"))?;
+        match self.nodes.iter().all(|supervised| matches!(supervised.state, ChildState::Exited)) {
+            true => Err(Failure::run("all nodes have exited; run the command again, or omit --no-restart")),
             false => Ok(()),
         }
     }
@@ -195,19 +197,19 @@ impl Supervisor {
         for supervised in &mut self.nodes {
             match &supervised.state {
                 ChildState::Running(child) => warn_if_signal_failed(child.terminate()),
-                ChildState::Waiting(_) => supervised.state = ChildState::Gone,
-                ChildState::Gone => {}
+                ChildState::Waiting(_) => supervised.state = ChildState::Exited,
+                ChildState::Exited => {}
             }
         }
-        let time_is_up = Box::pin(sleep(STOP_TIMEOUT));
-        self.stopping = Some(Stopping { time_is_up, failure, killed: false });
+        let deadline = Box::pin(sleep(STOP_TIMEOUT));
+        self.stopping = Some(Stopping { deadline, failure, killed: false });
     }
 
     /// Kills the remaining nodes when the shutdown timeout expires or a second signal arrives.
     fn kill_if_overdue(&mut self, context: &mut Context<'_>) {
         let signal = self.signals.poll_next(context).is_ready();
         let Some(stopping) = self.stopping.as_mut().filter(|stopping| !stopping.killed) else { return };
-        if !signal && stopping.time_is_up.as_mut().poll(context).is_pending() {
+        if !signal && stopping.deadline.as_mut().poll(context).is_pending() {
             return;
         }
         stopping.killed = true;
@@ -215,7 +217,7 @@ impl Supervisor {
             if let ChildState::Running(child) = &mut supervised.state {
                 let _ = writeln!(
                     io::stderr(),
-                    "node {} did not stop in time and is killed",
+                    "node {} did not stop in time; killing it",
                     supervised.node.number
                 );
                 warn_if_signal_failed(child.kill());
@@ -223,8 +225,8 @@ impl Supervisor {
         }
     }
 
-    fn is_over(&self) -> bool {
-        self.nodes.iter().all(|supervised| matches!(supervised.state, ChildState::Gone))
+    fn all_exited(&self) -> bool {
+        self.nodes.iter().all(|supervised| matches!(supervised.state, ChildState::Exited))
     }
 }
 
@@ -237,7 +239,7 @@ impl Future for Supervisor {
             supervisor.stop(None);
         }
         for index in 0..supervisor.nodes.len() {
-            if let Err(failure) = supervisor.hear(index, context)
+            if let Err(failure) = supervisor.poll_node(index, context)
                 && supervisor.stopping.is_none()
             {
                 supervisor.stop(Some(failure));
@@ -247,15 +249,15 @@ impl Future for Supervisor {
             }
         }
         if supervisor.stopping.is_none() {
-            if let Joining::Asking(asking) = &mut supervisor.joining
-                && asking.as_mut().poll(context).is_ready()
+            if let JoinState::Running(task) = &mut supervisor.joining
+                && task.as_mut().poll(context).is_ready()
             {
-                supervisor.joining = Joining::Done;
+                supervisor.joining = JoinState::Done;
             }
             return Poll::Pending;
         }
         supervisor.kill_if_overdue(context);
-        match (supervisor.is_over(), &mut supervisor.stopping) {
+        match (supervisor.all_exited(), &mut supervisor.stopping) {
             (true, Some(stopping)) => Poll::Ready(stopping.failure.take().map_or(Ok(()), Err)),
             _ => Poll::Pending,
         }
@@ -266,6 +268,6 @@ impl Future for Supervisor {
 /// EOF on stdin.
 fn warn_if_signal_failed(result: io::Result<()>) {
     if let Err(error) = result {
-        let _ = writeln!(io::stderr(), "a node cannot be told to end: {error}");
+        let _ = writeln!(io::stderr(), "cannot signal a node to stop: {error}");
     }
 }

@@ -15,6 +15,7 @@
 //! The token does not contain the cluster secret. Members derive the token's key from the secret
 //! and the token's expiry time, so they need not store invitations.
 
+pub(super) mod error;
 pub(super) mod revocations;
 pub(super) mod settings;
 pub(super) mod token;

@@ -1,6 +1,7 @@
 //! Collects the certificate revocation lists (CRLs) that a new member receives along with each CA
 //! certificate.
 
+use super::error::BundleError;
 use crate::config::TlsOptions;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -18,19 +19,18 @@ pub(super) const BEGIN: &str = "-----BEGIN X509 CRL-----";
 ///
 /// # Errors
 /// If a file cannot be read.
-pub(crate) fn external_crls(ca: &Path, tls: &TlsOptions) -> Result<String, String> {
-    let beside = ca.with_extension("crl");
+pub(crate) fn external_crls(ca: &Path, tls: &TlsOptions) -> Result<String, BundleError> {
+    let crl_file = ca.with_extension("crl");
     let mut pem = String::new();
-    for path in [&beside, &tls.certificate, &tls.key] {
-        let cannot_read = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
+    for path in [&crl_file, &tls.certificate, &tls.key] {
         let bytes = match fs::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound && *path == beside => continue,
-            read => read.map_err(|error| cannot_read(&error))?,
+            Err(error) if error.kind() == ErrorKind::NotFound && *path == crl_file => continue,
+            read => read.map_err(|error| BundleError::read(path, error))?,
         };
         let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
         let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(text).collect();
-        let mut lists = lists.map_err(|error| cannot_read(&error))?;
-        if lists.is_empty() && *path == beside {
+        let mut lists = lists.map_err(|error| BundleError::read(path, error))?;
+        if lists.is_empty() && *path == crl_file {
             lists.push(bytes.into());
         }
         for list in lists {
@@ -48,17 +48,17 @@ mod tests {
 
     #[test]
     fn crl_next_to_the_ca_is_returned_as_pem() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = |name: &str| folder.path().join(name);
         let own = path("node.pem");
         fs::write(&own, "no list").expect("writable");
         let tls: TlsOptions =
             toml::from_str(&format!("certificate = {own:?}\nkey = {own:?}")).expect("well-formed");
-        assert_eq!(external_crls(&path("ca.crt"), &tls).as_deref(), Ok(""));
+        assert_eq!(external_crls(&path("ca.crt"), &tls).expect("readable"), "");
         let pem = "\n-----BEGIN X509 CRL-----\nMAEC\n-----END X509 CRL-----\n";
         for content in [&[0x30, 1, 2], pem.as_bytes()] {
             fs::write(path("ca.crl"), content).expect("writable");
-            assert_eq!(external_crls(&path("ca.crt"), &tls).as_deref(), Ok(pem));
+            assert_eq!(external_crls(&path("ca.crt"), &tls).expect("readable"), pem);
         }
     }
 }

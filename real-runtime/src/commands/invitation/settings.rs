@@ -3,7 +3,7 @@
 //! Every option is inherited unless [`LOCAL`] lists it, so a new option cannot be forgotten. If an
 //! option names a file, the file is copied too.
 //!
-//! The settings are sent in `Papers::rules`. Older versions send only `[[acl]]` tables in that
+//! The settings are sent in `JoinBundle::rules`. Older versions send only `[[acl]]` tables in that
 //! field, and paste the received text into their configuration before `[tls]`. The format is
 //! compatible with both old and new receivers:
 //!
@@ -17,6 +17,7 @@
 //! Options at their default value are omitted, so an older version fails only on an unknown option
 //! that is actually in use. It fails before it requests to join.
 
+use super::error::BundleError;
 use super::revocations;
 use crate::config::Config;
 use serde::{Deserialize, Serialize};
@@ -40,14 +41,14 @@ const LOCAL: [&str; 16] = [
     "net",
     "storage",
     "protection.memory_max_mib",
-    // These are transferred in the token and in the other fields of `Papers`.
+    // These are transferred in the token and in the other fields of `JoinBundle`.
     "cluster",
     "monitoring",
     "password_file",
 ];
 
 /// The prefix of the first line, which holds the settings as JSON.
-const MARK: &str = "# inherited: ";
+const JSON_PREFIX: &str = "# inherited: ";
 /// A deliberately unknown option. It makes an older version reject settings that it would apply
 /// only in part.
 const NEEDS_UPGRADE: &str = "upgrade_quorate_to_join = true\n";
@@ -69,17 +70,17 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Encodes the settings of `config` for `Papers::rules`. `read` returns the contents of a file.
+    /// Encodes the settings of `config` for `JoinBundle::rules`. `read` returns the contents of a file.
     ///
     /// # Errors
     /// If `read` fails.
     pub(crate) fn encode(
         config: &Config,
-        read: impl Fn(&Path) -> Result<String, String>,
-    ) -> Result<String, String> {
+        read: impl Fn(&Path) -> Result<String, BundleError>,
+    ) -> Result<String, BundleError> {
         let mut config = config.clone();
         config.audit_file = config.audit_file.map(|_| "./audit.log".into());
-        let mut options = Table::try_from(&config).map_err(|error| error.to_string())?;
+        let mut options = Table::try_from(&config).map_err(BundleError::EncodeToml)?;
         LOCAL.iter().for_each(|key| remove(&mut options, key));
         let mut files = BTreeMap::new();
         for (key, path) in
@@ -94,30 +95,30 @@ impl Settings {
 
         // An older version writes its own [tls] section, which trusts the cluster's CA for clients.
         // Dropping the connection limit is safe, because it does not affect who may connect.
-        let mut pasted = options.clone();
-        remove(&mut pasted, "tls.connections_max");
-        let has_usual_tls =
-            pasted.remove("tls").is_none_or(|tls| tls.as_table().is_some_and(Table::is_empty))
+        let mut legacy = options.clone();
+        remove(&mut legacy, "tls.connections_max");
+        let has_default_tls =
+            legacy.remove("tls").is_none_or(|tls| tls.as_table().is_some_and(Table::is_empty))
                 && files.len() == 2
                 && files.get(CLIENT_CA) == files.get(CLUSTER_CA)
                 && !files.values().any(|content| content.contains(revocations::BEGIN));
         let json = serde_json::to_string(&Settings { options, files, is_partial: false });
-        let json = json.map_err(|error| error.to_string())?;
-        Ok(format!("{MARK}{json}\n{}{pasted}", if has_usual_tls { "" } else { NEEDS_UPGRADE }))
+        let json = json.map_err(BundleError::Json)?;
+        Ok(format!("{JSON_PREFIX}{json}\n{}{legacy}", if has_default_tls { "" } else { NEEDS_UPGRADE }))
     }
 
-    /// Decodes `Papers::rules`. `authority` is the cluster's CA certificate in PEM.
+    /// Decodes `JoinBundle::rules`. `ca_pem` is the cluster's CA certificate in PEM.
     ///
     /// # Errors
     /// If the text is malformed.
-    pub(crate) fn decode(text: &str, authority: &str) -> Result<Self, String> {
-        let Some(json) = text.lines().next().and_then(|line| line.strip_prefix(MARK)) else {
-            let options = text.parse().map_err(|error: toml::de::Error| error.message().to_owned())?;
+    pub(crate) fn decode(text: &str, ca_pem: &str) -> Result<Self, BundleError> {
+        let Some(json) = text.lines().next().and_then(|line| line.strip_prefix(JSON_PREFIX)) else {
+            let options = text.parse().map_err(BundleError::DecodeToml)?;
             let files =
-                BTreeMap::from([CLIENT_CA, CLUSTER_CA].map(|key| (key.to_owned(), authority.to_owned())));
+                BTreeMap::from([CLIENT_CA, CLUSTER_CA].map(|key| (key.to_owned(), ca_pem.to_owned())));
             return Ok(Settings { options, files, is_partial: true });
         };
-        serde_json::from_str(json).map_err(|error| error.to_string())
+        serde_json::from_str(json).map_err(BundleError::Json)
     }
 
     /// Applies the settings to `config`, and returns the names and contents of the files that it
@@ -190,34 +191,35 @@ fn remove_equal(table: &mut Table, other: &Table) {
 #[cfg(test)]
 mod tests {
     use super::{Config, Path, Settings, Table};
-    use crate::commands::prepare::{PORTS, node_text};
+    use crate::commands::prepare::{DEFAULT_PORTS, node_config_text};
     use crate::config::Source;
+    use crate::error::Failure;
 
-    const AUTHORITY: &str = "content of ./ca.crt";
+    const CA_PEM: &str = "content of ./ca.crt";
     const RULES: &str = "[[acl]]\nanonymous = true\naccess = 'deny'\naction = 'all'\nfilter = '#'\n";
     const OPTIONS: &str = "allow_anonymous = true\nclient_id_prefixes = ['%u:', 'guest-']\nwide_subscriptions = true\n\
         audit_file = './audit.log'\n[limits]\npacket_bytes_max = 999\n[protection]\nconnects_per_second_max = 7\n\
         [proxy]\nfrom = ['192.0.2.0/24']\n[websocket]\norigins = ['https://lab.example']\n";
 
-    /// The configuration of a new member, with `pasted` inserted where older versions paste the
+    /// The configuration of a new member, with `legacy` inserted where older versions paste the
     /// rules.
-    fn text(pasted: &str) -> String {
+    fn text(legacy: &str) -> String {
         let host = "192.0.2.4".parse().expect("an address");
-        node_text(&host, PORTS, 4, "lab", pasted)
+        node_config_text(&host, DEFAULT_PORTS, 4, "lab", legacy)
             + "joins = true\nmembers = [{ node = 1, address = '192.0.2.1:7001' }]\n"
     }
 
-    fn parse(text: &str) -> Result<Config, String> {
-        Source::of(Path::new("q.toml"), text.to_owned()).checked().map_err(|failure| failure.to_string())
+    fn parse(text: &str) -> Result<Config, Failure> {
+        Source::from_text(Path::new("q.toml"), text.to_owned()).checked()
     }
 
     fn encode(config: &Config) -> String {
         Settings::encode(config, |path| Ok(format!("content of {}", path.display())))
-            .expect("all can be read")
+            .expect("all files are readable")
     }
 
     fn inherit(sent: &str) -> (Config, Vec<(String, String)>) {
-        let settings = Settings::decode(sent, AUTHORITY).expect("it was encoded");
+        let settings = Settings::decode(sent, CA_PEM).expect("valid settings");
         let mut table: Table = text("").parse().expect("TOML");
         let files = settings
             .apply(&mut table)
@@ -245,11 +247,11 @@ mod tests {
     fn client_ca_is_inherited_and_older_versions_reject_a_custom_one() {
         for client_ca in [None, Some("./devices.crt")] {
             let mut inviter = parse(&text("")).expect("a configuration");
-            let tls = inviter.tls.as_mut().expect("it has TLS");
+            let tls = inviter.tls.as_mut().expect("[tls] is set");
             (tls.client_ca, tls.connections_max) = (client_ca.map(Into::into), 5);
             let sent = encode(&inviter);
             let (joined, files) = inherit(&sent);
-            let tls = joined.tls.expect("it has TLS");
+            let tls = joined.tls.expect("[tls] is set");
             assert_eq!(
                 (tls.client_ca, tls.connections_max),
                 (client_ca.map(|_| "./tls-client-ca".into()), 5)
@@ -257,25 +259,28 @@ mod tests {
             let expected = client_ca.map(|path| ("tls-client-ca".to_owned(), format!("content of {path}")));
             assert_eq!(files, Vec::from_iter(expected));
             assert!(
-                parse(&text(&sent)).expect_err("it would trust ca.crt").contains("upgrade_quorate_to_join")
+                parse(&text(&sent))
+                    .expect_err("an older version would trust ca.crt")
+                    .to_string()
+                    .contains("upgrade_quorate_to_join")
             );
         }
     }
 
     #[test]
     fn crls_are_inherited_and_older_versions_reject_them() {
-        let authority = format!("{AUTHORITY}\n{}", super::revocations::BEGIN);
+        let ca_pem = format!("{CA_PEM}\n{}", super::revocations::BEGIN);
         let inviter = parse(&text("")).expect("a configuration");
-        let sent = Settings::encode(&inviter, |_| Ok(authority.clone())).expect("all can be read");
-        let settings = Settings::decode(&sent, AUTHORITY).expect("it was encoded");
-        assert_eq!(Vec::from_iter(settings.apply(&mut Table::new())), [("ca.crt".to_owned(), &*authority)]);
+        let sent = Settings::encode(&inviter, |_| Ok(ca_pem.clone())).expect("all files are readable");
+        let settings = Settings::decode(&sent, CA_PEM).expect("valid settings");
+        assert_eq!(Vec::from_iter(settings.apply(&mut Table::new())), [("ca.crt".to_owned(), &*ca_pem)]);
         assert!(parse(&text(&sent)).is_err());
     }
 
     #[test]
     fn older_inviter_sends_only_its_rules() {
         for sent in ["", RULES] {
-            assert!(Settings::decode(sent, AUTHORITY).expect("TOML").is_partial);
+            assert!(Settings::decode(sent, CA_PEM).expect("TOML").is_partial);
             assert_eq!(Ok(inherit(sent).0), parse(&text(sent)));
         }
     }

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use std::time::SystemTime;
 
 /// The prefix of every token, including the format version.
-const MARK: &str = "quorate1-";
+const PREFIX: &str = "quorate1-";
 
 /// The contents of an invitation token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Token {
     /// Expiry time, in seconds since the Unix epoch.
-    pub(crate) until_s: u64,
+    pub(crate) expires_at_s: u64,
     /// Derived from the cluster secret. Proves to members that the issuer of the token knows the
     /// secret.
     pub(crate) key: Vec<u8>,
@@ -29,19 +29,19 @@ pub(crate) struct Token {
     /// The new host, as named in its certificate.
     pub(crate) host: String,
     /// The CA certificate in PEM. The next two fields hold the new host's certificate and key.
-    pub(crate) authority: String,
+    pub(crate) ca_certificate: String,
     pub(crate) certificate: String,
     pub(crate) certificate_key: String,
 }
 
 impl Token {
     pub(crate) fn encode(&self) -> String {
-        let bytes = postcard::to_allocvec(self).expect("encoding into memory does not fail");
-        format!("{MARK}{}", BASE64_URL_SAFE_NO_PAD.encode(bytes))
+        let bytes = postcard::to_allocvec(self).expect("serializing to a Vec cannot fail");
+        format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(bytes))
     }
 
     pub(crate) fn decode(text: &str) -> Option<Self> {
-        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(MARK)?).ok()?;
+        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(PREFIX)?).ok()?;
         postcard::take_from_bytes(&bytes).ok().filter(|(_, rest)| rest.is_empty()).map(|(token, _)| token)
     }
 
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn token_round_trips_and_damaged_tokens_are_rejected() {
         let token = Token {
-            until_s: 7,
+            expires_at_s: 7,
             key: vec![1; 32],
             cluster: "lab".to_owned(),
             shards: 16,
@@ -70,15 +70,15 @@ mod tests {
             members: vec![(1, "broker-1.lab:7001".parse().expect("an address"))],
             ports: Ports { clients: 8883, members: 7001, monitoring: 9883 },
             host: "192.0.2.8".to_owned(),
-            authority: "a".repeat(600),
+            ca_certificate: "a".repeat(600),
             certificate: "c".repeat(700),
             certificate_key: "k".repeat(240),
         };
         let text = token.encode();
-        assert!(text.len() < 4_000, "a terminal takes no longer line");
+        assert!(text.len() < 4_000, "the token must fit in one line of terminal input");
         assert!(Token::decode(&format!(" {text}\n")).is_some_and(|decoded| decoded == token));
-        for wrong in ["", "quorate1-", &text[1..], &text[..text.len() - 4], &format!("{text}AAAA")] {
-            assert!(Token::decode(wrong).is_none(), "{wrong}");
+        for damaged in ["", "quorate1-", &text[1..], &text[..text.len() - 4], &format!("{text}AAAA")] {
+            assert!(Token::decode(damaged).is_none(), "{damaged}");
         }
     }
 }

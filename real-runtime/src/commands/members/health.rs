@@ -13,65 +13,68 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 /// Response timeout. A running member responds within this time.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Grace period before a leader transfer or a link that is being established is reported as a
 /// fault.
-const TRANSITION_MAX: Duration = Duration::from_secs(1);
+const TRANSITION_GRACE: Duration = Duration::from_secs(1);
 
 /// The health of the cluster, and the details that only `quorate members` shows.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct HealthReport {
     health: Health,
     /// For each unreachable member, the seconds since any member last had a link to it, if known.
-    away_s: BTreeMap<NodeId, u64>,
+    unreachable_s: BTreeMap<NodeId, u64>,
     /// The addresses in the configuration, which override those in the cluster directory.
     configured: BTreeMap<NodeId, Address>,
 }
 
 /// The response of one member. Older versions provide only `lost`, or neither field.
 #[derive(Clone, Debug, Default)]
-struct Answer {
+struct Response {
     lost: Option<Lost>,
     health: Option<Health>,
 }
 
-impl Survey {
+impl HealthReport {
     /// Queries all members, and queries them again if the cluster may be in a brief transition.
-    pub(super) async fn of<N: Net + Clone + 'static>(
+    pub(super) async fn collect<N: Net + Clone + 'static>(
         client: &OperatorClient<N>,
         directory: &Directory,
     ) -> Self {
-        let mut survey = Survey::merge(directory, &ask_all(client, directory).await);
-        let is_electing = survey.health.groups.iter().any(|group| group.state == GroupState::NoLeader);
-        if is_electing || !survey.health.missing_links.is_empty() {
-            sleep(TRANSITION_MAX).await;
-            survey = Survey::merge(directory, &ask_all(client, directory).await);
+        let mut report = HealthReport::merge(directory, &query_all(client, directory).await);
+        let is_electing = report.health.groups.iter().any(|group| group.state == GroupState::NoLeader);
+        if is_electing || !report.health.missing_links.is_empty() {
+            sleep(TRANSITION_GRACE).await;
+            report = HealthReport::merge(directory, &query_all(client, directory).await);
         }
-        Survey { configured: client.configured().clone(), ..survey }
+        HealthReport { configured: client.configured().clone(), ..report }
     }
 
-    fn merge(directory: &Directory, answers: &BTreeMap<NodeId, Answer>) -> Self {
-        let observe = |(node, answer): (&NodeId, &Answer)| {
+    fn merge(directory: &Directory, responses: &BTreeMap<NodeId, Response>) -> Self {
+        let observe = |(node, response): (&NodeId, &Response)| {
             let is_linked = |peer| {
-                answer.lost.as_ref().map_or(answers.contains_key(&peer), |lost| !lost.contains_key(&peer))
+                response.lost.as_ref().map_or(responses.contains_key(&peer), |lost| !lost.contains_key(&peer))
             };
-            answer.health.clone().unwrap_or_else(|| Health::from_links(*node, directory, is_linked))
+            response.health.clone().unwrap_or_else(|| Health::from_links(*node, directory, is_linked))
         };
-        let mut observations: Vec<Health> = answers.iter().map(observe).collect();
+        let mut observations: Vec<Health> = responses.iter().map(observe).collect();
         // The first observation supplies the member list, so put one first that matches the
         // directory.
         observations.sort_by_key(|one| !one.members.iter().eq(directory.members().keys()));
         if observations.is_empty() {
             observations.push(Health::from_links(NodeId::default(), directory, |_| false));
         }
-        let mut away_s: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for (node, seconds) in answers.values().filter_map(|answer| answer.lost.as_ref()).flatten() {
+        let mut unreachable_s: BTreeMap<NodeId, u64> = BTreeMap::new();
+        for (node, seconds) in responses.values().filter_map(|response| response.lost.as_ref()).flatten() {
             // Use the minimum, which comes from the member that had a link most recently.
             if let Some(seconds) = *seconds {
-                away_s.entry(*node).and_modify(|least| *least = seconds.min(*least)).or_insert(seconds);
+                unreachable_s
+                    .entry(*node)
+                    .and_modify(|least| *least = seconds.min(*least))
+                    .or_insert(seconds);
             }
         }
-        Survey { health: Health::merge(&observations), away_s, configured: BTreeMap::new() }
+        HealthReport { health: Health::merge(&observations), unreachable_s, configured: BTreeMap::new() }
     }
 
     /// The address used to connect to a member.
@@ -80,7 +83,7 @@ impl Survey {
     }
 
     /// The member's status as shown in the table.
-    pub(super) fn standing(&self, node: NodeId, standing: MemberState) -> &'static str {
+    pub(super) fn status(&self, node: NodeId, standing: MemberState) -> &'static str {
         match standing {
             _ if self.health.is_broken(node) => "broken",
             _ if self.health.unreachable().any(|other| other == node) => "unreachable",
@@ -99,12 +102,12 @@ impl Survey {
     }
 
     /// The faults and their effect on clients, one line each. Empty if the cluster is healthy.
-    pub(super) fn complaints(&self) -> Vec<String> {
+    pub(super) fn faults(&self) -> Vec<String> {
         let health = &self.health;
         let mut lines: Vec<String> =
             health.problems.iter().map(|problem| plain(&problem.to_string()).into_owned()).collect();
         lines.extend(health.unreachable().filter(|node| !health.is_broken(*node)).map(|node| {
-            match self.away_s.get(&node) {
+            match self.unreachable_s.get(&node) {
                 Some(seconds) => format!("node {node} cannot be reached, for {seconds} s by now"),
                 None => format!("node {node} cannot be reached"),
             }
@@ -140,11 +143,11 @@ impl Survey {
 }
 
 /// Queries all members concurrently, at the addresses that they use for each other.
-async fn ask_all<N: Net + Clone + 'static>(
+async fn query_all<N: Net + Clone + 'static>(
     client: &OperatorClient<N>,
     directory: &Directory,
-) -> BTreeMap<NodeId, Answer> {
-    let mut asked = JoinSet::new();
+) -> BTreeMap<NodeId, Response> {
+    let mut queries = JoinSet::new();
     for (&node, member) in directory.members() {
         let configured = client.configured().get(&node).cloned();
         let Some(address) = configured.or_else(|| member.address.parse().ok()) else { continue };
@@ -153,50 +156,62 @@ async fn ask_all<N: Net + Clone + 'static>(
             let lost = one.links().await.ok()?;
             // Older versions reject this request.
             let health = one.look("/health").await.ok().flatten();
-            Some((node, Answer { lost, health: health.and_then(|json| serde_json::from_str(&json).ok()) }))
+            Some((node, Response { lost, health: health.and_then(|json| serde_json::from_str(&json).ok()) }))
         };
-        asked.spawn_local(timeout(ANSWER_MAX, ask));
+        queries.spawn_local(timeout(RESPONSE_TIMEOUT, ask));
     }
-    asked.join_all().await.into_iter().filter_map(|answer| answer.ok().flatten()).collect()
+    queries.join_all().await.into_iter().filter_map(|response| response.ok().flatten()).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Answer, Directory, Member, MemberState, NodeId, Survey};
+    use super::{Directory, HealthReport, Member, MemberState, NodeId, Response};
     use serde_json::json;
 
-    fn survey(answers: [Option<Answer>; 3]) -> Survey {
+    fn report(responses: [Option<Response>; 3]) -> HealthReport {
         let members = (1..=3).map(NodeId).map(|node| (node, Member::plain(node, "127.0.0.1:1"))).collect();
-        let answers = (1..).map(NodeId).zip(answers).filter_map(|(node, answer)| Some((node, answer?)));
-        Survey::merge(&Directory::found(16, 3, members), &answers.collect())
+        let responses =
+            (1..).map(NodeId).zip(responses).filter_map(|(node, response)| Some((node, response?)));
+        HealthReport::merge(&Directory::found(16, 3, members), &responses.collect())
     }
 
-    /// The answer of a version that reports only its lost links.
-    fn lost(nodes: &[u32]) -> Option<Answer> {
-        Some(Answer { lost: Some(nodes.iter().map(|node| (NodeId(*node), Some(8))).collect()), health: None })
+    /// The response of a version that reports only its lost links.
+    fn lost(nodes: &[u32]) -> Option<Response> {
+        Some(Response {
+            lost: Some(nodes.iter().map(|node| (NodeId(*node), Some(8))).collect()),
+            health: None,
+        })
     }
 
     #[test]
     fn down_or_partitioned_members_are_reported_with_their_effect() {
-        let judge = |answers| survey(answers).complaints();
-        assert_eq!(judge([lost(&[]), lost(&[]), lost(&[])]), [""; 0]);
-        assert_eq!(judge([(); 3].map(|()| Some(Answer::default()))), [""; 0], "of the first version");
-        let told =
+        let faults_of = |responses| report(responses).faults();
+        assert_eq!(faults_of([lost(&[]), lost(&[]), lost(&[])]), [""; 0]);
+        assert_eq!(
+            faults_of([(); 3].map(|()| Some(Response::default()))),
+            [""; 0],
+            "members of the oldest release report nothing"
+        );
+        let expected =
             ["node 2 cannot be reached, for 8 s by now", "every shard has a quorum: clients are served"];
-        assert_eq!(judge([lost(&[2]), None, lost(&[2])]), told, "it is down");
-        assert_eq!(judge([lost(&[2]), lost(&[1, 3]), lost(&[2])]), told, "it is cut off, and answers us");
-        let last = judge([lost(&[2, 3]), None, None]).pop().expect("told");
+        assert_eq!(faults_of([lost(&[2]), None, lost(&[2])]), expected, "node 2 is down");
+        assert_eq!(
+            faults_of([lost(&[2]), lost(&[1, 3]), lost(&[2])]),
+            expected,
+            "node 2 is partitioned, but responds to the operator"
+        );
+        let last = faults_of([lost(&[2, 3]), None, None]).pop().expect("a fault is reported");
         assert!(last.starts_with("16 shards have no quorum"), "{last}");
-        assert!(judge([lost(&[3]), lost(&[]), lost(&[1])])[0].starts_with("nodes 1 and 3 have no link"));
-        assert_eq!(judge([None, None, None])[0], "node 1 cannot be reached");
+        assert!(faults_of([lost(&[3]), lost(&[]), lost(&[1])])[0].starts_with("nodes 1 and 3 have no link"));
+        assert_eq!(faults_of([None, None, None])[0], "node 1 cannot be reached");
     }
 
     #[test]
     fn members_that_only_the_operator_cannot_reach_are_healthy() {
-        let survey = survey([lost(&[]), None, None]);
-        assert_eq!(survey.complaints(), [""; 0]);
+        let report = report([lost(&[]), None, None]);
+        assert_eq!(report.faults(), [""; 0]);
         assert_eq!(
-            survey.tolerance().as_deref(),
+            report.tolerance().as_deref(),
             Some("tolerates 1 node failure as configured, 1 right now")
         );
     }
@@ -205,12 +220,12 @@ mod tests {
     fn a_problem_is_shown_as_plain_text() {
         let problem = json!({ "node": 3, "kind": "of_a_later_version", "text": "\u{1b}[2J" });
         let health = json!({ "node": 3, "members": [1, 2, 3], "problems": [problem] });
-        let broken = Answer { lost: None, health: serde_json::from_value(health).ok() };
-        let survey = survey([lost(&[]), lost(&[]), Some(broken)]);
-        assert_eq!(survey.standing(NodeId(3), MemberState::Serving), "broken");
-        assert_eq!(survey.complaints()[0], "node 3 cannot serve: \\u{1b}[2J");
+        let broken = Response { lost: None, health: serde_json::from_value(health).ok() };
+        let report = report([lost(&[]), lost(&[]), Some(broken)]);
+        assert_eq!(report.status(NodeId(3), MemberState::Serving), "broken");
+        assert_eq!(report.faults()[0], "node 3 cannot serve: \\u{1b}[2J");
         assert_eq!(
-            survey.tolerance().as_deref(),
+            report.tolerance().as_deref(),
             Some("tolerates 1 node failure as configured, 0 right now")
         );
     }

@@ -22,7 +22,7 @@ use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory, MemberState};
 use clap::ArgMatches;
-use health::Survey;
+use health::HealthReport;
 use std::collections::BTreeMap;
 use std::path::Path;
 use table::table;
@@ -39,42 +39,45 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// If the configuration is unusable, no member responds, or the cluster rejects the change.
 pub fn run(args: &MembersArgs) -> Result<(), Failure> {
     let Some(path) = &args.config else {
-        return Err(Failure::usage("whose members? Give the configuration of any member with --config FILE"));
+        return Err(Failure::usage(
+            "no cluster is specified; pass the configuration file of any member with --config FILE",
+        ));
     };
-    let client = client_of(path)?;
+    let client = client_from_file(path)?;
     let runtime = runtime::current_thread()?;
-    let done = LocalSet::new().block_on(&runtime, operate(client, args));
+    let result = LocalSet::new().block_on(&runtime, operate(client, args));
     // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
-    done
+    result
 }
 
 /// Creates an admin client from the configuration file at `path`.
 ///
 /// # Errors
 /// If it is not a member's configuration, or its secret cannot be read.
-pub(crate) fn client_of(path: &Path) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
-    client_for(&Source::read(path)?.checked()?, path)
+pub(crate) fn client_from_file(path: &Path) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
+    client_from_config(&Source::read(path)?.checked()?, path)
 }
 
 /// Creates an admin client from `config`. `path` is only used in error messages.
 ///
 /// # Errors
-/// As [`client_of`].
-pub(crate) fn client_for(
+/// As [`client_from_file`].
+pub(crate) fn client_from_config(
     config: &Config,
     path: &Path,
 ) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
     let Some(cluster) = &config.cluster else {
         return Err(Failure::usage(format!(
-            "{} is the configuration of a node that stands alone; give that of a member of a cluster, with a section [cluster]",
+            "{} configures a standalone node; pass the configuration of a cluster member, which has a \
+             [cluster] section",
             path.display()
         )));
     };
     if cluster.federation().is_some() {
         return Err(Failure::usage(format!(
-            "the members of a cluster that is {} are those of `cluster.members` in the configuration of each; change them there, and \
-             start the members again",
+            "the {} architecture has a static membership; edit `cluster.members` in the configuration of \
+             each member, and restart the members",
             cluster.architecture.name()
         )));
     }
@@ -98,7 +101,7 @@ async fn operate<N: Net + Clone + 'static>(
             client.avoid(*old);
         }
         version = client.decide(change, print_line).await?;
-        print_line(&done(change))?;
+        print_line(&describe_change(change))?;
     }
     if args.wait {
         let after = client.settled(version, print_line).await?;
@@ -107,16 +110,16 @@ async fn operate<N: Net + Clone + 'static>(
             "everything is where it should be: {moved} of {replicas} replicas have moved"
         ));
     }
-    let now = client.directory_since(version).await?;
+    let current = client.directory_since(version).await?;
     if args.change.is_some() {
-        return print_line(&progress(&now));
+        return print_line(&progress(&current));
     }
-    let survey = Survey::of(&client, &now).await;
-    print_line(&table(&now, &survey))?;
-    survey.tolerance().iter().try_for_each(|line| print_line(line))?;
-    let complaints = survey.complaints();
-    complaints.iter().try_for_each(|line| print_line(line))?;
-    if complaints.is_empty() || !now.is_at_rest() { print_line(&progress(&now)) } else { Ok(()) }
+    let report = HealthReport::collect(&client, &current).await;
+    print_line(&table(&current, &report))?;
+    report.tolerance().iter().try_for_each(|line| print_line(line))?;
+    let faults = report.faults();
+    faults.iter().try_for_each(|line| print_line(line))?;
+    if faults.is_empty() || !current.is_at_rest() { print_line(&progress(&current)) } else { Ok(()) }
 }
 
 /// The members at `address`, except leaving ones. An address in `configured` takes precedence,
@@ -145,7 +148,7 @@ fn check_address_is_free(
         Change::Replace { old, new, address } => (new, address, Some(*old)),
         Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => return Ok(()),
     };
-    // The cluster itself answers for an invalid address, and for a number that is not new.
+    // The cluster itself rejects an invalid address, and a node ID that has been used before.
     let is_new = !directory.members().contains_key(new) && !directory.is_former(*new);
     let Some(address) = address.parse::<Address>().ok().filter(|_| is_new) else { return Ok(()) };
     match members_at(&address, directory, configured).find(|other| Some(*other) != replaced) {
@@ -158,7 +161,7 @@ fn check_address_is_free(
 }
 
 /// Describes a committed membership change.
-fn done(change: &Change) -> String {
+fn describe_change(change: &Change) -> String {
     match change {
         Change::Join { node, .. } => format!("node {node} joins"),
         Change::Drain(node) => format!("node {node} is drained"),

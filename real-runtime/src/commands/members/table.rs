@@ -1,19 +1,19 @@
 //! Formats the member list as a human-readable table.
 
-use super::health::Survey;
+use super::health::HealthReport;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Directory, Member, MemberState};
 
-const TITLES: [&str; 7] = ["node", "address", "standing", "weight", "domain", "replicas", "share"];
+const HEADERS: [&str; 7] = ["node", "address", "standing", "weight", "domain", "replicas", "share"];
 
 /// Renders a header and one row per member. The share column is the member's ideal, fractional
 /// number of replicas.
-pub(super) fn table(directory: &Directory, survey: &Survey) -> String {
+pub(super) fn table(directory: &Directory, report: &HealthReport) -> String {
     let members = directory.members().iter();
     let rows: Vec<[String; 7]> =
-        members.map(|(node, member)| row(directory, survey, *node, member)).collect();
-    let titles = TITLES.map(str::to_owned);
-    let lines = || std::iter::once(&titles).chain(&rows);
+        members.map(|(node, member)| row(directory, report, *node, member)).collect();
+    let headers = HEADERS.map(str::to_owned);
+    let lines = || std::iter::once(&headers).chain(&rows);
     let mut widths = [0; 7];
     for line in lines() {
         for (width, cell) in widths.iter_mut().zip(line) {
@@ -27,12 +27,12 @@ pub(super) fn table(directory: &Directory, survey: &Survey) -> String {
     lines().map(padded).collect::<Vec<_>>().join("\n")
 }
 
-fn row(directory: &Directory, survey: &Survey, node: NodeId, member: &Member) -> [String; 7] {
+fn row(directory: &Directory, report: &HealthReport, node: NodeId, member: &Member) -> [String; 7] {
     let domain = if member.domain.is_empty() { "-" } else { &member.domain };
     [
         node.to_string(),
-        survey.address(node, member),
-        survey.standing(node, member.standing).to_owned(),
+        report.address(node, member),
+        report.status(node, member.standing).to_owned(),
         member.weight.0.to_string(),
         domain.to_owned(),
         directory.held(node).to_string(),
@@ -53,7 +53,7 @@ fn share(directory: &Directory, member: &Member) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Directory, Member, NodeId, Survey, table};
+    use super::{Directory, HealthReport, Member, NodeId, table};
     use broker_core::membership::Weight;
     use std::collections::BTreeMap;
 
@@ -61,9 +61,9 @@ mod tests {
     fn columns_are_aligned_and_shares_follow_weights() {
         let member = |node: u32| (NodeId(node), Member::plain(NodeId(node), format!("192.0.2.{node}:7001")));
         let mut members: BTreeMap<_, _> = [member(1), member(2), member(10)].into();
-        let heavy = members.get_mut(&NodeId(10)).expect("a member");
+        let heavy = members.get_mut(&NodeId(10)).expect("a cluster member");
         (heavy.weight, heavy.domain) = (Weight(2), "cellar".to_owned());
-        let text = table(&Directory::found(16, 1, members), &Survey::default());
+        let text = table(&Directory::found(16, 1, members), &HealthReport::default());
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "node  address          standing  weight  domain  replicas  share");
         assert!(lines[1].starts_with("1     192.0.2.1:7001   serves    1       -       "), "{text}");

@@ -20,11 +20,11 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 /// Timeout for fetching the cluster directory from a running member.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of a successful dry run.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
+pub(crate) struct DryRunReport {
     /// How many users the password file has, if there is one.
     pub(crate) users: Option<usize>,
     /// Whether a running node holds the data directory, in which case the log was not read.
@@ -41,26 +41,26 @@ pub(crate) struct Findings {
 ///
 /// # Errors
 /// The failure that would abort startup, or the first error that it would log.
-pub(crate) fn dry_run(config: &Config) -> Result<Findings, Failure> {
+pub(crate) fn dry_run(config: &Config) -> Result<DryRunReport, Failure> {
     let (sender, logged) = channel();
     let subscriber = tracing_subscriber::registry().with(Collector(sender));
     let runtime = runtime(config)?;
-    let findings = tracing::subscriber::with_default(subscriber, || runtime.block_on(examine(config)));
+    let report = tracing::subscriber::with_default(subscriber, || runtime.block_on(run_startup(config)));
     // Do not wait for a running DNS lookup, whose result is no longer needed.
     runtime.shutdown_background();
-    let mut findings = findings?;
+    let mut report = report?;
     for (level, line) in logged.try_iter() {
         if level == Level::ERROR {
             return Err(Failure::run(line));
         }
-        if !findings.warnings.contains(&line) {
-            findings.warnings.push(line);
+        if !report.warnings.contains(&line) {
+            report.warnings.push(line);
         }
     }
-    Ok(findings)
+    Ok(report)
 }
 
-async fn examine(config: &Config) -> Result<Findings, Failure> {
+async fn run_startup(config: &Config) -> Result<DryRunReport, Failure> {
     // The lock is released at once, so that a node can start while a long log is checked.
     let is_running = match config.data.is_dir().then(|| DirLock::look(&config.data).map(drop)) {
         None | Some(Ok(())) => false,
@@ -71,12 +71,12 @@ async fn examine(config: &Config) -> Result<Findings, Failure> {
         prepare(ProbeNet::new(is_running), config, HANDSHAKES_MAX, Mode::Check { is_running }).await?;
     let directory = match &prepared.data {
         Some(data) => data.directory().cloned(),
-        None => ask_running_member(config, &prepared).await,
+        None => fetch_directory(config, &prepared).await,
     };
-    Ok(Findings {
+    Ok(DryRunReport {
         users: prepared.passwords.as_ref().map(Passwords::users),
         is_running,
-        lacks_address: prepared.doors.is_none(),
+        lacks_address: prepared.listeners.is_none(),
         directory: directory.filter(|directory| directory.version() > 0),
         warnings: Vec::new(),
     })
@@ -84,12 +84,12 @@ async fn examine(config: &Config) -> Result<Findings, Failure> {
 
 /// Fetches the cluster directory from the running member that holds the data directory. `None` if
 /// it does not answer, for example because the configuration has a new secret or address.
-async fn ask_running_member(config: &Config, prepared: &Prepared<ProbeNet>) -> Option<Directory> {
+async fn fetch_directory(config: &Config, prepared: &Prepared<ProbeNet>) -> Option<Directory> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.federation().is_none())?;
     let node = NodeId(cluster.node);
-    let address = cluster.reached_at().remove(&node).unwrap_or_else(|| cluster.listens_on());
+    let address = cluster.member_addresses().remove(&node).unwrap_or_else(|| cluster.listen_address());
     let client = OperatorClient::new(prepared.net.clone(), cluster, prepared.secret.clone());
-    timeout(ANSWER_MAX, client.for_one(node, address).directory()).await.ok()?.ok()
+    timeout(RESPONSE_TIMEOUT, client.for_one(node, address).directory()).await.ok()?.ok()
 }
 
 /// A tracing layer that collects warnings and errors instead of logging them.
@@ -107,7 +107,7 @@ impl<S: Subscriber> Layer<S> for Collector {
                 "message" => write!(message, "{value:?}"),
                 name => write!(fields, " {name}={value:?}"),
             };
-            written.expect("a String takes everything");
+            written.expect("writing to a String cannot fail");
         });
         self.0.send((level, message + &fields)).expect("the receiver outlives the dry run");
     }

@@ -1,5 +1,6 @@
 //! The secrets and settings that this member hands to an invited node.
 
+use crate::commands::invitation::error::BundleError;
 use crate::commands::invitation::revocations;
 use crate::commands::invitation::settings::Settings;
 use crate::config::{Config, Source};
@@ -13,32 +14,28 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Returns the loader of the secrets and settings for a joining node. The settings are those this
 /// node started with, but anything that SIGHUP reloads is reread on each call. `None` without
 /// cluster TLS, since an eavesdropper could then read the secret.
-pub(super) fn papers(config: &Config, read_from: Option<&Path>) -> Option<JoinBundleSource> {
+pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<JoinBundleSource> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.ca.is_some())?;
     let (tls, cluster_ca) = (config.tls.clone()?, cluster.ca.clone());
     let secret_file = cluster.secret_file.clone()?;
-    let (started_with, read_from) = (config.clone(), read_from.map(Path::to_owned));
-    Some(Box::new(move || {
+    let (started_with, config_path) = (config.clone(), config_path.map(Path::to_owned));
+    let load = move || -> Result<JoinBundle, BundleError> {
         let read = |path: &Path| {
-            text_file::read(path, FILE_BYTES_MAX)
-                .map_err(|error| format!("cannot read {}: {error}", path.display()))
+            text_file::read(path, FILE_BYTES_MAX).map_err(|error| BundleError::read(path, error))
         };
         let mut config = started_with.clone();
-        if let Some(path) = &read_from {
+        if let Some(path) = &config_path {
             config.acl =
-                Source::read(path).and_then(|source| source.parse()).map_err(|error| error.to_string())?.acl;
+                Source::read(path).and_then(|source| source.parse()).map_err(BundleError::Config)?.acl;
             // A reload on SIGHUP also refuses to drop all access rules.
             if config.acl.is_empty() && !started_with.acl.is_empty() {
-                return Err(format!(
-                    "{} has no access rules any more, so the new member would allow everything; restore them, or restart this node",
-                    path.display()
-                ));
+                return Err(BundleError::RulesRemoved(path.clone()));
             }
         }
         let with_revocations = |path: &Path| {
-            let is_authority = [&tls.client_ca, &cluster_ca].iter().any(|ca| ca.as_deref() == Some(path));
-            let lists = if is_authority { revocations::external_crls(path, &tls)? } else { String::new() };
-            Ok(read(path)? + &lists)
+            let is_ca = [&tls.client_ca, &cluster_ca].iter().any(|ca| ca.as_deref() == Some(path));
+            let crls = if is_ca { revocations::external_crls(path, &tls)? } else { String::new() };
+            Ok(read(path)? + &crls)
         };
         let token_file = config.monitoring.as_ref().and_then(|monitoring| monitoring.token_file.as_deref());
         Ok(JoinBundle {
@@ -47,5 +44,6 @@ pub(super) fn papers(config: &Config, read_from: Option<&Path>) -> Option<JoinBu
             rules: Settings::encode(&config, with_revocations)?,
             monitoring_token: token_file.map(read).transpose()?,
         })
-    }))
+    };
+    Some(Box::new(move || load().map_err(|error| error.to_string())))
 }

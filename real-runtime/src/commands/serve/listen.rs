@@ -16,23 +16,23 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Interval between attempts to bind an unavailable address.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All listeners of a node.
 pub(super) struct BoundListeners<L: Listener<Stream: Stream> + 'static> {
     /// MQTT listeners, each with its protocol name.
     pub(super) clients: Vec<(&'static str, SecureListener<L>)>,
     /// Monitoring listeners (HTTP and HTTPS), each with its protocol name.
-    pub(super) watchers: Vec<(&'static str, SecureListener<L>)>,
+    pub(super) monitoring: Vec<(&'static str, SecureListener<L>)>,
     /// The listener for other members, if the node is in a cluster.
     pub(super) members: Option<SecureListener<L>>,
 }
 
 /// Why an address cannot be listened on.
 #[derive(Debug)]
-enum Trouble {
+enum BindError {
     /// The address is not assigned or not resolvable yet, so a retry may succeed.
-    NotYet(String),
+    Unavailable(String),
     Failed(Failure),
 }
 
@@ -63,11 +63,11 @@ pub(super) async fn bind_once<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
 ) -> Result<Option<BoundListeners<N::Listener>>, Failure> {
-    match try_all(net, config).await {
-        Ok(doors) => Ok(Some(doors)),
-        Err(Trouble::Failed(failure)) => Err(failure),
-        Err(Trouble::NotYet(what)) => {
-            tracing::warn!(name: "address_awaited", target: "node", "{what}");
+    match try_bind_all(net, config).await {
+        Ok(listeners) => Ok(Some(listeners)),
+        Err(BindError::Failed(failure)) => Err(failure),
+        Err(BindError::Unavailable(message)) => {
+            tracing::warn!(name: "address_awaited", target: "node", "{message}");
             Ok(None)
         }
     }
@@ -77,125 +77,129 @@ async fn bind_with_retry<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
 ) -> Result<BoundListeners<N::Listener>, Failure> {
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     loop {
         // Bind all addresses or none, so that clients are refused rather than left in the backlog.
-        match try_all(net, config).await {
-            Ok(doors) => return Ok(doors),
-            Err(Trouble::Failed(failure)) => return Err(failure),
-            Err(Trouble::NotYet(what)) if told.contains(&what) => {}
-            Err(Trouble::NotYet(what)) => {
-                tracing::warn!(name: "address_awaited", target: "node", "{what}");
-                systemd::status(&what);
-                told.push(what);
+        match try_bind_all(net, config).await {
+            Ok(listeners) => return Ok(listeners),
+            Err(BindError::Failed(failure)) => return Err(failure),
+            Err(BindError::Unavailable(message)) if reported.contains(&message) => {}
+            Err(BindError::Unavailable(message)) => {
+                tracing::warn!(name: "address_awaited", target: "node", "{message}");
+                systemd::status(&message);
+                reported.push(message);
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
-async fn try_all<N: Net + Clone>(
+async fn try_bind_all<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
-) -> Result<BoundListeners<N::Listener>, Trouble> {
+) -> Result<BoundListeners<N::Listener>, BindError> {
     // The handshake timeout equals the time that a client has to send CONNECT.
-    let patience = Duration::from_millis(u64::from(config.limits.connect_timeout_ms));
+    let handshake_timeout = Duration::from_millis(u64::from(config.limits.connect_timeout_ms));
     let mut clients = Vec::new();
-    let (listen, place) = (config.listens_on(), "--listen or `listen`");
-    let door = async |number| net.bind(number).await;
-    let plain = match listen == Config::default().listens_on() {
-        true => bind_default(&listen, place, door).await?,
-        false => bind(net, &listen, place, door).await?,
+    let (listen, option) = (config.plaintext_addresses(), "--listen or `listen`");
+    let bind_one = async |addr| net.bind(addr).await;
+    let plain = match listen == Config::default().plaintext_addresses() {
+        true => bind_default(&listen, option, bind_one).await?,
+        false => bind(net, &listen, option, bind_one).await?,
     };
     clients.extend(plain.into_iter().map(|listener| ("mqtt", listener)));
     if let Some(tls) = &config.tls {
-        let door = async |number| net.bind_for_clients(number, patience).await;
-        let encrypted = match tls.listens_by_default() {
-            true => bind_default(&tls.listen, "`tls.listen`", door).await?,
-            false => bind(net, &tls.listen, "`tls.listen`", door).await?,
+        let bind_one = async |addr| net.bind_for_clients(addr, handshake_timeout).await;
+        let encrypted = match tls.has_default_listen() {
+            true => bind_default(&tls.listen, "`tls.listen`", bind_one).await?,
+            false => bind(net, &tls.listen, "`tls.listen`", bind_one).await?,
         };
         clients.extend(encrypted.into_iter().map(|listener| ("mqtts", listener)));
     }
     let WebSocketOptions { listen, listen_tls, origins } = &config.websocket;
-    let web = WebSocketLimits { origins: origins.clone(), packet_bytes_max: config.limits.packet_bytes_max };
-    let for_browsers =
+    let websocket_limits =
+        WebSocketLimits { origins: origins.clone(), packet_bytes_max: config.limits.packet_bytes_max };
+    let websocket =
         [("ws", listen, "`websocket.listen`", false), ("wss", listen_tls, "`websocket.listen_tls`", true)];
-    for (protocol, addresses, place, is_encrypted) in for_browsers {
-        let door = async |number| net.bind_for_browsers(number, is_encrypted, &web, patience).await;
-        let listeners = bind(net, addresses, place, door).await?;
+    for (protocol, addresses, option, is_encrypted) in websocket {
+        let bind_one = async |addr| {
+            net.bind_for_browsers(addr, is_encrypted, &websocket_limits, handshake_timeout).await
+        };
+        let listeners = bind(net, addresses, option, bind_one).await?;
         clients.extend(listeners.into_iter().map(|listener| (protocol, listener)));
     }
-    let mut watchers = Vec::new();
+    let mut monitoring = Vec::new();
     if let Some(MonitoringOptions { listen, listen_tls, .. }) = &config.monitoring {
         // Load balancers query these ports directly, without a PROXY header.
         let net = &net.clone().behind(&[]);
-        let plain = bind(net, listen, "`monitoring.listen`", async |number| net.bind(number).await).await?;
-        watchers.extend(plain.into_iter().map(|listener| ("http", listener)));
-        let door = async |number| net.bind_for_clients(number, patience).await;
-        let encrypted = bind(net, listen_tls, "`monitoring.listen_tls`", door).await?;
-        watchers.extend(encrypted.into_iter().map(|listener| ("https", listener)));
+        let plain = bind(net, listen, "`monitoring.listen`", async |addr| net.bind(addr).await).await?;
+        monitoring.extend(plain.into_iter().map(|listener| ("http", listener)));
+        let bind_one = async |addr| net.bind_for_clients(addr, handshake_timeout).await;
+        let encrypted = bind(net, listen_tls, "`monitoring.listen_tls`", bind_one).await?;
+        monitoring.extend(encrypted.into_iter().map(|listener| ("https", listener)));
     }
     let mut members = None;
     if let Some(cluster) = &config.cluster {
-        let door = async |number| net.bind_for_members(number, patience).await;
-        members = bind(net, &[cluster.listens_on()], "`cluster.listen`", door).await?.pop();
+        let bind_one = async |addr| net.bind_for_members(addr, handshake_timeout).await;
+        members = bind(net, &[cluster.listen_address()], "`cluster.listen`", bind_one).await?.pop();
     }
-    Ok(BoundListeners { clients, watchers, members })
+    Ok(BoundListeners { clients, monitoring, members })
 }
 
 /// Binds the default IPv4 and IPv6 loopback `addresses`. A missing one is skipped rather than
 /// awaited, because not every host has both.
 async fn bind_default<L>(
     addresses: &[Address],
-    place: &str,
-    door: impl AsyncFn(SocketAddr) -> io::Result<L>,
-) -> Result<Vec<L>, Trouble> {
-    let numbers: Vec<SocketAddr> = addresses.iter().filter_map(Address::number).collect();
-    let bound = bind_available(&numbers, place, door).await?;
+    option: &str,
+    bind_one: impl AsyncFn(SocketAddr) -> io::Result<L>,
+) -> Result<Vec<L>, BindError> {
+    let addrs: Vec<SocketAddr> = addresses.iter().filter_map(Address::number).collect();
+    let bound = bind_available(&addrs, option, bind_one).await?;
     match bound.is_empty() {
-        true => Err(Trouble::Failed(Failure::run(format!(
-            "this machine has no loopback address; give another one with {place}"
+        true => Err(BindError::Failed(Failure::run(format!(
+            "this host has no loopback address; set another address with {option}"
         )))),
         false => Ok(bound),
     }
 }
 
-/// Binds `addresses` by calling `door`. `place` names the configuration option, for error messages.
+/// Binds `addresses` by calling `bind_one`. `option` names the configuration option, for error messages.
 async fn bind<N: Net, L>(
     net: &N,
     addresses: &[Address],
-    place: &str,
-    door: impl AsyncFn(SocketAddr) -> io::Result<L>,
-) -> Result<Vec<L>, Trouble> {
+    option: &str,
+    bind_one: impl AsyncFn(SocketAddr) -> io::Result<L>,
+) -> Result<Vec<L>, BindError> {
     let mut listeners = Vec::with_capacity(addresses.len());
     for address in addresses {
-        let not_yet = |why: &str| {
-            Trouble::NotYet(format!(
-                "cannot listen on {address} yet: {why}; waiting for that (if it is a mistake, correct {place})"
+        let unavailable = |reason: &str| {
+            BindError::Unavailable(format!(
+                "cannot listen on {address} yet: {reason}; retrying (if the address is wrong, correct \
+                 {option})"
             ))
         };
         match address {
-            Address::Number(number) => match door(*number).await {
+            Address::Number(addr) => match bind_one(*addr).await {
                 Ok(listener) => listeners.push(listener),
                 Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
-                    return Err(not_yet("this machine does not have the address"));
+                    return Err(unavailable("this host does not have the address"));
                 }
-                Err(error) => return Err(Trouble::Failed(bind_failure(*number, &error, place))),
+                Err(error) => return Err(BindError::Failed(bind_failure(*addr, &error, option))),
             },
             Address::Name(..) => {
-                let numbers = net.look_up(address).await.map_err(|error| not_yet(&error.to_string()))?;
-                let bound = bind_available(&numbers, place, &door).await?;
+                let addrs = net.look_up(address).await.map_err(|error| unavailable(&error.to_string()))?;
+                let bound = bind_available(&addrs, option, &bind_one).await?;
                 if bound.is_empty() {
-                    let numbers: Vec<String> = numbers.iter().map(|number| number.ip().to_string()).collect();
-                    let why = format!("this machine does not have the address {}", numbers.join(" or "));
-                    return Err(not_yet(&why));
+                    let addrs: Vec<String> = addrs.iter().map(|addr| addr.ip().to_string()).collect();
+                    let reason = format!("this host does not have the address {}", addrs.join(" or "));
+                    return Err(unavailable(&reason));
                 }
-                if !address.is_loopback() && numbers.iter().all(|number| number.ip().is_loopback()) {
+                if !address.is_loopback() && addrs.iter().all(|addr| addr.ip().is_loopback()) {
                     tracing::warn!(
                         name: "address_is_local", target: "node",
                         %address,
-                        "here the name stands for a loopback address, so no other machine can connect; see /etc/hosts, or give \
-                         the address as a number in {place}"
+                        "the host name resolves to a loopback address, so other hosts cannot connect; \
+                         check /etc/hosts, or use an IP address in {option}"
                     );
                 }
                 listeners.extend(bound);
@@ -205,47 +209,50 @@ async fn bind<N: Net, L>(
     Ok(listeners)
 }
 
-/// Binds the socket addresses in `numbers`, skipping those that the host does not have.
+/// Binds the socket addresses in `addrs`, skipping those that the host does not have.
 async fn bind_available<L>(
-    numbers: &[SocketAddr],
-    place: &str,
-    door: impl AsyncFn(SocketAddr) -> io::Result<L>,
-) -> Result<Vec<L>, Trouble> {
-    let mut listeners = Vec::with_capacity(numbers.len());
-    for number in numbers {
-        match door(*number).await {
+    addrs: &[SocketAddr],
+    option: &str,
+    bind_one: impl AsyncFn(SocketAddr) -> io::Result<L>,
+) -> Result<Vec<L>, BindError> {
+    let mut listeners = Vec::with_capacity(addrs.len());
+    for addr in addrs {
+        match bind_one(*addr).await {
             Ok(listener) => listeners.push(listener),
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported) =>
             {
                 tracing::info!(
                     name: "address_missing", target: "node",
-                    address = %number, %error, "this machine does not have the address; left out"
+                    address = %addr, %error, "this host does not have the address; skipping it"
                 );
             }
-            Err(error) => return Err(Trouble::Failed(bind_failure(*number, &error, place))),
+            Err(error) => return Err(BindError::Failed(bind_failure(*addr, &error, option))),
         }
     }
     Ok(listeners)
 }
 
-/// Describes a bind error. `place` names the option that sets the address.
-fn bind_failure(address: SocketAddr, error: &io::Error, place: &str) -> Failure {
-    let (what, remedy) = match error.kind() {
-        io::ErrorKind::AddrInUse => {
-            ("another program uses it", format!("stop that program, or choose another port with {place}"))
-        }
+/// Describes a bind error. `option` names the option that sets the address.
+fn bind_failure(address: SocketAddr, error: &io::Error, option: &str) -> Failure {
+    let (message, remedy) = match error.kind() {
+        io::ErrorKind::AddrInUse => (
+            "the address is in use",
+            format!("stop the program that uses it, or choose another port with {option}"),
+        ),
         io::ErrorKind::PermissionDenied => (
             "permission denied",
-            "choose a port above 1023, or give this program the right to use it".to_owned(),
+            "choose a port above 1023, or grant this program CAP_NET_BIND_SERVICE".to_owned(),
         ),
-        _ => return Failure::run(format!("cannot listen on {address}: {error}; correct {place}")),
+        _ => return Failure::run(format!("cannot listen on {address}: {error}; correct {option}")),
     };
-    Failure::run(format!("cannot listen on {address}: {what}; {remedy}"))
+    Failure::run(format!("cannot listen on {address}: {message}; {remedy}"))
 }
 
 pub(super) fn local_address(listener: &impl Listener) -> Result<SocketAddr, Failure> {
-    listener.local_addr().map_err(|error| Failure::run(format!("cannot tell the port in use: {error}")))
+    listener
+        .local_addr()
+        .map_err(|error| Failure::run(format!("cannot determine a listener's local address: {error}")))
 }
 
 #[cfg(test)]
@@ -281,9 +288,9 @@ mod tests {
         }
     }
 
-    struct Asked;
+    struct ImmediateShutdown;
 
-    impl ShutdownSignal for Asked {
+    impl ShutdownSignal for ImmediateShutdown {
         fn poll_next(&mut self, _: &mut Context<'_>) -> Poll<&'static str> {
             Poll::Ready("SIGTERM")
         }
@@ -293,9 +300,9 @@ mod tests {
     fn shutdown_interrupts_a_pending_dns_lookup() {
         let name = "broker.lab:1883".parse().expect("a name");
         let config = Config { listen: Vec::new(), listen_names: vec![name], ..Config::default() };
-        let net = SecureNet::new(HangingResolver, Keys::of(&config).expect("none are needed"));
+        let net = SecureNet::new(HangingResolver, Keys::of(&config).expect("no TLS is configured"));
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let bound = runtime.block_on(bind_all(&net, &config, &mut Asked));
+        let bound = runtime.block_on(bind_all(&net, &config, &mut ImmediateShutdown));
         assert!(matches!(bound, Ok(None)));
     }
 }

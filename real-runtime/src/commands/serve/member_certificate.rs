@@ -11,36 +11,62 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, Error, RootCertStore};
-use std::path::Path;
+use std::fmt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The error returned when this node's certificate cannot be used between members.
+#[derive(Debug)]
+pub(super) enum MemberCertificateError {
+    /// A certificate file cannot be read or parsed.
+    Read { path: PathBuf, source: Box<dyn std::error::Error> },
+    /// Other members would reject `certificate` when they verify it against `ca`.
+    Rejected { certificate: PathBuf, ca: PathBuf, source: Error },
+}
+
+impl fmt::Display for MemberCertificateError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Read { path, source } => write!(f, "cannot read {}: {source}", path.display()),
+            Self::Rejected { certificate, ca, source } => write!(
+                f,
+                "other members will refuse the certificate in {}: {}",
+                certificate.display(),
+                explain(source, ca)
+            ),
+        }
+    }
+}
+
+impl std::error::Error for MemberCertificateError {}
 
 /// Verifies this node's certificate for use between members. Succeeds if the cluster does not use
 /// TLS.
 ///
 /// # Errors
-/// A message that explains why other members would refuse the certificate, and the remedy.
-pub(super) fn verify(config: &Config) -> Result<(), String> {
+/// If a file cannot be read, or other members would refuse the certificate.
+pub(super) fn verify(config: &Config) -> Result<(), MemberCertificateError> {
     let Some((tls, cluster)) = config.tls.as_ref().zip(config.cluster.as_ref()) else { return Ok(()) };
     let Some(ca) = &cluster.ca else { return Ok(()) };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(ca)?);
     // A joining node's configuration does not list its own address, so the name is not checked
     // then.
-    let host = cluster.reached_at().get(&NodeId(cluster.node)).map(|address| address.host());
-    verify_chain(&certificates(&tls.certificate)?, roots, host.as_ref()).map_err(|error| {
-        let file = tls.certificate.display();
-        format!("other members will refuse the certificate in {file}: {}", explain(&error, ca))
+    let host = cluster.member_addresses().get(&NodeId(cluster.node)).map(|address| address.host());
+    verify_chain(&certificates(&tls.certificate)?, roots, host.as_ref()).map_err(|source| {
+        MemberCertificateError::Rejected { certificate: tls.certificate.clone(), ca: ca.clone(), source }
     })
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let cannot_read = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
-    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| cannot_read(&error))?;
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, MemberCertificateError> {
+    let cannot_read =
+        |source: Box<dyn std::error::Error>| MemberCertificateError::Read { path: path.to_owned(), source };
+    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| cannot_read(error.into()))?;
     CertificateDer::pem_slice_iter(text.as_bytes())
         .collect::<Result<_, _>>()
-        .map_err(|error| cannot_read(&error))
+        .map_err(|error| cannot_read(error.into()))
 }
 
 fn verify_chain(
@@ -67,21 +93,21 @@ fn verify_chain(
 
 fn explain(error: &Error, ca: &Path) -> String {
     let Error::InvalidCertificate(error) = error else {
-        return format!("{error}; make one with `quorate certs`");
+        return format!("{error}; issue a certificate with `quorate certs`");
     };
     match error {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "members are both servers and clients, so it needs the extended key usages serverAuth and clientAuth; make one \
+            "members are both servers and clients, so it needs the extended key usages serverAuth and clientAuth; issue a certificate \
              with `quorate certs`"
                 .to_owned()
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
-            "it is not signed by an authority in {}; correct `cluster.ca`, or append the intermediate certificates to it",
+            "it is not signed by a CA in {}; correct `cluster.ca`, or append the intermediate certificates to it",
             ca.display()
         ),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            format!("{error}; make one for this node's address in `cluster.members` with `quorate certs`")
+            format!("{error}; issue a certificate for this node's address in `cluster.members` with `quorate certs`")
         }
-        _ => format!("{error}; check the clock of this machine, or make a new one with `quorate certs`"),
+        _ => format!("{error}; check this host's clock, or issue a new certificate with `quorate certs`"),
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Shortest polling interval, used near the memory limit.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Longest polling interval. It is long because an idle node has no other reason to wake up.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Assumed upper bound on memory growth, in bytes per second.
@@ -19,12 +19,12 @@ const GROWTH_PER_SECOND_MAX: u64 = 4 << 30;
 
 /// The memory limit in bytes: `configured_mib`, or if that is 0, three quarters of the host's
 /// memory or the cgroup limit, whichever is lower. `None` if neither can be determined.
-pub fn bound(configured_mib: u32) -> Option<u64> {
+pub fn limit_bytes(configured_mib: u32) -> Option<u64> {
     if configured_mib > 0 {
         return Some(u64::from(configured_mib) << 20);
     }
-    let there = [host_memory_bytes(), container_bytes(Path::new("/"))].into_iter().flatten().min()?;
-    Some(there / 4 * 3)
+    let available = [host_memory_bytes(), cgroup_limit_bytes(Path::new("/"))].into_iter().flatten().min()?;
+    Some(available / 4 * 3)
 }
 
 /// Total physical memory of the host, in bytes.
@@ -36,7 +36,7 @@ fn host_memory_bytes() -> Option<u64> {
 }
 
 /// The lowest `memory.max` of this process's cgroup and its ancestors.
-fn container_bytes(root: &Path) -> Option<u64> {
+fn cgroup_limit_bytes(root: &Path) -> Option<u64> {
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
     let own = groups.lines().find_map(|line| line.strip_prefix("0::/"))?;
     let top = root.join("sys/fs/cgroup");
@@ -46,11 +46,11 @@ fn container_bytes(root: &Path) -> Option<u64> {
 }
 
 /// Classifies the memory pressure, with hysteresis to prevent flapping: `Short` begins at 90% of
-/// `bound` and ends below 80%, and `Full` begins at 100% and ends below 95%.
-fn judge(used: u64, bound: u64, before: MemoryPressure) -> MemoryPressure {
-    let percent = |part: u64| bound / 100 * part;
-    match before {
-        _ if used >= bound => MemoryPressure::Full,
+/// `limit` and ends below 80%, and `Full` begins at 100% and ends below 95%.
+fn classify(used: u64, limit: u64, previous: MemoryPressure) -> MemoryPressure {
+    let percent = |part: u64| limit / 100 * part;
+    match previous {
+        _ if used >= limit => MemoryPressure::Full,
         MemoryPressure::Full if used >= percent(95) => MemoryPressure::Full,
         _ if used >= percent(90) => MemoryPressure::Short,
         MemoryPressure::Short | MemoryPressure::Full if used >= percent(80) => MemoryPressure::Short,
@@ -59,89 +59,91 @@ fn judge(used: u64, bound: u64, before: MemoryPressure) -> MemoryPressure {
 }
 
 /// The delay until the next poll, chosen so that usage cannot go from `Ample` to `Full` in between.
-fn pause(used: u64, bound: u64) -> Duration {
-    let room = (bound / 100 * 90).saturating_sub(used);
-    Duration::from_millis(room / (GROWTH_PER_SECOND_MAX / 1_000)).clamp(LOOK_EVERY, POLL_INTERVAL_MAX)
+fn poll_interval(used: u64, limit: u64) -> Duration {
+    let headroom = (limit / 100 * 90).saturating_sub(used);
+    Duration::from_millis(headroom / (GROWTH_PER_SECOND_MAX / 1_000))
+        .clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)
 }
 
 /// Polls the memory usage and reports the pressure to `node`. Returns only if the usage cannot be
 /// read.
-pub async fn watch<S: Stream>(node: SharedNode<S>, bound: u64) {
+pub async fn watch<S: Stream>(node: SharedNode<S>, limit: u64) {
     let mut memory = MemoryPressure::Ample;
     loop {
         let Some(used) = memory_bytes() else { return };
-        let before = memory;
-        memory = judge(used, bound, before);
-        if before != memory || memory == MemoryPressure::Full {
+        let previous = memory;
+        memory = classify(used, limit, previous);
+        if previous != memory || memory == MemoryPressure::Full {
             node.borrow_mut().set_memory(memory);
         }
-        if before != memory {
-            tell(memory, used >> 20, bound >> 20);
+        if previous != memory {
+            log_pressure(memory, used >> 20, limit >> 20);
         }
-        sleep(pause(used, bound)).await;
+        sleep(poll_interval(used, limit)).await;
     }
 }
 
-fn tell(memory: MemoryPressure, used_mib: u64, max_mib: u64) {
+fn log_pressure(memory: MemoryPressure, used_mib: u64, max_mib: u64) {
     match memory {
         MemoryPressure::Ample => {
             tracing::info!(
                 name: "memory_ample", target: "node",
-                used_mib, max_mib, "there is enough memory again"
+                used_mib, max_mib, "memory usage is back to normal"
             );
         }
         MemoryPressure::Short => tracing::warn!(
             name: "memory_short", target: "node",
             used_mib, max_mib,
-            "memory is short: new clients and subscriptions are refused; see `protection.memory_max_mib`"
+            "memory usage is near the limit, so new clients and subscriptions are refused; see \
+             `protection.memory_max_mib`"
         ),
         MemoryPressure::Full => tracing::error!(
             name: "memory_full", target: "node",
             used_mib, max_mib,
-            "memory is full: messages that would have to be kept are refused too, and clients for which much waits are closed; see \
-             `protection.memory_max_mib`"
+            "memory usage has reached the limit, so messages that must be stored are also refused, and \
+             the clients with the largest backlogs are disconnected; see `protection.memory_max_mib`"
         ),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, MemoryPressure, container_bytes, judge, memory_bytes, pause};
+    use super::{Duration, MemoryPressure, cgroup_limit_bytes, classify, memory_bytes, poll_interval};
     use std::fs;
 
     #[test]
     fn lowest_limit_in_the_cgroup_hierarchy_applies() {
-        let root = tempfile::tempdir().expect("a temporary folder");
-        assert_eq!(container_bytes(root.path()), None);
+        let root = tempfile::tempdir().expect("a temporary directory");
+        assert_eq!(cgroup_limit_bytes(root.path()), None);
         let file = |name: &str, text: &str| {
             let path = root.path().join(name);
-            fs::create_dir_all(path.parent().expect("it has one")).expect("writable");
+            fs::create_dir_all(path.parent().expect("the path has a parent")).expect("writable");
             fs::write(path, text).expect("writable");
         };
         file("proc/self/cgroup", "0::/lab.slice/quorate.service\n");
-        assert_eq!(container_bytes(root.path()), None);
+        assert_eq!(cgroup_limit_bytes(root.path()), None);
         file("sys/fs/cgroup/lab.slice/quorate.service/memory.max", "max\n");
         file("sys/fs/cgroup/lab.slice/memory.max", "1000000\n");
         file("sys/fs/cgroup/memory.max", "5000000\n");
-        assert_eq!(container_bytes(root.path()), Some(1_000_000));
+        assert_eq!(cgroup_limit_bytes(root.path()), Some(1_000_000));
     }
 
     #[test]
     fn poll_interval_grows_with_free_memory() {
-        let pauses = [10, 1_500, 2_700, 4_000].map(|used_mib| pause(used_mib << 20, 3 << 30));
-        assert_eq!(pauses, [672, 308, 100, 100].map(Duration::from_millis));
-        assert_eq!(pause(1 << 30, 100 << 30), Duration::from_secs(1));
+        let intervals = [10, 1_500, 2_700, 4_000].map(|used_mib| poll_interval(used_mib << 20, 3 << 30));
+        assert_eq!(intervals, [672, 308, 100, 100].map(Duration::from_millis));
+        assert_eq!(poll_interval(1 << 30, 100 << 30), Duration::from_secs(1));
     }
 
     #[test]
     fn memory_pressure_has_hysteresis() {
         let mut memory = MemoryPressure::Ample;
-        let said = [50, 89, 90, 85, 100, 96, 94, 79].map(|used| {
-            memory = judge(used * 100, 10_000, memory);
+        let levels = [50, 89, 90, 85, 100, 96, 94, 79].map(|used| {
+            memory = classify(used * 100, 10_000, memory);
             memory
         });
         let (ample, short, full) = (MemoryPressure::Ample, MemoryPressure::Short, MemoryPressure::Full);
-        assert_eq!(said, [ample, ample, short, short, full, full, short, ample]);
+        assert_eq!(levels, [ample, ample, short, short, full, full, short, ample]);
         assert!(memory_bytes().is_none_or(|used| used > 1_000_000));
     }
 }

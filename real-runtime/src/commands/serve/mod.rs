@@ -15,13 +15,13 @@ mod writable;
 
 pub use args::ServeArgs;
 pub(super) use args::command;
-pub(super) use dry_run::{Findings, dry_run};
+pub(super) use dry_run::{DryRunReport, dry_run};
 
 use crate::admin_api;
 use crate::commands::output::print_line;
 use crate::commands::runtime::{signals_failure, start_failure};
 use crate::commands::serve::reload::{
-    AccessFiles, reload_access, reload_certificates, reload_log, say_nothing_is_reloaded,
+    AccessFiles, log_nothing_to_reload, reload_access, reload_certificates, reload_log,
 };
 use crate::config::{ClusterOptions, Config, DurabilityOption, Source};
 use crate::discovery::{Announcement, discover};
@@ -71,26 +71,26 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// closed.
 ///
 /// # Errors
-/// A one-sentence message with the cause and the remedy. A failed start changes nothing on disk.
+/// If startup fails, which changes nothing on disk, or if the node stops because of an error.
 pub fn run(args: &ServeArgs) -> Result<(), Failure> {
-    let mut config = configure(args)?;
+    let mut config = load_config(args)?;
     log::start(&config.log);
     // Capture the configuration for invited nodes before its limits are lowered to fit this
     // process.
-    let papers = join_bundle::papers(&config, args.config.as_deref());
-    let Held { refused, handshakes } = reserve_file_descriptors(&mut config);
+    let bundle_source = join_bundle::source(&config, args.config.as_deref());
+    let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config);
     let runtime = runtime(&config)?;
     let serving = async {
         let mut signals = StopSignals::catch().map_err(|error| signals_failure(&error))?;
         if args.until_stdin_ends {
             signals = signals.and_end_of_input().map_err(|error| {
                 Failure::usage(format!(
-                    "cannot wait for the end of standard input: {error}; leave out --until-stdin-ends"
+                    "cannot watch standard input for EOF: {error}; omit --until-stdin-ends"
                 ))
             })?;
         }
         let prepared = startup::prepare(TokioNet, &config, handshakes, Mode::Serve(&mut signals)).await?;
-        serve(prepared, &config, args.config.as_deref(), papers, refused, signals).await
+        serve(prepared, &config, args.config.as_deref(), bundle_source, refused, signals).await
     };
     let result = runtime.block_on(serving);
     // Do not wait for running password checks, whose results are no longer needed.
@@ -99,7 +99,7 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
 }
 
 /// File descriptor budgets for connections beyond `connections_max`.
-struct Held {
+struct ReservedDescriptors {
     /// Connections that may be open while their clients are being refused. `None` if open files are
     /// not limited.
     refused: Option<u32>,
@@ -109,25 +109,27 @@ struct Held {
 
 /// Raises the open file limit, and caps client connections so that the node keeps enough file
 /// descriptors for itself.
-fn reserve_file_descriptors(config: &mut Config) -> Held {
+fn reserve_file_descriptors(config: &mut Config) -> ReservedDescriptors {
     let files = limits::raise_open_files().unwrap_or_else(|error| {
         tracing::warn!(
             name: "open_files_not_raised", target: "node",
-            %error, "the limit of open files cannot be raised, so fewer clients can connect"
+            %error, "cannot raise the open file limit, so fewer clients can connect; raise it with `ulimit \
+                 -n`"
         );
         limits::open_files()
     });
-    let Some(files) = files else { return Held { refused: None, handshakes: HANDSHAKES_MAX } };
-    let members_encrypt = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
+    let Some(files) = files else { return ReservedDescriptors { refused: None, handshakes: HANDSHAKES_MAX } };
+    let peers_use_tls = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
     // A secure WebSocket listener has two handshake stages: TLS and the upgrade.
-    let browsers = listeners(&config.websocket.listen) + 2 * listeners(&config.websocket.listen_tls);
-    let encrypted = config.tls.as_ref().map_or(0, |tls| listeners(&tls.listen));
+    let websocket =
+        listener_count(&config.websocket.listen) + 2 * listener_count(&config.websocket.listen_tls);
+    let encrypted = config.tls.as_ref().map_or(0, |tls| listener_count(&tls.listen));
     // Behind a proxy, each listener also holds connections that are waiting for their PROXY header.
     let proxied = match config.proxy.from[..] {
         [] => 0,
-        _ => listeners(&config.listens_on()) + encrypted + browsers,
+        _ => listener_count(&config.plaintext_addresses()) + encrypted + websocket,
     };
-    let listeners = encrypted + browsers + usize::from(members_encrypt) + proxied;
+    let listeners = encrypted + websocket + usize::from(peers_use_tls) + proxied;
     let eighth = usize::try_from(files / 8).unwrap_or(usize::MAX);
     let handshakes = HANDSHAKES_MAX.min(eighth / listeners.max(1));
     let share = FdBudget::of(files - (handshakes * listeners) as u64, config.cluster.is_some());
@@ -135,21 +137,22 @@ fn reserve_file_descriptors(config: &mut Config) -> Held {
         tracing::warn!(
             name: "open_files_few", target: "node",
             files, clients = share.served, connections_max = config.limits.connections_max,
-            "the system lets this process open fewer files than there may be connections; raise that limit (ulimit -n)"
+            "the open file limit is too low for `limits.connections_max`, so fewer clients can connect; \
+             raise it with `ulimit -n`"
         );
         config.limits.connections_max = share.served;
     }
-    Held { refused: Some(share.refused), handshakes }
+    ReservedDescriptors { refused: Some(share.refused), handshakes }
 }
 
 /// Estimates the number of listeners for `addresses`. A host name usually resolves to one IPv4 and
 /// one IPv6 address.
-fn listeners(addresses: &[Address]) -> usize {
+fn listener_count(addresses: &[Address]) -> usize {
     addresses.iter().map(|address| if address.number().is_some() { 1 } else { 2 }).sum()
 }
 
 /// Loads the configuration file that `args` names, and applies the command-line overrides.
-fn configure(args: &ServeArgs) -> Result<Config, Failure> {
+fn load_config(args: &ServeArgs) -> Result<Config, Failure> {
     let source = args.config.as_deref().map(Source::read).transpose()?;
     let mut config = match &source {
         Some(source) => source.parse()?,
@@ -162,9 +165,9 @@ fn configure(args: &ServeArgs) -> Result<Config, Failure> {
     if let Some(data) = &args.data {
         config.data.clone_from(data);
     }
-    config.check().map_err(|complaint| match &source {
-        Some(source) => source.failure(&complaint),
-        None => Failure::usage(complaint.sentence),
+    config.check().map_err(|error| match &source {
+        Some(source) => source.failure(&error),
+        None => Failure::usage(error.sentence),
     })?;
     Ok(config)
 }
@@ -187,11 +190,11 @@ fn secret(config: &Config) -> Result<Secret, Failure> {
             "{warning}"
         );
     }
-    if cluster.is_carelessly_clear() {
+    if cluster.needs_plaintext_warning() {
         tracing::warn!(
             name: "not_encrypted", target: "peers",
-            "the members send each other everything in the clear; set `cluster.ca`, or \
-             `cluster.in_the_clear = true` if that is what you want"
+            "traffic between members is not encrypted; set `cluster.ca`, or `cluster.in_the_clear = true` \
+             to accept the risk"
         );
     }
     cluster.secret()
@@ -202,27 +205,29 @@ fn secret(config: &Config) -> Result<Secret, Failure> {
 async fn serve<N>(
     prepared: Prepared<N>,
     config: &Config,
-    read_from: Option<&Path>,
-    papers: Option<JoinBundleSource>,
+    config_path: Option<&Path>,
+    bundle_source: Option<JoinBundleSource>,
     refused: Option<u32>,
     mut signals: StopSignals,
 ) -> Result<(), Failure>
 where
     N: Net<Stream = TcpStream> + Clone + 'static,
 {
-    let Prepared { net, secret, passwords, monitoring, watch_alerts, doors, data } = prepared;
-    let (Some(BoundListeners { clients, watchers, members }), Some(data)) = (doors, data) else {
+    let Prepared { net, secret, passwords, monitoring, watch_alerts, listeners, data } = prepared;
+    let (Some(BoundListeners { clients, monitoring: monitoring_listeners, members }), Some(data)) =
+        (listeners, data)
+    else {
         return Ok(());
     };
     let net = &net;
-    let Opened { node, disk, life } = open(config, data, passwords)?;
-    let mut shown = Vec::new();
-    for (protocol, listener) in &watchers {
-        shown.push(format!("dashboard {protocol}://{}/", listen::local_address(listener)?));
+    let Opened { node, disk, boot_epoch } = open(config, data, passwords)?;
+    let mut dashboard_lines = Vec::new();
+    for (protocol, listener) in &monitoring_listeners {
+        dashboard_lines.push(format!("dashboard {protocol}://{}/", listen::local_address(listener)?));
     }
-    let watchers = watchers.into_iter().map(|(_, listener)| listener).collect();
+    let monitoring_listeners = monitoring_listeners.into_iter().map(|(_, listener)| listener).collect();
     if let Some(access) = monitoring {
-        admin_api::start(&node, net, config, secret.clone(), net.keys(), access, watchers);
+        admin_api::start(&node, net, config, secret.clone(), net.keys(), access, monitoring_listeners);
     }
     watch_alerts(node.clone());
     if let Some(path) = &config.audit_file {
@@ -230,14 +235,17 @@ where
         node.borrow_mut().set_audit(audit);
     }
     refused.into_iter().for_each(|count| node.borrow_mut().refuse_at_most(count));
-    reload_on_sighup(config, read_from, &node, net.keys())?;
-    if let Some(bound) = memory_monitor::bound(config.protection.memory_max_mib) {
-        spawn_local(memory_monitor::watch(node.clone(), bound));
+    reload_on_sighup(config, config_path, &node, net.keys())?;
+    if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
+        spawn_local(memory_monitor::watch(node.clone(), limit));
     }
-    if config.password_file.is_none() && !(config.listens_on().is_empty() && config.needs_certificates()) {
+    if config.password_file.is_none()
+        && !(config.plaintext_addresses().is_empty() && config.needs_certificates())
+    {
         tracing::warn!(
             name: "no_password_file", target: "auth",
-            "there is no password file: whoever connects can read and write every message; see `password_file` in the configuration"
+            "no password file is configured, so any client can read and publish every message; set \
+             `password_file`"
         );
     }
     let mut lines = Vec::new();
@@ -250,35 +258,35 @@ where
         let address = listen::local_address(&listener)?;
         lines.push(format!("listening peers {address}"));
         announcement = announce(cluster, address);
-        if let Some(papers) = papers {
-            node.borrow_mut().set_join_bundle_source(papers);
+        if let Some(bundle_source) = bundle_source {
+            node.borrow_mut().set_join_bundle_source(bundle_source);
         }
         spawn_local(discover(net.clone(), cluster.clone(), secret.clone(), node.clone()));
-        peers = Some((listener, membership(cluster, secret, life)?));
-        node.borrow_mut().reach_members_at(cluster.reached_at());
+        peers = Some((listener, membership(cluster, secret, boot_epoch)?));
+        node.borrow_mut().reach_members_at(cluster.member_addresses());
         spawn_local(announce_ready(node.clone()));
     }
-    lines.extend(shown);
+    lines.extend(dashboard_lines);
     lines.iter().try_for_each(|line| print_line(line))?;
     systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
     spawn_local(systemd::reassure());
     let spare_cores = thread::available_parallelism().map_or(0, |cores| cores.get() - 1);
-    let helpers = spare_cores.min(config.net.io_threads_max.into());
-    if helpers > 0 {
+    let io_threads = spare_cores.min(config.net.io_threads_max.into());
+    if io_threads > 0 {
         let now = node.borrow().now();
-        node.borrow_mut().spread_over(Box::new(IoThreads::new(helpers, now)));
+        node.borrow_mut().spread_over(Box::new(IoThreads::new(io_threads, now)));
     }
     // Parking is optional: without it, idle clients merely use more memory.
     #[cfg(any(target_os = "linux", target_os = "android"))]
-    if let Ok(shelf) = crate::transport::idle_sockets::epoll::EpollIdleSockets::new() {
-        spawn_local(ParkingTask::new(node.clone(), Box::new(shelf)));
+    if let Ok(idle_sockets) = crate::transport::idle_sockets::epoll::EpollIdleSockets::new() {
+        spawn_local(ParkingTask::new(node.clone(), Box::new(idle_sockets)));
     }
     let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));
-    let post = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
-    let ended = attend(net, post, &mut signals).await;
+    let handles = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
+    let outcome = attend(net, handles, &mut signals).await;
     drop(announcement);
     node.borrow_mut().end_audit();
-    ended.map_err(|ended| ended_failure(config, &ended))?;
+    outcome.map_err(|error| run_failure(config, &error))?;
     disk.close().map_err(|error| disk_failure(config, &error))?;
     tracing::info!(
         name: "stopped", target: "node",
@@ -290,24 +298,24 @@ where
 /// Reloads users, access rules, certificates and logging options on SIGHUP.
 fn reload_on_sighup<S: Stream>(
     config: &Config,
-    read_from: Option<&Path>,
+    config_path: Option<&Path>,
     node: &SharedNode<S>,
     keys: &Keys,
 ) -> Result<(), Failure> {
     let signal = || ReloadSignal::catch().map_err(|error| signals_failure(&error));
-    if config.password_file.is_some() || read_from.is_some() {
+    if config.password_file.is_some() || config_path.is_some() {
         let files =
-            AccessFiles { config: read_from.map(Path::to_owned), passwords: config.password_file.clone() };
+            AccessFiles { config: config_path.map(Path::to_owned), passwords: config.password_file.clone() };
         spawn_local(reload_access(signal()?, files, node.clone()));
     }
-    if let Some(path) = read_from {
+    if let Some(path) = config_path {
         spawn_local(reload_log(signal()?, path.to_owned(), config.log.clone()));
     }
     if config.tls.is_some() {
         spawn_local(reload_certificates(signal()?, config.clone(), keys.clone()));
     }
-    if config.password_file.is_none() && read_from.is_none() {
-        spawn_local(say_nothing_is_reloaded(signal()?));
+    if config.password_file.is_none() && config_path.is_none() {
+        spawn_local(log_nothing_to_reload(signal()?));
     }
     Ok(())
 }
@@ -319,10 +327,11 @@ fn announce(cluster: &ClusterOptions, address: SocketAddr) -> Option<Announcemen
     announced.inspect_err(warn).ok()
 }
 
-fn membership(cluster: &ClusterOptions, secret: Secret, life: u64) -> Result<Membership, Failure> {
+fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Result<Membership, Failure> {
     let addresses = cluster.addresses();
-    let identity = Identity { cluster: cluster.known_as(), node: NodeId(cluster.node), life, secret };
-    let (shards, queue_bytes_max) = (cluster.shards_held(), cluster.queue_bytes_max);
+    let identity =
+        Identity { cluster: cluster.handshake_name(), node: NodeId(cluster.node), life: boot_epoch, secret };
+    let (shards, queue_bytes_max) = (cluster.effective_shards(), cluster.queue_bytes_max);
     Ok(Membership { identity, addresses, shards, queue_bytes_max, seed: random_u64()? })
 }
 
@@ -339,22 +348,22 @@ async fn announce_ready<S: Stream>(node: SharedNode<S>) {
     }
 }
 
-fn ended_failure(config: &Config, ended: &RunError) -> Failure {
-    let kept = match config.durability {
-        DurabilityOption::Sync => "what was acknowledged is on disk",
+fn run_failure(config: &Config, error: &RunError) -> Failure {
+    let durability_note = match config.durability {
+        DurabilityOption::Sync => "all acknowledged messages are on disk",
         DurabilityOption::Async => {
-            "what was acknowledged in the last moments may be lost, as `durability` allows"
+            "recently acknowledged messages may be lost, because of `durability = \"async\"`"
         }
     };
-    match ended {
+    match error {
         RunError::Disk(error) => disk_failure(config, error),
-        RunError::Bug(_) | RunError::AtOnce => Failure::run(format!("{ended}; {kept}")),
+        RunError::Bug(_) | RunError::AtOnce => Failure::run(format!("{error}; {durability_note}")),
     }
 }
 
 fn disk_failure(config: &Config, error: &StorageError) -> Failure {
     Failure::run(format!(
-        "the data folder {} can no longer be written, so nothing more is acknowledged: {error}",
+        "cannot write to the data directory {}, so the node stops acknowledging messages: {error}",
         config.data.display()
     ))
 }

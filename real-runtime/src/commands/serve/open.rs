@@ -21,28 +21,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The node ID of a standalone node.
-const ALONE: NodeId = NodeId(1);
+const STANDALONE_NODE: NodeId = NodeId(1);
 
 /// A node that is ready to serve.
 pub(super) struct Opened<S> {
     pub(super) node: SharedNode<S>,
     pub(super) disk: DiskThread,
     /// The node's boot epoch. 0 for a standalone node.
-    pub(super) life: u64,
+    pub(super) boot_epoch: u64,
 }
 
 /// A data directory whose identity has been checked against the configuration.
 pub(super) struct Identified {
     disk: FileDisk,
-    mark: PendingIdentity,
+    identity: PendingIdentity,
 }
 
 /// The core with its recovered state. Nothing on disk has changed yet, so data that this version
 /// cannot read remains usable by another version.
 pub(super) struct Loaded {
     broker: broker::Node,
-    found: ScannedWal<FileDisk>,
-    mark: PendingIdentity,
+    scanned: ScannedWal<FileDisk>,
+    identity: PendingIdentity,
     clock: Clock,
 }
 
@@ -55,18 +55,18 @@ impl Loaded {
 
 /// Checks the identity of the data directory, and rejects another node's data.
 pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<Identified, Failure> {
-    let mark = data_dir_identity::judge(&mut disk, config.cluster.as_ref())?;
-    Ok(Identified { disk, mark })
+    let identity = data_dir_identity::judge(&mut disk, config.cluster.as_ref())?;
+    Ok(Identified { disk, identity })
 }
 
 /// Reads and replays the log without writing to disk.
 pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Failure> {
-    let Identified { disk, mark } = identified;
-    let node = config.cluster.as_ref().map_or(ALONE, |cluster| NodeId(cluster.node));
-    let cannot_use = |error: &dyn Display| unusable(config, error);
+    let Identified { disk, identity } = identified;
+    let node = config.cluster.as_ref().map_or(STANDALONE_NODE, |cluster| NodeId(cluster.node));
+    let cannot_use = |error: &dyn Display| data_failure(config, error);
     let options =
         WalOptions { node, data_id: DataId(random_u64()?), segment_bytes: config.storage.segment_bytes };
-    let (found, recovered) = Wal::read(disk, options).map_err(|error| cannot_use(&error))?;
+    let (scanned, recovered) = Wal::read(disk, options).map_err(|error| cannot_use(&error))?;
     let clock = Clock::start_with_system();
     let setup = Setup {
         node,
@@ -87,7 +87,7 @@ pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Fa
     {
         crate::config::replica_count::warn_if_ignored(cluster.replicas, directory);
     }
-    Ok(Loaded { broker, found, mark, clock })
+    Ok(Loaded { broker, scanned, identity, clock })
 }
 
 /// Takes ownership of the data directory, starts the disk thread, and builds the node.
@@ -96,28 +96,28 @@ pub(super) fn open<S: Stream>(
     loaded: Loaded,
     passwords: Option<Passwords>,
 ) -> Result<Opened<S>, Failure> {
-    let Loaded { mut broker, mut found, mark, clock } = loaded;
-    let only_certified = config.listens_on().is_empty() && config.needs_certificates();
-    broker.allow_anonymous((passwords.is_none() || config.allow_anonymous) && !only_certified);
+    let Loaded { mut broker, mut scanned, identity, clock } = loaded;
+    let requires_certificate = config.plaintext_addresses().is_empty() && config.needs_certificates();
+    broker.allow_anonymous((passwords.is_none() || config.allow_anonymous) && !requires_certificate);
     broker.bind_client_ids(config.client_ids());
     broker.accept_wide_subscriptions(config.wide_subscriptions);
     broker.limit_rates(config.protection.rates());
     if passwords.is_some() {
         broker.offer_auth_methods(&[SCRAM]);
     }
-    mark.put(found.disk_mut())?;
-    let wal = found.settle().map_err(|error| unusable(config, &error))?;
+    identity.put(scanned.disk_mut())?;
+    let wal = scanned.settle().map_err(|error| data_failure(config, &error))?;
     tracing::info!(
         name: "log_opened", target: "storage",
         data = %config.data.display(), report = %wal.report(), "log opened"
     );
-    let life = broker.life();
-    let bounds = DiskQueueLimits {
+    let boot_epoch = broker.life();
+    let queue_limits = DiskQueueLimits {
         queue_bytes_max: config.storage.queue_bytes_max,
         sync_delay_max: Duration::from_millis(u64::from(config.storage.sync_delay_max_ms)),
     };
-    let (queue, disk): (DiskQueue, DiskThread) = DiskThread::start(wal, bounds).map_err(|error| {
-        Failure::run(format!("cannot start the disk thread: {error}; see to the limits of this process"))
+    let (queue, disk): (DiskQueue, DiskThread) = DiskThread::start(wal, queue_limits).map_err(|error| {
+        Failure::run(format!("cannot start the disk thread: {error}; check the resource limits (ulimit -a)"))
     })?;
     let parts = NodeParts {
         broker: Box::new(broker),
@@ -130,10 +130,10 @@ pub(super) fn open<S: Stream>(
             close_timeout: Duration::from_millis(u64::from(config.net.close_timeout_ms)),
         },
     };
-    Ok(Opened { node: Node::new(parts), disk, life })
+    Ok(Opened { node: Node::new(parts), disk, boot_epoch })
 }
 
-fn unusable(config: &Config, error: &dyn Display) -> Failure {
+fn data_failure(config: &Config, error: &dyn Display) -> Failure {
     Failure::run(format!("cannot use the data in {}: {error}", config.data.display()))
 }
 
@@ -143,13 +143,15 @@ fn report_every(seconds: u32) -> Option<Duration> {
 
 /// A random number from the operating system.
 pub(super) fn random_u64() -> Result<u64, Failure> {
-    getrandom::u64().map_err(|error| Failure::run(format!("the system gives no random numbers: {error}")))
+    getrandom::u64().map_err(|error| {
+        Failure::run(format!("cannot get random numbers from the operating system: {error}"))
+    })
 }
 
 fn authenticator(config: &Config, passwords: Option<Passwords>) -> Authenticator {
     let acl: Arc<[AclRule]> = Arc::from(config.acl.as_slice());
     match passwords {
-        None if config.certifies_users() => {
+        None if config.accepts_client_certificates() => {
             Authenticator::anonymous(Anonymous::new(acl).where_names_are_proven())
         }
         None => Authenticator::anonymous(Anonymous::new(acl)),

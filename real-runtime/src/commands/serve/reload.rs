@@ -43,30 +43,32 @@ pub async fn reload_access<S: Stream>(mut signal: ReloadSignal, files: AccessFil
         match read.await {
             Ok((Ok(rules), Ok(users))) => replace_access(&node, rules, users),
             Ok((rules, users)) => {
-                let whose = (rules.is_ok(), users.is_ok());
+                let readable = (rules.is_ok(), users.is_ok());
                 if let Err(why) = rules {
                     tracing::error!(
                         name: "rules_not_reloaded", target: "auth",
-                        "the access rules stay as they were read before: {why}"
+                        "cannot reload the access rules; the previous rules stay in effect: {why}"
                     );
                 }
                 if let Err(why) = users {
                     tracing::error!(
                         name: "passwords_not_reloaded", target: "auth",
-                        "the passwords stay as they were read before: {why}"
+                        "cannot reload the password file; the previous users stay in effect: {why}"
                     );
                 }
-                match whose {
+                match readable {
                     (true, false) => {
                         tracing::error!(
                             name: "rules_not_reloaded", target: "auth",
-                            "so do the access rules, which belong to the users"
+                            "the access rules were not reloaded either, because they are applied together \
+                             with the password file"
                         );
                     }
                     (false, true) => {
                         tracing::error!(
                             name: "passwords_not_reloaded", target: "auth",
-                            "so do the passwords, whose users need the rules"
+                            "the password file was not reloaded either, because it is applied together \
+                             with the access rules"
                         );
                     }
                     _ => {}
@@ -75,7 +77,8 @@ pub async fn reload_access<S: Stream>(mut signal: ReloadSignal, files: AccessFil
             Err(error) => {
                 tracing::error!(
                     name: "access_not_reloaded", target: "auth",
-                    %error, "reading users and access rules broke off; they stay"
+                    %error, "the task that reloads users and access rules failed; the previous ones stay in \
+                         effect"
                 );
             }
         }
@@ -89,15 +92,15 @@ fn replace_access<S: Stream>(node: &SharedNode<S>, rules: Option<Vec<AclRule>>, 
             // An editor that ran out of disk space may have left an empty file.
             tracing::error!(
                 name: "rules_not_reloaded", target: "auth",
-                "the access rules stay as they were read before: there are none any more, and without any everything would be \
-                 allowed; restart if that is what you want"
+                "the configuration no longer has access rules, which would allow everything; the previous \
+                 rules stay in effect. To remove all rules, restart the node"
             );
         } else {
             let count = rules.len();
             node.replace_acl(Arc::from(rules));
             tracing::info!(
                 name: "rules_reloaded", target: "auth",
-                rules = count, "the access rules were read anew; other options than those of the log count from the next start on"
+                rules = count, "reloaded the access rules; changes to other options, except [log], need a restart"
             );
         }
     }
@@ -106,7 +109,7 @@ fn replace_access<S: Stream>(node: &SharedNode<S>, rules: Option<Vec<AclRule>>, 
         node.replace_passwords(Arc::new(users));
         tracing::info!(
             name: "passwords_reloaded", target: "auth",
-            users = count, "the password file was read anew"
+            users = count, "reloaded the password file"
         );
     }
 }
@@ -119,24 +122,25 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
     while signal.next().await.is_some() {
         let config = config.clone();
         let read = tokio::task::spawn_blocking(move || KeyFiles::read(&config)).await;
-        match read.unwrap_or_else(|error| Err(format!("reading the files broke off: {error}"))) {
+        match read.unwrap_or_else(|error| Err(format!("the task that reads the files failed: {error}"))) {
             Ok(files) => {
                 keys.replace(files);
                 if let Err(error) = keys.disconnect_rejected().await {
                     tracing::error!(
                         name: "certificates_not_rechecked", target: "tls",
-                        %error, "cannot check the certificates of open connections; restart the node to end revoked ones"
+                        %error, "cannot recheck the certificates of open connections; restart the node to \
+                             close connections with revoked certificates"
                     );
                 }
                 tracing::info!(
                     name: "certificates_reloaded", target: "tls",
-                    "the certificates were read anew"
+                    "reloaded the certificates"
                 );
             }
             Err(why) => {
                 tracing::error!(
                     name: "certificates_not_reloaded", target: "tls",
-                    "the certificates stay as they were read before: {why}"
+                    "cannot reload the certificates; the previous ones stay in effect: {why}"
                 );
             }
         }
@@ -144,25 +148,27 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
 }
 
 /// Reloads the `[log]` section of the configuration at `path` on every signal. If the file is
-/// unusable, the error is logged and nothing changes. `used` holds the options initially in effect.
-pub async fn reload_log(mut signal: ReloadSignal, path: PathBuf, mut used: LogOptions) {
+/// unusable, the error is logged and nothing changes. `current` holds the options initially in effect.
+pub async fn reload_log(mut signal: ReloadSignal, path: PathBuf, mut current: LogOptions) {
     while signal.next().await.is_some() {
         let path = path.clone();
         let read = tokio::task::spawn_blocking(move || Source::read(&path)?.parse()).await;
-        match read.unwrap_or_else(|error| Err(Failure::run(format!("reading it broke off: {error}")))) {
-            Ok(Config { log: options, .. }) if options != used => {
+        match read.unwrap_or_else(|error| {
+            Err(Failure::run(format!("the task that reads the file failed: {error}")))
+        }) {
+            Ok(Config { log: options, .. }) if options != current => {
                 log::change(&options);
                 tracing::info!(
                     name: "log_reloaded", target: "node",
-                    level = %options.level, before = %used.level, "the log has new options"
+                    level = %options.level, before = %current.level, "reloaded the [log] options"
                 );
-                used = options;
+                current = options;
             }
             Ok(_) => {}
             Err(why) => {
                 tracing::error!(
                     name: "log_not_reloaded", target: "node",
-                    "the log stays as it was: {why}"
+                    "cannot reload the [log] options; the previous ones stay in effect: {why}"
                 );
             }
         }
@@ -170,11 +176,11 @@ pub async fn reload_log(mut signal: ReloadSignal, path: PathBuf, mut used: LogOp
 }
 
 /// Logs on every signal that there is nothing to reload.
-pub async fn say_nothing_is_reloaded(mut signal: ReloadSignal) {
+pub async fn log_nothing_to_reload(mut signal: ReloadSignal) {
     while signal.next().await.is_some() {
         tracing::info!(
             name: "nothing_to_reload", target: "node",
-            "SIGHUP reads the password file anew, and none is configured: nothing has changed"
+            "received SIGHUP, but there is no configuration file or password file to reload"
         );
     }
 }
@@ -184,6 +190,6 @@ pub async fn say_nothing_is_reloaded(mut signal: ReloadSignal) {
 fn access_rules(path: &Path) -> Result<Vec<AclRule>, Failure> {
     let source = Source::read(path)?;
     let config = source.parse()?;
-    config.check_acl().map_err(|complaint| source.failure(&complaint))?;
+    config.check_acl().map_err(|error| source.failure(&error))?;
     Ok(config.acl)
 }

@@ -44,7 +44,7 @@ pub(super) struct Prepared<N: Net> {
     pub(super) monitoring: Option<admin_api::Access>,
     pub(super) watch_alerts: NodeTask<N::Stream>,
     /// The listeners. `None` if the host lacks a configured address.
-    pub(super) doors: Option<BoundListeners<N::Listener>>,
+    pub(super) listeners: Option<BoundListeners<N::Listener>>,
     /// The recovered state. `None` if a signal interrupted startup or a node is already running.
     pub(super) data: Option<Loaded>,
 }
@@ -53,7 +53,7 @@ pub(super) struct Prepared<N: Net> {
 /// listener may have `handshakes` TLS handshakes at a time.
 ///
 /// # Errors
-/// A one-sentence message with the cause and the remedy.
+/// If a file, an address or the stored data cannot be used.
 pub(super) async fn prepare<N: Net + Clone>(
     net: N,
     config: &Config,
@@ -76,13 +76,13 @@ pub(super) async fn prepare<N: Net + Clone>(
         .behind(&config.proxy.from)
         .admitting(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max));
     // Bind the addresses first, so that a port in use is reported before a long log is read.
-    let doors = match &mut mode {
+    let listeners = match &mut mode {
         Mode::Serve(signals) => listen::bind_all(&net, config, *signals).await?,
         Mode::Check { .. } => listen::bind_once(&net, config).await?,
     };
-    let mut prepared = Prepared { net, secret, passwords, monitoring, watch_alerts, doors, data: None };
+    let mut prepared = Prepared { net, secret, passwords, monitoring, watch_alerts, listeners, data: None };
     let disk = match mode {
-        Mode::Serve(_) if prepared.doors.is_none() => return Ok(prepared),
+        Mode::Serve(_) if prepared.listeners.is_none() => return Ok(prepared),
         Mode::Serve(_) => FileDisk::look(&config.data),
         Mode::Check { .. } => FileDisk::open_unlocked(&config.data),
     };
@@ -102,7 +102,8 @@ fn passwords(config: &Config) -> Result<Option<Passwords>, Failure> {
         tracing::warn!(
             name: "rule_for_nobody", target: "auth",
             user,
-            "a rule of the access list is for a user who is not in the password file, and applies to nobody"
+            "an [[acl]] rule names a user that is not in the password file, so the rule has no effect; \
+             correct the name, or add the user with `quorate passwd`"
         );
     }
     Ok(Some(passwords))

@@ -16,7 +16,7 @@ pub(super) fn check(config: &Config) -> Result<(), Failure> {
     let data = &config.data;
     if data.exists() && !data.is_dir() {
         let data = data.display();
-        return Err(Failure::run(format!("{data} is no folder, so it cannot hold the data; correct `data`")));
+        return Err(Failure::run(format!("the data path {data} is not a directory; correct `data`")));
     }
     let (what, checked) = match data.is_dir() {
         true => ("cannot be written", permits(data, Access::WRITE_OK | Access::EXEC_OK)),
@@ -32,7 +32,7 @@ pub(super) fn check(config: &Config) -> Result<(), Failure> {
 }
 
 pub(super) fn audit_failure(path: &Path, error: &io::Error) -> Failure {
-    Failure::run(format!("cannot write the audit to {}: {error}; correct `audit_file`", path.display()))
+    Failure::run(format!("cannot write the audit log {}: {error}; correct `audit_file`", path.display()))
 }
 
 /// Checks that `directory` and its missing parents can be created, and that the file system is not

@@ -55,7 +55,10 @@ pub(super) fn command() -> Command {
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    run(node_selector::find(matches).map_err(Failure::usage)?, matches.get_flag("once"))
+    run(
+        node_selector::find(matches).map_err(|error| Failure::usage(error.to_string()))?,
+        matches.get_flag("once"),
+    )
 }
 
 /// Shows the cluster that `client` connects to: interactively until the user quits, or once as

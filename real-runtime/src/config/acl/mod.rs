@@ -10,8 +10,10 @@ pub(crate) use shadowing::shadowed_rules;
 use crate::config::schema::section;
 use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::topic::TopicFilter;
+use broker_core::topic::name::TopicError;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// One `[[acl]]` table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +90,9 @@ impl TryFrom<AclTable> for AclRule {
         let user = match (anonymous, user) {
             (Some(true), Some(_)) => return Err("a rule with `anonymous = true` cannot also have `user`"),
             (Some(true), None) if filter.contains("%u") => {
-                return Err("a rule with `anonymous = true` has no user name to put in place of `%u`");
+                return Err(
+                    "a rule with `anonymous = true` cannot use `%u`, because its clients have no user name",
+                );
             }
             (Some(true), None) => Some(ANONYMOUS.to_owned()),
             (Some(false), None) => Some("*".to_owned()),
@@ -133,6 +137,25 @@ pub enum AclAction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UnsafeName;
 
+/// The error returned when the filter of a rule is invalid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum InvalidFilter {
+    Syntax(TopicError),
+    /// The filter is a shared subscription.
+    Shared,
+}
+
+impl fmt::Display for InvalidFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Syntax(error) => error.fmt(f),
+            Self::Shared => f.write_str("rules apply to topics, so omit the '$share/NAME/' prefix"),
+        }
+    }
+}
+
+impl std::error::Error for InvalidFilter {}
+
 impl AclAction {
     fn actions(self) -> &'static [Action] {
         match self {
@@ -151,11 +174,11 @@ impl AclRule {
     }
 
     /// Validates the filter, with dummy names substituted for `%c` and `%u`.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), InvalidFilter> {
         let filter = self.filter.replace("%c", "c").replace("%u", "u");
-        let filter = TopicFilter::parse(&ByteString::from(filter)).map_err(|error| error.to_string())?;
+        let filter = TopicFilter::parse(&ByteString::from(filter)).map_err(InvalidFilter::Syntax)?;
         match filter.share() {
-            Some(_) => Err("a rule is about topics, so leave '$share/NAME/' out".to_owned()),
+            Some(_) => Err(InvalidFilter::Shared),
             None => Ok(()),
         }
     }
@@ -163,13 +186,13 @@ impl AclRule {
     /// Expands this rule for one client and appends the resulting core rules to `into`. Appends
     /// nothing if the rule does not apply to the client.
     fn rules_for(&self, client_id: &str, user: Option<&str>, into: &mut Vec<Rule>) -> Result<(), UnsafeName> {
-        let about_user = match self.user.as_deref() {
+        let matches_user = match self.user.as_deref() {
             None => true,
             Some(ANONYMOUS) => user.is_none(),
-            Some(wanted) => user.is_some_and(|user| glob(wanted, user)),
+            Some(pattern) => user.is_some_and(|user| glob(pattern, user)),
         };
-        let about_client = self.client.as_deref().is_none_or(|wanted| glob(wanted, client_id));
-        if !about_user || !about_client {
+        let matches_client = self.client.as_deref().is_none_or(|pattern| glob(pattern, client_id));
+        if !matches_user || !matches_client {
             return Ok(());
         }
         let Some(filter) = self.filter_for(client_id, user)? else { return Ok(()) };
@@ -265,7 +288,7 @@ mod tests {
 
     #[test]
     fn empty_acl_allows_all_and_other_acls_deny_by_default() {
-        let all = permissions(&[], "c1", None).expect("no rule, no name");
+        let all = permissions(&[], "c1", None).expect("an empty ACL");
         assert!(all.allows(Action::Publish, &topic("a")));
         let one = [rule(None, AclAccess::Allow, AclAction::Publish, "a")];
         let some = permissions(&one, "c1", None).expect("no name in the rule");
@@ -280,19 +303,19 @@ mod tests {
             rule(Some("alice"), AclAccess::Deny, AclAction::All, "secret/#"),
             rule(Some("a*"), AclAccess::Allow, AclAction::All, "#"),
         ];
-        let alice = permissions(&acl, "c1", Some("alice")).expect("plain");
+        let alice = permissions(&acl, "c1", Some("alice")).expect("safe names");
         assert!(!alice.allows(Action::Publish, &topic("secret/x")));
         assert!(alice.allows(Action::Publish, &topic("open/x")));
-        let anna = permissions(&acl, "c1", Some("anna")).expect("plain");
+        let anna = permissions(&acl, "c1", Some("anna")).expect("safe names");
         assert!(anna.allows(Action::Subscribe, &topic("secret/x")));
-        let nobody = permissions(&acl, "c1", None).expect("plain");
-        assert!(!nobody.allows(Action::Subscribe, &topic("open/x")));
+        let anonymous = permissions(&acl, "c1", None).expect("safe names");
+        assert!(!anonymous.allows(Action::Subscribe, &topic("open/x")));
     }
 
     #[test]
     fn names_are_substituted_unless_they_would_widen_the_filter() {
         let acl = [rule(None, AclAccess::Allow, AclAction::All, "dev/%c/of/%u/#")];
-        let mine = permissions(&acl, "c1", Some("bob")).expect("plain names");
+        let mine = permissions(&acl, "c1", Some("bob")).expect("safe names");
         assert!(mine.allows(Action::Publish, &topic("dev/c1/of/bob/t")));
         assert!(!mine.allows(Action::Publish, &topic("dev/c2/of/bob/t")));
         for hostile in ["+", "#", "c1/of", "a+b"] {
@@ -327,8 +350,9 @@ mod tests {
             ("user = ''", [false, false]),
         ] {
             let acl = [parse(subject, "a").expect(subject)];
-            let allows =
-                |user| permissions(&acl, "c1", user).expect("plain").allows(Action::Publish, &topic("a"));
+            let allows = |user| {
+                permissions(&acl, "c1", user).expect("safe names").allows(Action::Publish, &topic("a"))
+            };
             assert_eq!([allows(None), allows(Some("anonymous"))], expected, "{subject}");
             let written = toml::to_string(&acl[0]).expect("TOML");
             assert_eq!(toml::from_str(&written).as_ref(), Ok(&acl[0]), "{written}");
@@ -340,7 +364,7 @@ mod tests {
     #[test]
     fn a_name_is_never_expanded_twice() {
         let acl = [rule(None, AclAccess::Allow, AclAction::All, "%c/x")];
-        let own = permissions(&acl, "%u", Some("bob")).expect("plain");
+        let own = permissions(&acl, "%u", Some("bob")).expect("safe names");
         assert!(own.allows(Action::Publish, &topic("%u/x")));
         assert!(!own.allows(Action::Publish, &topic("bob/x")));
     }

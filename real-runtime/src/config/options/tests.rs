@@ -39,7 +39,7 @@ fn the_commented_examples_work_too() {
     assert!(parsed.password_file.is_some());
     assert_eq!(parsed.check(), Ok(()));
     // If an option has a default, its example must equal that default.
-    let cluster = parsed.cluster.expect("it is among the examples");
+    let cluster = parsed.cluster.expect("the template has [cluster]");
     let left_out: String = toml::to_string(&cluster)
         .expect("TOML")
         .lines()
@@ -74,6 +74,6 @@ fn configuration_page_is_up_to_date() {
     let page = include_str!("../../../../docs/reference/configuration.md");
     assert!(
         page == markdown(),
-        "docs/reference/configuration.md is out of date; write it anew with `quorate config --markdown`"
+        "docs/reference/configuration.md is out of date; regenerate it with `quorate config --markdown`"
     );
 }

@@ -1,8 +1,7 @@
 //! The `[alerts]` section: alert thresholds and the webhook.
 
 use crate::config::Config;
-use crate::config::bounds::InvalidOption;
-use crate::config::bounds::{complaint, within};
+use crate::config::invalid_option::{InvalidOption, check_range, invalid};
 use crate::config::schema::section;
 use crate::config::webhook_url::WebhookUrl;
 use serde::{Deserialize, Serialize};
@@ -36,10 +35,10 @@ section! {
 /// Validates the `[alerts]` section.
 pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
     let alerts = &config.alerts;
-    within("alerts.disk_free_percent_min", u64::from(alerts.disk_free_percent_min), 0..=100)?;
-    within("alerts.queue_percent_max", u64::from(alerts.queue_percent_max), 0..=100)?;
+    check_range("alerts.disk_free_percent_min", u64::from(alerts.disk_free_percent_min), 0..=100)?;
+    check_range("alerts.queue_percent_max", u64::from(alerts.queue_percent_max), 0..=100)?;
     match alerts.webhook.as_deref().map(WebhookUrl::from_option) {
-        Some(Err(sentence)) => Err(complaint("alerts.webhook", sentence)),
+        Some(Err(error)) => Err(invalid("alerts.webhook", error.to_string())),
         Some(Ok(_)) | None => Ok(()),
     }
 }

@@ -4,10 +4,9 @@ use crate::config::ArchitectureOption;
 use crate::config::Config;
 use crate::config::Discovery;
 use crate::config::DurabilityOption;
-use crate::config::bounds::InvalidOption;
-use crate::config::bounds::{complaint, within};
-use crate::config::during_partition::for_all_or_each;
+use crate::config::during_partition::deserialize_policy;
 use crate::config::host_names::MemberNames;
+use crate::config::invalid_option::{InvalidOption, check_range, invalid};
 use crate::config::schema::section;
 use crate::error::Failure;
 use crate::peer::Secret;
@@ -90,7 +89,7 @@ section! {
         /// clients. A table sets the policy per request type:
         /// `{ register = "refuse", publish = "serve", subscribe = "serve", unsubscribe = "serve" }`,
         /// where "register" is CONNECT.
-        #[serde(default, deserialize_with = "for_all_or_each")]
+        #[serde(default, deserialize_with = "deserialize_policy")]
         #[shorthand = "\"serve\""]
         pub during_partition: PartitionPolicy,
         /// A file with a secret shared only by the members: at least 16 bytes, preferably 32 random
@@ -163,18 +162,21 @@ impl ClusterOptions {
     /// Converts these options to the core's cluster settings.
     pub fn setup(&self) -> ClusterSetup {
         let founder = |(node, address): (NodeId, Address)| (node, Member::plain(node, address.to_string()));
-        let founders =
-            if self.joins { BTreeMap::new() } else { self.reached_at().into_iter().map(founder).collect() };
+        let founders = if self.joins {
+            BTreeMap::new()
+        } else {
+            self.member_addresses().into_iter().map(founder).collect()
+        };
         ClusterSetup {
             founders,
-            shards: self.shards_held(),
+            shards: self.effective_shards(),
             replicas: self.replicas,
             groups: GroupLimits::default(),
         }
     }
 
     /// The effective number of shards for this architecture. 0 if the architecture is not sharded.
-    pub fn shards_held(&self) -> u16 {
+    pub fn effective_shards(&self) -> u16 {
         match self.architecture {
             ArchitectureOption::Ownership => self.shards,
             ArchitectureOption::SingleLog => 1,
@@ -193,7 +195,7 @@ impl ClusterOptions {
 
     /// The cluster name used in the peer handshake. For federated architectures it includes the
     /// architecture, so that peers configured with a different one are rejected.
-    pub fn known_as(&self) -> String {
+    pub fn handshake_name(&self) -> String {
         match self.federation() {
             Some(_) => format!("{}/{}", self.name, self.architecture.name()),
             None => self.name.clone(),
@@ -202,17 +204,17 @@ impl ClusterOptions {
 
     /// The peer addresses of the configured members, omitting those that are given by host name.
     pub fn addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
-        let numbers = self.reached_at().into_iter();
+        let numbers = self.member_addresses().into_iter();
         numbers.filter_map(|(node, address)| Some((node, address.number()?))).collect()
     }
 
     /// The peer addresses of all configured members.
-    pub fn reached_at(&self) -> BTreeMap<NodeId, Address> {
+    pub fn member_addresses(&self) -> BTreeMap<NodeId, Address> {
         self.members.iter().map(|member| (NodeId(member.node), self.address_of(member))).collect()
     }
 
     /// The listen address for peer connections.
-    pub fn listens_on(&self) -> Address {
+    pub fn listen_address(&self) -> Address {
         self.names.listen.clone().unwrap_or(Address::Number(self.listen))
     }
 
@@ -230,8 +232,8 @@ impl ClusterOptions {
     }
 
     /// Whether peer links between hosts are unencrypted although `in_the_clear` is not set.
-    pub fn is_carelessly_clear(&self) -> bool {
-        self.ca.is_none() && !self.in_the_clear && !self.reached_at().values().all(Address::is_loopback)
+    pub fn needs_plaintext_warning(&self) -> bool {
+        self.ca.is_none() && !self.in_the_clear && !self.member_addresses().values().all(Address::is_loopback)
     }
 
     /// A warning for the operator if the settings are valid but tolerate no node failure.
@@ -244,8 +246,9 @@ impl ClusterOptions {
         let replicas = members.min(usize::from(self.replicas));
         (replicas < FAULT_TOLERANT_REPLICAS_MIN).then(|| {
             format!(
-                "fewer than {FAULT_TOLERANT_REPLICAS_MIN} replicas of each message ({replicas}): the cluster serves only while all of them are up; \
-                 {FAULT_TOLERANT_REPLICAS_MIN} members and `cluster.replicas = {FAULT_TOLERANT_REPLICAS_MIN}` go on when one crashes"
+                "each shard has fewer than {FAULT_TOLERANT_REPLICAS_MIN} replicas ({replicas}), so the \
+                 cluster tolerates no node failure; use at least {FAULT_TOLERANT_REPLICAS_MIN} members \
+                 and `cluster.replicas = {FAULT_TOLERANT_REPLICAS_MIN}`"
             )
         })
     }
@@ -257,14 +260,14 @@ pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
     check_name(&cluster.name)?;
     check_architecture(cluster)?;
     check_members(cluster)?;
-    within("cluster.shards", u64::from(cluster.shards), 1..=u64::from(SHARDS_MAX))?;
-    within("cluster.replicas", u64::from(cluster.replicas), 1..=u64::from(u8::MAX))?;
-    within("cluster.queue_bytes_max", cluster.queue_bytes_max, 1..=u64::MAX)?;
+    check_range("cluster.shards", u64::from(cluster.shards), 1..=u64::from(SHARDS_MAX))?;
+    check_range("cluster.replicas", u64::from(cluster.replicas), 1..=u64::from(u8::MAX))?;
+    check_range("cluster.queue_bytes_max", cluster.queue_bytes_max, 1..=u64::MAX)?;
     if config.durability == DurabilityOption::Async && cluster.federation().is_none() {
-        return Err(complaint(
+        return Err(invalid(
             "durability",
-            "a member of a cluster cannot have `durability = \"async\"`: a power loss would take back what it was counted for in a \
-             quorum; set it to \"sync\""
+            "a cluster member cannot use `durability = \"async\"`: a power loss could discard writes that \
+             counted towards a quorum; set it to \"sync\""
                 .to_owned(),
         ));
     }
@@ -276,41 +279,42 @@ fn check_name(name: &str) -> Result<(), InvalidOption> {
     if !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_plain) {
         return Ok(());
     }
-    Err(complaint(
+    Err(invalid(
         "cluster.name",
         format!(
-            "`cluster.name` cannot be {name:?}; take 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' and '.', the same on all \
-             members"
+            "`cluster.name` cannot be {name:?}; use 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' and \
+             '.', identical on all members"
         ),
     ))
 }
 
 fn check_architecture(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
     if cluster.architecture == ArchitectureOption::Centralized {
-        return Err(complaint(
+        return Err(invalid(
             "cluster.architecture",
-            "a centralized node is a member of nothing; leave out the section [cluster]".to_owned(),
+            "the centralized architecture is a standalone node; remove the [cluster] section".to_owned(),
         ));
     }
     if cluster.federation().is_none() {
         return Ok(());
     }
     if cluster.joins {
-        return Err(complaint(
+        return Err(invalid(
             "cluster.joins",
             format!(
-                "nobody has to take a node into a cluster that is {}; leave out `cluster.joins`, and list the node in \
-                 `cluster.members` of all members",
+                "the {} architecture has no join procedure; remove `cluster.joins`, and list the node in \
+                 `cluster.members` on all members",
                 cluster.architecture.name()
             ),
         ));
     }
-    if cluster.known_as().len() > NAME_BYTES_MAX {
-        return Err(complaint(
+    if cluster.handshake_name().len() > NAME_BYTES_MAX {
+        return Err(invalid(
             "cluster.name",
             format!(
-                "`cluster.name` and `cluster.architecture` have {} letters together, and at most {} are possible; take a shorter name",
-                cluster.known_as().len() - 1,
+                "`cluster.name` and `cluster.architecture` have {} characters together, and the maximum \
+                 is {}; choose a shorter name",
+                cluster.handshake_name().len() - 1,
                 NAME_BYTES_MAX - 1
             ),
         ));
@@ -319,65 +323,73 @@ fn check_architecture(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
 }
 
 fn check_members(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
-    let refuse = |sentence: String| Err(complaint("cluster.members", sentence));
+    let refuse = |message: String| Err(invalid("cluster.members", message));
     let mut nodes = BTreeSet::new();
     let mut addresses = BTreeSet::new();
     for member in &cluster.members {
         let (node, address) = (&member.node, cluster.address_of(member));
         if *node == 0 {
-            return refuse("no member can have the number 0; count from 1".to_owned());
+            return refuse("`cluster.members` contains node ID 0; node IDs start at 1".to_owned());
         }
         if !nodes.insert(*node) {
-            return refuse(format!("node {node} is listed twice; give each member its own number"));
+            return refuse(format!(
+                "node {node} is listed twice in `cluster.members`; give each member a unique ID"
+            ));
         }
         if address.port() == 0 || address.number().is_some_and(|number| number.ip().is_unspecified()) {
             return refuse(format!(
-                "node {node} cannot be reached at {address}; give the address and port it listens on"
+                "node {node} cannot be reached at {address}; specify the address and port at which other \
+                 members connect to it"
             ));
         }
         if addresses.contains(&address) {
-            return refuse(format!("{address} is listed twice; give each member its own address"));
+            return refuse(format!(
+                "{address} is listed twice in `cluster.members`; give each member a unique address"
+            ));
         }
         addresses.insert(address);
     }
     let node = cluster.node;
     if !cluster.joins && cluster.discover != Discovery::Listed {
-        let sentence = "`cluster.discover` is for nodes that join: those with which a cluster begins must know each other from the \
-             start; leave it out, and list them in `cluster.members`, or set `cluster.joins = true`";
-        return Err(complaint("cluster.discover", sentence.to_owned()));
+        let message = "`cluster.discover` applies only to joining nodes, because founders must know each other in \
+             advance; remove it and list the founders in `cluster.members`, or set `cluster.joins = true`";
+        return Err(invalid("cluster.discover", message.to_owned()));
     }
     if cluster.joins && nodes.is_empty() && cluster.discover == Discovery::Listed {
         return refuse(
-            "`cluster.members` is empty; list one member or more that a node which joins can ask, or set `cluster.discover`"
+            "`cluster.members` is empty; list at least one member for this joining node to contact, or \
+             set `cluster.discover`"
                 .to_owned(),
         );
     }
     if cluster.joins && node == 0 {
-        let sentence = "no member can have the number 0; take one that no member ever had".to_owned();
-        return Err(complaint("cluster.node", sentence));
+        let message =
+            "`cluster.node` cannot be 0; choose an ID from 1 that no member has ever used".to_owned();
+        return Err(invalid("cluster.node", message));
     }
     if cluster.joins && nodes.contains(&node) {
-        return Err(complaint(
+        return Err(invalid(
             "cluster.joins",
             format!(
-                "node {node} is among `cluster.members`, which are the members to ask for a node that joins; leave it out there, or \
-                 leave out `cluster.joins` if the cluster begins with this node"
+                "joining node {node} is listed in `cluster.members`, which names the existing members to \
+                 contact; remove it from that list, or remove `cluster.joins` if this node is a founder"
             ),
         ));
     }
     if !cluster.joins && !nodes.contains(&node) {
-        return Err(complaint(
+        return Err(invalid(
             "cluster.node",
             format!(
-                "node {node} is not among `cluster.members`; list all members there with which the cluster begins, the same on all of \
-                 them, or set `cluster.joins = true` if this node joins a cluster that is there"
+                "node {node} is not listed in `cluster.members`; list all founders there, identically on \
+                 each of them, or set `cluster.joins = true` to join an existing cluster"
             ),
         ));
     }
     if cluster.listen.port() == 0 {
-        let sentence =
-            "`cluster.listen` cannot have port 0; take the port that `cluster.members` names".to_owned();
-        return Err(complaint("cluster.listen", sentence));
+        let message =
+            "`cluster.listen` cannot have port 0; use the port listed for this node in `cluster.members`"
+                .to_owned();
+        return Err(invalid("cluster.listen", message));
     }
     Ok(())
 }
@@ -388,33 +400,35 @@ fn check_secret(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
     if cluster.secret_file.is_some() {
         return Ok(());
     }
-    let remedy = "set `cluster.secret_file`, on all members to the same";
-    let listen = cluster.listens_on();
+    let remedy = "set `cluster.secret_file`, with the same secret on all members";
+    let listen = cluster.listen_address();
     if !listen.is_loopback() {
-        return Err(complaint(
+        return Err(invalid(
             "cluster.listen",
             format!(
-                "will not listen for members on {listen}, because without a secret everybody who reaches that address could read and \
-                 write every message; {remedy}"
+                "refusing to listen for members on {listen} without a cluster secret: anyone who can \
+                 reach this address could read and publish every message; {remedy}"
             ),
         ));
     }
     if let Discovery::Dns(name) = &cluster.discover
         && !name.is_loopback()
     {
-        return Err(complaint(
+        return Err(invalid(
             "cluster.discover",
             format!(
-                "will not take whatever answers at {name} for a member, because without a secret it could be anybody; {remedy}"
+                "refusing to discover members at {name} without a cluster secret: any host could \
+                 impersonate a member; {remedy}"
             ),
         ));
     }
-    match cluster.reached_at().iter().find(|(_, address)| !address.is_loopback()) {
+    match cluster.member_addresses().iter().find(|(_, address)| !address.is_loopback()) {
         None => Ok(()),
-        Some((node, address)) => Err(complaint(
+        Some((node, address)) => Err(invalid(
             "cluster.members",
             format!(
-                "will not take whatever answers at {address} for node {node}, because without a secret it could be anybody; {remedy}"
+                "refusing to connect to node {node} at {address} without a cluster secret: any host could \
+                 impersonate a member; {remedy}"
             ),
         )),
     }

@@ -1,9 +1,9 @@
 //! The `[log]` section: log level and format.
 
 use crate::config::schema::section;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
-use std::str::FromStr;
 use tracing::level_filters::LevelFilter;
 
 /// The log areas, each of which can have its own level. `docs/reference/events.md` lists the area of every
@@ -30,8 +30,8 @@ section! {
 
 /// The value of `log.level`: a default level with optional per-area overrides, such as
 /// `info,peers=debug`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(into = "String")]
 pub enum LogLevel {
     /// Logging is disabled.
     Off,
@@ -79,13 +79,33 @@ const LEVELS: [(&str, LogLevel, LevelFilter); 6] = [
 ];
 
 impl LogLevel {
+    /// Parses a value of `log.level`.
+    pub(crate) fn parse(text: &str) -> Result<Self, ParseLogLevelError> {
+        let (mut rest, mut areas) = (None, [None; LOG_AREAS.len()]);
+        for part in text.split(',').map(str::trim) {
+            let (slot, name) = match part.split_once('=') {
+                None => (&mut rest, part),
+                Some((area, name)) => (&mut areas[area_index(area.trim())?], name.trim()),
+            };
+            if slot.replace(level(name)?).is_some() {
+                return Err(ParseLogLevelError::Duplicate(part.to_owned()));
+            }
+        }
+        let rest = rest.unwrap_or(LevelFilter::INFO);
+        let plain = LEVELS.into_iter().find(|(_, _, filter)| *filter == rest).map(|(_, level, _)| level);
+        Ok(match plain {
+            Some(plain) if areas.iter().all(Option::is_none) => plain,
+            _ => LogLevel::ByArea(AreaLevels { rest, areas }),
+        })
+    }
+
     /// The default level, for areas without an override.
     pub(crate) fn rest(self) -> LevelFilter {
         match self {
             LogLevel::ByArea(levels) => levels.rest,
             plain => {
                 let known = LEVELS.into_iter().find(|(_, level, _)| *level == plain);
-                known.expect("all others are listed").2
+                known.expect("LEVELS lists every plain level").2
             }
         }
     }
@@ -100,49 +120,49 @@ impl LogLevel {
     }
 }
 
-impl FromStr for LogLevel {
-    type Err = String;
+/// The error returned when a value of `log.level` is invalid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ParseLogLevelError {
+    UnknownLevel(String),
+    UnknownArea(String),
+    /// This part sets the default level, or the level of an area, a second time.
+    Duplicate(String),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (mut rest, mut areas) = (None, [None; LOG_AREAS.len()]);
-        for part in text.split(',').map(str::trim) {
-            let (place, wanted) = match part.split_once('=') {
-                None => (&mut rest, part),
-                Some((area, wanted)) => (&mut areas[place_of(area.trim())?], wanted.trim()),
-            };
-            if place.replace(level(wanted)?).is_some() {
-                return Err(format!(
-                    "`{part}` comes after another level for the same; leave one of them out"
-                ));
+impl fmt::Display for ParseLogLevelError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UnknownLevel(name) => write!(
+                f,
+                "`{name}` is not a log level; the levels are {}, and an area can have its own, as in \
+                 \"info,peers=debug\"",
+                LEVELS.map(|(name, ..)| name).join(", ")
+            ),
+            Self::UnknownArea(area) => {
+                write!(f, "`{area}` is not a log area; the areas are {}", LOG_AREAS.join(", "))
+            }
+            Self::Duplicate(part) => {
+                write!(f, "`{part}` sets a level that is already set; remove one of the two")
             }
         }
-        let rest = rest.unwrap_or(LevelFilter::INFO);
-        let plain = LEVELS.into_iter().find(|(_, _, filter)| *filter == rest).map(|(_, level, _)| level);
-        Ok(match plain {
-            Some(plain) if areas.iter().all(Option::is_none) => plain,
-            _ => LogLevel::ByArea(AreaLevels { rest, areas }),
-        })
     }
 }
 
-fn level(name: &str) -> Result<LevelFilter, String> {
+impl std::error::Error for ParseLogLevelError {}
+
+fn level(name: &str) -> Result<LevelFilter, ParseLogLevelError> {
     let known = LEVELS.into_iter().find(|(known, ..)| *known == name);
-    known.map(|(.., filter)| filter).ok_or_else(|| {
-        let names = LEVELS.map(|(name, ..)| name).join(", ");
-        format!("`{name}` is no level; the levels are {names}, and an area can have its own, as in \"info,peers=debug\"")
-    })
+    known.map(|(.., filter)| filter).ok_or_else(|| ParseLogLevelError::UnknownLevel(name.to_owned()))
 }
 
-fn place_of(area: &str) -> Result<usize, String> {
-    let place = LOG_AREAS.iter().position(|known| *known == area);
-    place.ok_or_else(|| format!("`{area}` is no area of the log; the areas are {}", LOG_AREAS.join(", ")))
+fn area_index(area: &str) -> Result<usize, ParseLogLevelError> {
+    let index = LOG_AREAS.iter().position(|known| *known == area);
+    index.ok_or_else(|| ParseLogLevelError::UnknownArea(area.to_owned()))
 }
 
-impl TryFrom<String> for LogLevel {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
+impl<'de> Deserialize<'de> for LogLevel {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        LogLevel::parse(&String::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }
 
@@ -167,25 +187,25 @@ mod tests {
 
     #[test]
     fn parses_default_and_per_area_levels() {
-        let read = |text: &str| text.parse::<LogLevel>();
+        let read = |text: &str| LogLevel::parse(text);
         assert_eq!(read("warn"), Ok(LogLevel::Warn));
         let peers = read("info,peers=debug").expect("a level");
         assert_eq!(
             (peers.rest(), peers.areas().collect()),
             (LevelFilter::INFO, vec![("peers", LevelFilter::DEBUG)])
         );
-        assert_eq!(read(" peers = debug "), Ok(peers), "the rest is at info");
+        assert_eq!(read(" peers = debug "), Ok(peers), "other areas default to info");
         assert_eq!(read(&peers.to_string()), Ok(peers));
         for (wrong, why) in [
-            ("", "`` is no level"),
-            ("loud", "`loud` is no level; the levels are off, error, warn, info, debug, trace"),
-            ("peers=loud", "`loud` is no level"),
-            ("sockets=info", "`sockets` is no area of the log; the areas are alerts, auth, clients"),
-            ("info,warn", "`warn` comes after another level"),
-            ("auth=info,auth=off", "`auth=off` comes after another level"),
+            ("", "`` is not a log level"),
+            ("loud", "`loud` is not a log level; the levels are off, error, warn, info, debug, trace"),
+            ("peers=loud", "`loud` is not a log level"),
+            ("sockets=info", "`sockets` is not a log area; the areas are alerts, auth, clients"),
+            ("info,warn", "`warn` sets a level that is already set"),
+            ("auth=info,auth=off", "`auth=off` sets a level that is already set"),
         ] {
-            let said = read(wrong).expect_err(wrong);
-            assert!(said.starts_with(why), "{said}");
+            let message = read(wrong).expect_err(wrong).to_string();
+            assert!(message.starts_with(why), "{message}");
         }
     }
 }

@@ -1,8 +1,7 @@
 //! The `[monitoring]` section: HTTP endpoints for the dashboard, metrics and health checks.
 
 use crate::config::Config;
-use crate::config::bounds::InvalidOption;
-use crate::config::bounds::complaint;
+use crate::config::invalid_option::{InvalidOption, invalid};
 use crate::config::schema::section;
 use crate::util::address::Address;
 use serde::{Deserialize, Serialize};
@@ -40,19 +39,19 @@ pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
         return Ok(());
     };
     if !listen_tls.is_empty() && config.tls.is_none() {
-        let sentence = "`monitoring.listen_tls` needs a certificate; set `tls.certificate` and `tls.key`";
-        return Err(complaint("monitoring.listen_tls", sentence.to_owned()));
+        let message = "`monitoring.listen_tls` needs a certificate; set `tls.certificate` and `tls.key`";
+        return Err(invalid("monitoring.listen_tls", message.to_owned()));
     }
-    let far = listen.iter().chain(listen_tls).find(|address| !address.is_loopback());
-    match far.filter(|_| token_file.is_none()) {
+    let external = listen.iter().chain(listen_tls).find(|address| !address.is_loopback());
+    match external.filter(|_| token_file.is_none()) {
         None => Ok(()),
         Some(address) => {
-            let sentence = format!(
-                "will not show on {address} what is going on, because everybody who reaches that address could see clients and \
-                 topics; set `monitoring.token_file`"
+            let message = format!(
+                "refusing to serve monitoring on {address} without a token: anyone who can reach this \
+                 address could see clients and topics; set `monitoring.token_file`"
             );
             let key = if listen.contains(address) { "monitoring.listen" } else { "monitoring.listen_tls" };
-            Err(complaint(key, sentence))
+            Err(invalid(key, message))
         }
     }
 }
@@ -63,16 +62,16 @@ mod tests {
 
     #[test]
     fn non_loopback_address_requires_a_token() {
-        let refusal = |text: &str| {
+        let rejection = |text: &str| {
             let config: Config = toml::from_str(text).expect("well-formed");
-            config.check().err().map(|complaint| complaint.sentence)
+            config.check().err().map(|error| error.sentence)
         };
-        assert_eq!(refusal("[monitoring]"), None);
-        let far = "[monitoring]\nlisten = [\"0.0.0.0:9883\"]\n";
-        assert!(refusal(far).expect("open to all").contains("monitoring.token_file"));
-        assert_eq!(refusal(&format!("{far}token_file = \"token\"")), None);
+        assert_eq!(rejection("[monitoring]"), None);
+        let external = "[monitoring]\nlisten = [\"0.0.0.0:9883\"]\n";
+        assert!(rejection(external).expect("no token is set").contains("monitoring.token_file"));
+        assert_eq!(rejection(&format!("{external}token_file = \"token\"")), None);
         assert!(
-            refusal("[monitoring]\nlisten_tls = [\"127.0.0.1:1\"]")
+            rejection("[monitoring]\nlisten_tls = [\"127.0.0.1:1\"]")
                 .expect("no key")
                 .contains("tls.certificate")
         );

@@ -38,12 +38,12 @@ pub struct ParseNetworkError;
 impl Network {
     /// Whether `address` is in this network.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let differs = match (self.address, address.to_canonical()) {
+        let differing_bits = match (self.address, address.to_canonical()) {
             (IpAddr::V4(own), IpAddr::V4(other)) => u128::from(own.to_bits() ^ other.to_bits()) << 96,
             (IpAddr::V6(own), IpAddr::V6(other)) => own.to_bits() ^ other.to_bits(),
             _ => return false,
         };
-        differs.leading_zeros() >= u32::from(self.bits)
+        differing_bits.leading_zeros() >= u32::from(self.bits)
     }
 }
 
@@ -54,9 +54,9 @@ impl FromStr for Network {
         let (address, bits) =
             text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
         let address: IpAddr = address.parse().map_err(|_| ParseNetworkError)?;
-        let most = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Ok(most), |bits| bits.parse().map_err(|_| ParseNetworkError))?;
-        if bits > most { Err(ParseNetworkError) } else { Ok(Network { address, bits }) }
+        let bits_max = if address.is_ipv4() { 32 } else { 128 };
+        let bits = bits.map_or(Ok(bits_max), |bits| bits.parse().map_err(|_| ParseNetworkError))?;
+        if bits > bits_max { Err(ParseNetworkError) } else { Ok(Network { address, bits }) }
     }
 }
 

@@ -1,8 +1,7 @@
 //! The `[tls]` section: TLS listeners for clients, and certificates.
 
 use crate::config::Config;
-use crate::config::bounds::InvalidOption;
-use crate::config::bounds::complaint;
+use crate::config::invalid_option::{InvalidOption, invalid};
 use crate::config::schema::section;
 use crate::util::address::Address;
 use serde::{Deserialize, Serialize};
@@ -56,49 +55,50 @@ fn default_listen() -> Vec<Address> {
 
 impl TlsOptions {
     /// Whether `listen` has its default value.
-    pub(crate) fn listens_by_default(&self) -> bool {
+    pub(crate) fn has_default_listen(&self) -> bool {
         self.listen == default_listen()
     }
 }
 
 impl Config {
     /// Whether clients can authenticate with a certificate, which then determines their user name.
-    pub fn certifies_users(&self) -> bool {
+    pub fn accepts_client_certificates(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
     }
 
     /// Whether TLS clients must present a certificate, because neither passwords nor anonymous
     /// access are enabled.
     pub fn needs_certificates(&self) -> bool {
-        self.certifies_users() && self.password_file.is_none() && !self.allow_anonymous
+        self.accepts_client_certificates() && self.password_file.is_none() && !self.allow_anonymous
     }
 }
 
 /// Validates the `[tls]` section.
 pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
-    let members_encrypt = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
+    let peers_use_tls = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
     let Some(tls) = &config.tls else {
-        if members_encrypt {
-            let sentence =
-                "`cluster.ca` needs a certificate of this node; set `tls.certificate` and `tls.key`";
-            return Err(complaint("cluster.ca", sentence.to_owned()));
+        if peers_use_tls {
+            let message =
+                "`cluster.ca` requires a certificate for this node; set `tls.certificate` and `tls.key`";
+            return Err(invalid("cluster.ca", message.to_owned()));
         }
         return Ok(());
     };
-    let refuse = |sentence: String| Err(complaint("tls.listen", sentence));
-    if tls.listen.is_empty() && (config.listens_on().is_empty() || !members_encrypt) {
+    let refuse = |message: String| Err(invalid("tls.listen", message));
+    if tls.listen.is_empty() && (config.plaintext_addresses().is_empty() || !peers_use_tls) {
         return refuse(
-            "`tls.listen` is empty; give at least one address, like \"127.0.0.1:8883\"".to_owned(),
+            "`tls.listen` is empty; add at least one address, such as \"127.0.0.1:8883\"".to_owned(),
         );
     }
-    if config.password_file.is_some() || config.allow_anonymous || config.certifies_users() {
+    if config.password_file.is_some() || config.allow_anonymous || config.accepts_client_certificates() {
         return Ok(());
     }
     match tls.listen.iter().find(|address| !address.is_loopback()) {
         None => Ok(()),
         Some(address) => refuse(format!(
-            "will not listen on {address}, because TLS hides what is sent, and still lets everybody in; set \
-             `password_file` or `tls.client_ca`, or `allow_anonymous = true` if that is what you want"
+            "refusing to listen on {address} without authentication: TLS encrypts the traffic, but anyone \
+             could connect; set `password_file` or `tls.client_ca`, or `allow_anonymous = true` to accept \
+             the risk"
         )),
     }
 }
@@ -109,30 +109,30 @@ mod tests {
 
     const TLS: &str = "[tls]\ncertificate = \"c\"\nkey = \"k\"\n";
 
-    fn refusal(text: &str) -> Option<String> {
+    fn rejection(text: &str) -> Option<String> {
         let config: Config = toml::from_str(text).unwrap_or_else(|error| panic!("{error}"));
-        check(&config).err().map(|complaint| complaint.sentence)
+        check(&config).err().map(|error| error.sentence)
     }
 
     #[test]
     fn tls_without_authentication_is_loopback_only() {
         let open = format!("{TLS}listen = [\"0.0.0.0:8883\"]\n");
-        assert_eq!(refusal(TLS), None);
-        let sentence = refusal(&open).expect("everybody could connect");
-        assert!(sentence.contains("0.0.0.0:8883") && sentence.contains("`tls.client_ca`"), "{sentence}");
+        assert_eq!(rejection(TLS), None);
+        let message = rejection(&open).expect("no authentication is set");
+        assert!(message.contains("0.0.0.0:8883") && message.contains("`tls.client_ca`"), "{message}");
         for more in ["password_file = \"p\"\n", "allow_anonymous = true\n"] {
-            assert_eq!(refusal(&[more, &open].concat()), None);
+            assert_eq!(rejection(&[more, &open].concat()), None);
         }
-        assert_eq!(refusal(&[&open, "client_ca = \"a\"\n"].concat()), None);
+        assert_eq!(rejection(&[&open, "client_ca = \"a\"\n"].concat()), None);
     }
 
     #[test]
     fn empty_listen_is_valid_only_for_peer_tls() {
-        assert!(refusal(&format!("{TLS}listen = []\n")).is_some());
+        assert!(rejection(&format!("{TLS}listen = []\n")).is_some());
         let cluster = "[cluster]\nname = \"lab\"\nnode = 1\nlisten = \"127.0.0.1:7001\"\nca = \"a\"\n\
              members = [{ node = 1, address = \"127.0.0.1:7001\" }]\n";
-        assert_eq!(refusal(&format!("{TLS}listen = []\n{cluster}")), None, "for members only");
-        let sentence = refusal(cluster).expect("nothing to encrypt with");
-        assert!(sentence.contains("set `tls.certificate` and `tls.key`"), "{sentence}");
+        assert_eq!(rejection(&format!("{TLS}listen = []\n{cluster}")), None, "for members only");
+        let message = rejection(cluster).expect("no certificate is set");
+        assert!(message.contains("set `tls.certificate` and `tls.key`"), "{message}");
     }
 }

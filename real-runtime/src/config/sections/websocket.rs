@@ -1,8 +1,7 @@
 //! The `[websocket]` section: listeners for MQTT over WebSocket.
 
 use crate::config::Config;
-use crate::config::bounds::InvalidOption;
-use crate::config::bounds::complaint;
+use crate::config::invalid_option::{InvalidOption, invalid};
 use crate::config::schema::section;
 use crate::util::address::Address;
 use serde::{Deserialize, Serialize};
@@ -32,32 +31,34 @@ section! {
 pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
     let WebSocketOptions { listen, listen_tls, origins } = &config.websocket;
     if !listen_tls.is_empty() && config.tls.is_none() {
-        let sentence = "`websocket.listen_tls` needs a certificate; set `tls.certificate` and `tls.key`";
-        return Err(complaint("websocket.listen_tls", sentence.to_owned()));
+        let message = "`websocket.listen_tls` needs a certificate; set `tls.certificate` and `tls.key`";
+        return Err(invalid("websocket.listen_tls", message.to_owned()));
     }
     let is_protected = config.password_file.is_some() || config.allow_anonymous;
-    let far = |address: &&Address| !address.is_loopback();
-    let unsafe_one = match is_protected {
+    let is_external = |address: &&Address| !address.is_loopback();
+    let unprotected = match is_protected {
         true => None,
         // Client certificates protect only the TLS listeners.
-        false if config.certifies_users() => listen.iter().find(far),
-        false => listen.iter().chain(listen_tls).find(far),
+        false if config.accepts_client_certificates() => listen.iter().find(is_external),
+        false => listen.iter().chain(listen_tls).find(is_external),
     };
-    if let Some(address) = unsafe_one {
-        let sentence = format!(
-            "will not listen on {address} for browsers, because without a password file everybody who reaches that address could \
-             read and write every message; set `password_file`, or `allow_anonymous = true` if that is what you want"
+    if let Some(address) = unprotected {
+        let message = format!(
+            "refusing to listen for WebSocket clients on {address} without authentication: anyone who can \
+             reach this address could read and publish every message; set `password_file`, or \
+             `allow_anonymous = true` to accept the risk"
         );
         let key = if listen.contains(address) { "websocket.listen" } else { "websocket.listen_tls" };
-        return Err(complaint(key, sentence));
+        return Err(invalid(key, message));
     }
     match origins.iter().find(|origin| !origin.contains("://") || origin.ends_with('/')) {
         None => Ok(()),
-        Some(wrong) => {
-            let sentence = format!(
-                "`{wrong}` in `websocket.origins` is no origin; write it like \"https://lab.example:8000\""
+        Some(origin) => {
+            let message = format!(
+                "`{origin}` in `websocket.origins` is not a valid origin; write it like \
+                 \"https://lab.example:8000\""
             );
-            Err(complaint("websocket.origins", sentence))
+            Err(invalid("websocket.origins", message))
         }
     }
 }

@@ -56,7 +56,7 @@ fn tls_connection_migrates_with_its_session_state() {
     run(async {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let args = CertsArgs { folder: folder.path().into(), names: vec!["b,127.0.0.1".into()], days: 1 };
-        certs::make(&args, &|_| Ok(())).expect("certificates");
+        certs::issue(&args, &|_| Ok(())).expect("certificates");
         let place = folder.path().display();
         let text = format!("[tls]\ncertificate = \"{place}/b.crt\"\nkey = \"{place}/b.key\"\n");
         let config: Config = toml::from_str(&text).expect("options");

@@ -33,7 +33,7 @@ impl Webhook {
     /// # Errors
     /// If `url` is invalid, or needs TLS on a host without trusted root certificates.
     pub(super) fn new(url: &str, sender: String) -> Result<Rc<Self>, String> {
-        let url = WebhookUrl::from_option(url)?;
+        let url = WebhookUrl::from_option(url).map_err(|error| error.to_string())?;
         if url.is_encrypted() {
             trust::system_roots().map_err(|why| format!("cannot post alerts to `alerts.webhook`: {why}"))?;
         }
