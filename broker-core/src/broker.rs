@@ -166,7 +166,7 @@ fn open_member(
     let rng = Rng::from_seed(setup.seed).fork("gateway").fork(&format!("{}.{}", setup.node, routing.life()));
     let mut gateway = Gateway::new(setup.limits, id_ranges, rng);
     gateway.set_time(now, setup.wall);
-    routing.tell_driver(&mut gateway);
+    routing.report_membership(&mut gateway);
     setup.report_every.into_iter().for_each(|period| gateway.report_every(setup.node, period));
     let (id, routing) = (setup.node, Box::new(routing));
     Ok(Node { id, started: now, time_at_start: setup.wall, now, gateway, routing })

@@ -32,7 +32,7 @@ pub(crate) struct LeadershipEvent {
     pub(crate) node: NodeId,
     pub(crate) shard: ShardId,
     /// The target of a leadership transfer, or `None` if the node itself became leader.
-    pub(crate) asks: Option<NodeId>,
+    pub(crate) transfer_to: Option<NodeId>,
 }
 
 #[derive(Default)]
@@ -51,14 +51,14 @@ pub(crate) struct Nodes {
     nodes: BTreeMap<NodeId, Node>,
     frames: VecDeque<(NodeId, NodeId, Bytes)>,
     /// Links that drop all frames, as (sender, receiver) pairs.
-    pub(crate) deaf: BTreeSet<(NodeId, NodeId)>,
-    pub(crate) said: Vec<LeadershipEvent>,
+    pub(crate) blocked: BTreeSet<(NodeId, NodeId)>,
+    pub(crate) leadership_events: Vec<LeadershipEvent>,
     /// The number of PUBACKs that the client received.
     pub(crate) acknowledged: usize,
     /// Whether the node has paused reading from the client.
-    pub(crate) pauses: bool,
+    pub(crate) is_read_paused: bool,
     /// The number of Raft messages sent immediately in response to a frame, rather than on a tick.
-    pub(crate) prompt: usize,
+    pub(crate) immediate_raft_messages: usize,
 }
 
 impl Nodes {
@@ -77,11 +77,11 @@ impl Nodes {
 
     /// Starts a node on its disk, and links it to all running nodes.
     pub(crate) fn start(&mut self, node: NodeId) {
-        self.start_as(FeatureLevel::NEWEST, node).expect("its disk is valid");
+        self.start_as(FeatureLevel::NEWEST, node).expect("the node opens");
     }
 
-    /// Like [`Nodes::start`], but simulates a build that supports feature levels up to `program`.
-    pub(crate) fn start_as(&mut self, program: FeatureLevel, node: NodeId) -> Result<(), OpenError> {
+    /// Like [`Nodes::start`], but simulates a build that supports feature levels up to `max_level`.
+    pub(crate) fn start_as(&mut self, max_level: FeatureLevel, node: NodeId) -> Result<(), OpenError> {
         let founders = (1..=self.founders).map(NodeId).map(|node| (node, Member::plain(node, ""))).collect();
         self.seed += 1;
         let setup = Setup {
@@ -99,7 +99,8 @@ impl Nodes {
                 groups: GroupLimits::default(),
             }),
         };
-        let opened = broker::open_as(program, setup, self.disks.entry(node).or_default().clone(), self.now)?;
+        let opened =
+            broker::open_as(max_level, setup, self.disks.entry(node).or_default().clone(), self.now)?;
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
         self.nodes.insert(node, opened);
         others.into_iter().for_each(|other| self.link(node, other));
@@ -124,7 +125,7 @@ impl Nodes {
     /// Feeds one input to a node and processes its outputs. Outgoing frames are queued, not
     /// delivered.
     pub(crate) fn input(&mut self, to: NodeId, input: Input) {
-        let (now, node) = (self.now, self.nodes.get_mut(&to).expect("it is there"));
+        let (now, node) = (self.now, self.nodes.get_mut(&to).expect("the node is running"));
         let disk = self.disks.entry(to).or_default();
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
@@ -144,17 +145,27 @@ impl Nodes {
                     }
                     Output::SendPeer { peer, frame } => self.frames.push_back((to, peer, frame)),
                     Output::Event(Event::Leading { shard, .. }) => {
-                        self.said.push(LeadershipEvent { at: now, node: to, shard, asks: None });
+                        self.leadership_events.push(LeadershipEvent {
+                            at: now,
+                            node: to,
+                            shard,
+                            transfer_to: None,
+                        });
                     }
-                    Output::Event(Event::HandingOver { shard, to: asked }) => {
-                        self.said.push(LeadershipEvent { at: now, node: to, shard, asks: Some(asked) });
+                    Output::Event(Event::HandingOver { shard, to: requested }) => {
+                        self.leadership_events.push(LeadershipEvent {
+                            at: now,
+                            node: to,
+                            shard,
+                            transfer_to: Some(requested),
+                        });
                     }
                     Output::Event(event) => self.events.push((to, event)),
                     Output::Authenticate { conn, .. } => {
                         let decision = Decision::Allowed(Arc::new(Permissions::all()));
                         inputs.push_back(Input::Authenticated { conn, decision });
                     }
-                    Output::ReadClient { on, .. } => self.pauses = !on,
+                    Output::ReadClient { on, .. } => self.is_read_paused = !on,
                     Output::SendClient { bytes, .. } if bytes[0] == CONNACK => self.connacks.push(bytes[3]),
                     Output::SendClient { bytes, .. } => self.acknowledged += usize::from(bytes[0] == PUBACK),
                     _ => {}
@@ -214,16 +225,17 @@ impl Nodes {
     /// Delivers frames until none is in flight.
     pub(crate) fn settle(&mut self) {
         while let Some((from, to, frame)) = self.frames.pop_front() {
-            if self.nodes.contains_key(&to) && !self.deaf.contains(&(from, to)) {
+            if self.nodes.contains_key(&to) && !self.blocked.contains(&(from, to)) {
                 let before = self.frames.len();
                 self.input(to, Input::PeerFrame { peer: from, frame });
-                self.prompt += self.frames.range(before..).filter(|(_, _, frame)| frame[1] == RAFT).count();
+                self.immediate_raft_messages +=
+                    self.frames.range(before..).filter(|(_, _, frame)| frame[1] == RAFT).count();
             }
         }
     }
 
     /// Advances time, tick by tick.
-    pub(crate) fn pass(&mut self, time: Duration) {
+    pub(crate) fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
             self.now = self.now + TICK;
@@ -238,7 +250,7 @@ impl Nodes {
     }
 
     /// Kills a node's process and closes its links.
-    pub(crate) fn end(&mut self, node: NodeId) {
+    pub(crate) fn kill(&mut self, node: NodeId) {
         self.nodes.remove(&node);
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
         others.into_iter().for_each(|other| self.unlink(node, other));
@@ -247,35 +259,39 @@ impl Nodes {
     /// The preferred leader of each group.
     pub(crate) fn preferred(&self) -> BTreeMap<ShardId, NodeId> {
         let (_, node) = self.nodes.first_key_value().expect("there are nodes");
-        node.directory().expect("it is a member").leaders()
+        node.directory().expect("the node is a cluster member").leaders()
     }
 
     /// The node that most recently reported becoming leader of each group.
     pub(crate) fn leaders(&self) -> BTreeMap<ShardId, NodeId> {
-        let led = self.said.iter().filter(|said| said.asks.is_none());
-        led.map(|said| (said.shard, said.node)).collect()
+        let led = self.leadership_events.iter().filter(|event| event.transfer_to.is_none());
+        led.map(|event| (event.shard, event.node)).collect()
     }
 
     /// The leadership transfers requested since `from`.
     pub(crate) fn transfers_since(&self, from: Instant) -> Vec<LeadershipEvent> {
-        self.said.iter().copied().filter(|said| said.asks.is_some() && said.at >= from).collect()
+        self.leadership_events
+            .iter()
+            .copied()
+            .filter(|event| event.transfer_to.is_some() && event.at >= from)
+            .collect()
     }
 
-    /// Injects a frame in which `leader`, in `term`, asks the subscriber's gateway `hearer` to
+    /// Injects a frame in which `leader`, in `term`, asks the subscriber's gateway `subscriber` to
     /// acknowledge an unlogged publish to the `publisher` node. Returns the destination and type of
     /// each resulting frame.
     pub(crate) fn ask_to_vouch(
         &mut self,
         shard: ShardId,
         term: u8,
-        (leader, hearer, publisher): (NodeId, NodeId, NodeId),
+        (leader, subscriber, publisher): (NodeId, NodeId, NodeId),
     ) -> Vec<(NodeId, u8)> {
         let [shard, publisher] =
-            [u32::from(shard.0), publisher.0].map(|number| u8::try_from(number).expect("few"));
+            [u32::from(shard.0), publisher.0].map(|number| u8::try_from(number).expect("the ID fits u8"));
         let frame = Bytes::copy_from_slice(&[6, 0x28, shard, term, 1, publisher, 1, 0, 1, 7]);
-        self.input(hearer, Input::PeerFrame { peer: leader, frame });
+        self.input(subscriber, Input::PeerFrame { peer: leader, frame });
         // Ignore Raft frames that were piggybacked on the response.
-        let said = self.frames.drain(..).filter(|(_, _, frame)| frame[1] != RAFT);
-        said.map(|(_, to, frame)| (to, frame[1])).collect()
+        let event = self.frames.drain(..).filter(|(_, _, frame)| frame[1] != RAFT);
+        event.map(|(_, to, frame)| (to, frame[1])).collect()
     }
 }

@@ -81,7 +81,7 @@ proptest! {
     #[test]
     fn order_of_matches_does_not_depend_on_history(
         filters in proptest::collection::vec((any_filter(), 0..4_u32), 0..30),
-        passing in proptest::collection::vec(any_filter(), 0..30),
+        temporary in proptest::collection::vec(any_filter(), 0..30),
         topic in any_topic(),
     ) {
         let mut forwards = SubscriptionTrie::new();
@@ -89,13 +89,13 @@ proptest! {
             forwards.insert(filter, *subscriber, filter.clone());
         }
         let mut backwards = SubscriptionTrie::new();
-        for filter in &passing {
+        for filter in &temporary {
             backwards.insert(filter, 99, filter.clone());
         }
         for (filter, subscriber) in filters.iter().rev() {
             backwards.insert(filter, *subscriber, filter.clone());
         }
-        for filter in &passing {
+        for filter in &temporary {
             backwards.remove(filter, &99);
         }
         prop_assert_eq!(order(&forwards, &topic), order(&backwards, &topic));

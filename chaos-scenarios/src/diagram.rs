@@ -5,7 +5,7 @@ use crate::wire::Framing;
 use broker_core::api::{
     Broker, Connected, DiskSpace, Input, MemoryPressure, Output, Recovered, Setup, TimerKind,
 };
-use broker_core::architecture::ownership::told;
+use broker_core::architecture::ownership::describe_frame;
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, Lsn, NodeId};
@@ -108,7 +108,7 @@ impl Broker for Watched {
                 }
             }
             Input::PeerFrame { peer, frame } => {
-                if let Some(what) = told(frame) {
+                if let Some(what) = describe_frame(frame) {
                     self.said(name(*peer), name(self.node), what);
                 }
             }

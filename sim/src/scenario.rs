@@ -303,7 +303,7 @@ impl Scenario {
         let founder = self.topology.nodes.iter().find(|spec| !spec.joins);
         let setup = founder.and_then(|spec| self.cluster_setup(spec));
         setup.map_or_else(BTreeMap::new, |ClusterSetup { founders, shards, replicas, .. }| {
-            Directory::found(shards, replicas, founders).leaders()
+            Directory::bootstrap(shards, replicas, founders).leaders()
         })
     }
 

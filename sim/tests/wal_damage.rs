@@ -125,7 +125,7 @@ fn a_log_that_is_only_read_stays_as_it_is() {
 
     let (found, again) = Wal::read(disk.clone(), OPTIONS).unwrap();
     assert_eq!(again, recovered);
-    let wal = found.settle().unwrap();
+    let wal = found.repair().unwrap();
     ledger.check(&recovered, wal.last_lsn());
     assert_eq!(image(&disk).len(), before.len() - 2, "the rest of the snapshot and the odd spare are gone");
 }

@@ -139,7 +139,7 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     // With one less there would be too few, and whoever does not know the secret has nothing to
     // say.
     let refused = cluster.members(2, &["leave", "2"]);
-    let sentence = "quorate: 2 members would be left to hold 3 replicas of each shard; add a member first, or replace this one";
+    let sentence = "quorate: 2 serving members would remain, but each shard needs 3 replicas; add a member first, or replace this one";
     assert_eq!((refused.status.code(), &refused.lines[..]), (Some(1), &[sentence.to_owned()][..]));
     fs::write(cluster.folder().join("wrong"), "another secret of some length")
         .expect("the folder is writable");
@@ -182,7 +182,8 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     assert_eq!(last.keys().copied().collect::<Vec<_>>(), [2, 4, 5]);
     assert_eq!(last[&5], row(cluster, 5, "serves", held, "17.0"));
     let refused = cluster.members(4, &["join", "3", &address]);
-    let sentence = "quorate: the number 3 was that of a member that has left; give the node a number that was never used";
+    let sentence =
+        "quorate: node ID 3 belonged to a removed member and cannot be reused; choose a new node ID";
     assert_eq!((refused.status.code(), &refused.lines[..]), (Some(1), &[sentence.to_owned()][..]));
     let refused = cluster.members(4, &["join", "6", &address]);
     assert_eq!(refused.status.code(), Some(1));

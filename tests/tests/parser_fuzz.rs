@@ -6,7 +6,7 @@
 //! ones.
 
 use broker_core::api::{Record, Recovered, Snapshot};
-use broker_core::architecture::ownership::told;
+use broker_core::architecture::ownership::describe_frame;
 use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::membership::Placement;
@@ -95,7 +95,9 @@ impl Fuzz {
         let text = |texts: &[&str]| texts.iter().map(|text| vec![Bytes::from((*text).to_owned())]).collect();
         let target = |name, corpus, parse| Target { name, corpus, parse };
         let targets = vec![
-            target("frames of members", of(&["Frame", "Wire"]), |input, _| told(&input[0]).is_some()),
+            target("frames of members", of(&["Frame", "Wire"]), |input, _| {
+                describe_frame(&input[0]).is_some()
+            }),
             target("frames of operators", of(&["Question", "Answer"]), operators_frame),
             target("entries of a shard", of(&["Entry"]), |input, _| {
                 let is_accepted = local::check_entry(FeatureLevel::NEWEST, &input[0]).is_ok();

@@ -6,9 +6,9 @@ use crate::view::{ListPage, ListQuery, SessionView, SubscriptionView, TopicsView
 use std::collections::BTreeMap;
 
 /// Lists sessions with their backlogs summed over the shards, longest queue first.
-pub(crate) fn sessions(machines: &[&ShardState], wanted: &ListQuery) -> ListPage<SessionView> {
+pub(crate) fn sessions(states: &[&ShardState], wanted: &ListQuery) -> ListPage<SessionView> {
     let mut sessions: BTreeMap<_, SessionView> = BTreeMap::new();
-    for session in machines.iter().flat_map(|machine| machine.sessions_view(wanted)) {
+    for session in states.iter().flat_map(|state| state.sessions_view(wanted)) {
         match sessions.get_mut(&session.client) {
             Some(known) => {
                 known.messages += session.messages;
@@ -27,18 +27,18 @@ pub(crate) fn sessions(machines: &[&ShardState], wanted: &ListQuery) -> ListPage
 /// Lists the retained messages and subscriptions of the shards, including the `clean` sessions'
 /// filters.
 pub(crate) fn topics<'f>(
-    machines: &[&'f ShardState],
+    states: &[&'f ShardState],
     clean: impl Iterator<Item = &'f TopicFilter>,
     wanted: &ListQuery,
 ) -> TopicsView {
-    let retained = machines.iter().flat_map(|machine| machine.retained_view(wanted));
+    let retained = states.iter().flat_map(|state| state.retained_view(wanted));
     let retained = ListPage::first_of(retained, wanted.limit, |one, other| {
         // System topics (starting with `$`) sort last.
         let is_system = |topic: &str| topic.starts_with('$');
         (is_system(&one.topic), &one.topic).cmp(&(is_system(&other.topic), &other.topic))
     });
     let mut subscribers: BTreeMap<&TopicFilter, u64> = BTreeMap::new();
-    for filter in machines.iter().flat_map(|machine| machine.filters()).chain(clean) {
+    for filter in states.iter().flat_map(|state| state.filters()).chain(clean) {
         if wanted.includes([filter.as_str()]) {
             *subscribers.entry(filter).or_default() += 1;
         }

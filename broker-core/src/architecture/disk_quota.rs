@@ -32,7 +32,7 @@ const HEADROOM_SHARE: u64 = 8;
 /// The free disk space for the WAL, and whether new data is being refused.
 #[derive(Debug, Default)]
 pub(super) struct DiskQuota {
-    room: DiskSpace,
+    space: DiskSpace,
     is_short: bool,
     /// Whether clients must leave forwarding headroom.
     keeps_headroom: bool,
@@ -44,21 +44,21 @@ pub(super) struct DiskQuota {
 impl DiskQuota {
     /// Updates the free space, which already accounts for all writes passed to the driver. Returns
     /// an event if the node starts or stops refusing data.
-    pub(super) fn set(&mut self, room: DiskSpace) -> Option<Event> {
-        self.room = room;
-        let room = room.less(self.headroom(0));
-        if self.is_short && room.has_margin() {
+    pub(super) fn set(&mut self, space: DiskSpace) -> Option<Event> {
+        self.space = space;
+        let space = space.less(self.headroom(0));
+        if self.is_short && space.has_margin() {
             self.is_short = false;
             return Some(Event::RoomAgain);
         }
-        if room.bytes < room.reserve { self.start_refusing() } else { None }
+        if space.bytes < space.reserve { self.start_refusing() } else { None }
     }
 
     /// Checks whether `bytes` of new data may be stored. `pending` bytes are proposed but not yet
     /// passed to the driver. The error carries an event if this call makes the node start refusing
     /// data.
     pub(super) fn admit(&mut self, bytes: u64, pending: u64) -> Result<(), Option<Event>> {
-        let left = self.room.less(pending);
+        let left = self.space.less(pending);
         if !self.is_short && left.less(self.headroom(bytes)).unreserved() >= bytes {
             self.largest_bytes = self.largest_bytes.max(bytes);
             return Ok(());
@@ -75,7 +75,7 @@ impl DiskQuota {
 
     /// Whether `bytes` forwarded by a peer node fit above the reserve. They may use the headroom.
     pub(super) fn admits_forwarded(&self, bytes: u64, pending: u64) -> bool {
-        self.keeps_headroom && self.room.less(pending).unreserved() >= bytes
+        self.keeps_headroom && self.space.less(pending).unreserved() >= bytes
     }
 
     /// The forwarding headroom that must remain after a client has stored `bytes`.
@@ -83,37 +83,31 @@ impl DiskQuota {
         if !self.keeps_headroom {
             return 0;
         }
-        (self.room.reserve / HEADROOM_SHARE).max(self.largest_bytes).max(bytes)
+        (self.space.reserve / HEADROOM_SHARE).max(self.largest_bytes).max(bytes)
     }
 
     /// The bytes available to clients that store no messages: connects, and deletions of retained
     /// messages.
     pub(super) fn for_clients(&self, pending: u64) -> u64 {
-        let floor = (self.room.reserve / 2).min(CLIENT_FLOOR_BYTES_MAX);
-        self.room.less(pending).bytes.saturating_sub(floor)
+        let floor = (self.space.reserve / 2).min(CLIENT_FLOOR_BYTES_MAX);
+        self.space.less(pending).bytes.saturating_sub(floor)
     }
 
     /// Whether there is space for `bytes` of work that frees space or is already in progress: a
     /// consumer's connect, or entries that other members have accepted.
-    pub(super) fn may_go_on(&self, bytes: u64, pending: u64) -> bool {
-        let floor = (self.room.reserve / 16).min(CONSUMER_FLOOR_BYTES_MAX);
-        self.room.less(pending).bytes.saturating_sub(bytes) >= floor
+    pub(super) fn has_space_to_continue(&self, bytes: u64, pending: u64) -> bool {
+        let floor = (self.space.reserve / 16).min(CONSUMER_FLOOR_BYTES_MAX);
+        self.space.less(pending).bytes.saturating_sub(bytes) >= floor
     }
 
     /// Whether a connect that writes `bytes` is admitted. A client whose session may have queued
     /// messages is refused last, so that reconnecting publishers cannot lock it out.
-    pub(super) fn may_connect(
-        &self,
-        machine: &ShardState,
-        client_id: &str,
-        bytes: u64,
-        pending: u64,
-    ) -> bool {
+    pub(super) fn may_connect(&self, state: &ShardState, client_id: &str, bytes: u64, pending: u64) -> bool {
         let is_consumer = || {
-            let session = machine.session_of(client_id);
+            let session = state.session_of(client_id);
             session.is_some_and(|session| !session.consuming.is_empty() || !session.subscriptions.is_empty())
         };
-        self.for_clients(pending) >= bytes || (self.may_go_on(bytes, pending) && is_consumer())
+        self.for_clients(pending) >= bytes || (self.has_space_to_continue(bytes, pending) && is_consumer())
     }
 
     /// Whether new data is being refused for lack of disk space.
@@ -122,8 +116,8 @@ impl DiskQuota {
     }
 
     /// Returns the free space that the driver last reported.
-    pub(super) fn room(&self) -> DiskSpace {
-        self.room
+    pub(super) fn space(&self) -> DiskSpace {
+        self.space
     }
 
     fn start_refusing(&mut self) -> Option<Event> {
@@ -140,68 +134,68 @@ pub(super) fn deletes_retained(message: &Message) -> bool {
 mod tests {
     use super::{DiskQuota, DiskSpace, Event, ShardState};
 
-    fn room(bytes: u64) -> DiskSpace {
+    fn space(bytes: u64) -> DiskSpace {
         DiskSpace { bytes, reserve: 100 }
     }
 
     #[test]
     fn everything_is_admitted_before_the_first_space_report() {
-        let mut allowance = DiskQuota::default();
-        assert_eq!(allowance.admit(1 << 40, 1 << 40), Ok(()));
-        assert!(allowance.may_go_on(1 << 40, 1 << 40) && !allowance.is_short());
+        let mut disk_quota = DiskQuota::default();
+        assert_eq!(disk_quota.admit(1 << 40, 1 << 40), Ok(()));
+        assert!(disk_quota.has_space_to_continue(1 << 40, 1 << 40) && !disk_quota.is_short());
     }
 
     #[test]
     fn low_space_and_recovery_are_each_reported_once() {
-        let mut allowance = DiskQuota::default();
-        assert_eq!(allowance.set(room(150)), None);
-        assert_eq!(allowance.admit(50, 0), Ok(()));
-        assert_eq!(allowance.admit(50, 50), Err(Some(Event::NoRoom)), "what is pending counts");
-        assert_eq!(allowance.admit(0, 0), Err(None), "now everything is refused");
-        assert_eq!((allowance.set(room(399)), allowance.is_short()), (None, true));
-        assert_eq!((allowance.set(room(400)), allowance.is_short()), (Some(Event::RoomAgain), false));
-        assert_eq!(allowance.set(room(99)), Some(Event::NoRoom));
-        assert_eq!(allowance.set(DiskSpace::AMPLE), Some(Event::RoomAgain));
+        let mut disk_quota = DiskQuota::default();
+        assert_eq!(disk_quota.set(space(150)), None);
+        assert_eq!(disk_quota.admit(50, 0), Ok(()));
+        assert_eq!(disk_quota.admit(50, 50), Err(Some(Event::NoRoom)), "pending bytes count as used");
+        assert_eq!(disk_quota.admit(0, 0), Err(None), "now everything is refused");
+        assert_eq!((disk_quota.set(space(399)), disk_quota.is_short()), (None, true));
+        assert_eq!((disk_quota.set(space(400)), disk_quota.is_short()), (Some(Event::RoomAgain), false));
+        assert_eq!(disk_quota.set(space(99)), Some(Event::NoRoom));
+        assert_eq!(disk_quota.set(DiskSpace::AMPLE), Some(Event::RoomAgain));
     }
 
     #[test]
     fn oversized_message_does_not_block_small_ones() {
-        let mut allowance = DiskQuota::default();
-        allowance.set(room(1_000));
-        assert_eq!(allowance.admit(950, 0), Err(None));
-        assert_eq!(allowance.admit(900, 0), Ok(()));
+        let mut disk_quota = DiskQuota::default();
+        disk_quota.set(space(1_000));
+        assert_eq!(disk_quota.admit(950, 0), Err(None));
+        assert_eq!(disk_quota.admit(900, 0), Ok(()));
     }
 
     #[test]
     fn clients_leave_headroom_for_a_forwarded_message_as_large_as_their_own() {
-        let mut allowance = DiskQuota::default();
-        allowance.keep_headroom();
-        allowance.set(room(1_100));
-        assert_eq!(allowance.admit(501, 0), Err(None));
-        assert_eq!(allowance.admit(400, 0), Ok(()));
-        assert_eq!(allowance.admit(200, 400), Ok(()));
-        assert_eq!(allowance.admit(1, 600), Err(Some(Event::NoRoom)));
-        assert!(allowance.admits_forwarded(400, 600) && !allowance.admits_forwarded(401, 600));
-        assert_eq!(allowance.set(room(799)), None);
-        assert_eq!(allowance.set(room(800)), Some(Event::RoomAgain));
+        let mut disk_quota = DiskQuota::default();
+        disk_quota.keep_headroom();
+        disk_quota.set(space(1_100));
+        assert_eq!(disk_quota.admit(501, 0), Err(None));
+        assert_eq!(disk_quota.admit(400, 0), Ok(()));
+        assert_eq!(disk_quota.admit(200, 400), Ok(()));
+        assert_eq!(disk_quota.admit(1, 600), Err(Some(Event::NoRoom)));
+        assert!(disk_quota.admits_forwarded(400, 600) && !disk_quota.admits_forwarded(401, 600));
+        assert_eq!(disk_quota.set(space(799)), None);
+        assert_eq!(disk_quota.set(space(800)), Some(Event::RoomAgain));
     }
 
     #[test]
     fn work_in_progress_may_use_more_of_the_reserve_than_new_clients() {
-        let mut allowance = DiskQuota::default();
-        allowance.set(room(90));
-        let connects = |bytes| allowance.may_connect(&ShardState::standalone(), "new", bytes, 10);
-        assert!(allowance.is_short() && connects(30) && !connects(31));
-        assert!(allowance.may_go_on(74, 10) && !allowance.may_go_on(75, 10));
+        let mut disk_quota = DiskQuota::default();
+        disk_quota.set(space(90));
+        let connects = |bytes| disk_quota.may_connect(&ShardState::standalone(), "new", bytes, 10);
+        assert!(disk_quota.is_short() && connects(30) && !connects(31));
+        assert!(disk_quota.has_space_to_continue(74, 10) && !disk_quota.has_space_to_continue(75, 10));
     }
 
     #[test]
     fn a_large_state_does_not_raise_the_floors_above_the_reserve_file() {
-        let mut allowance = DiskQuota::default();
-        allowance.set(DiskSpace { bytes: 1 << 20, reserve: 1 << 40 });
+        let mut disk_quota = DiskQuota::default();
+        disk_quota.set(DiskSpace { bytes: 1 << 20, reserve: 1 << 40 });
         assert!(
-            allowance.may_connect(&ShardState::standalone(), "new", 1_000, 0)
-                && allowance.may_go_on(900_000, 0)
+            disk_quota.may_connect(&ShardState::standalone(), "new", 1_000, 0)
+                && disk_quota.has_space_to_continue(900_000, 0)
         );
     }
 }

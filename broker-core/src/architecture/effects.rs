@@ -13,11 +13,11 @@ use crate::shard::{Effect, ShardState, Verdict};
 
 /// Delivers the effects of an entry to connected clients. Returns true if a message matched a
 /// connected clean session.
-pub(super) fn carry_out(effects: &mut Vec<Effect>, gateway: &mut Gateway) -> bool {
-    let mut heard = false;
+pub(super) fn dispatch_effects(effects: &mut Vec<Effect>, gateway: &mut Gateway) -> bool {
+    let mut matched = false;
     for effect in effects.drain(..) {
         match effect {
-            Effect::Live { message, .. } => heard |= gateway.deliver_live(&message, true),
+            Effect::Live { message, .. } => matched |= gateway.deliver_live(&message, true),
             Effect::Ready(session) => gateway.set_ready(session, SHARD),
             Effect::Volatile { session, message, retain, subscription_ids } => {
                 gateway.deliver_volatile(session, &message, retain, &subscription_ids);
@@ -40,7 +40,7 @@ pub(super) fn carry_out(effects: &mut Vec<Effect>, gateway: &mut Gateway) -> boo
             }
         }
     }
-    heard
+    matched
 }
 
 /// Sends PUBACK or PUBREC. QoS 0 has no acknowledgement; its refusal is reported only as an event.
@@ -64,7 +64,7 @@ pub(super) fn confirm_publish(
 }
 
 /// The filters of a SUBSCRIBE and their common subscription identifier.
-pub(super) struct Asked {
+pub(super) struct SubscribeRequest {
     pub(super) subscription_id: Option<u32>,
     pub(super) filters: Vec<SubscribeTarget>,
 }
@@ -72,10 +72,10 @@ pub(super) struct Asked {
 /// Sends SUBACK, followed by the retained messages for a clean session's gateway-local
 /// subscriptions.
 pub(super) fn confirm_subscribe(
-    machine: &ShardState,
+    state: &ShardState,
     receipt: Receipt,
     committed: Committed,
-    asked: Asked,
+    request: SubscribeRequest,
     answers: Vec<Result<QoS, ReasonCode>>,
     gateway: &mut Gateway,
 ) {
@@ -85,12 +85,12 @@ pub(super) fn confirm_subscribe(
     }
     let mut answers = answers.into_iter();
     let mut retained = Vec::new();
-    let reasons = asked.filters.into_iter().map(|filter| {
+    let reasons = request.filters.into_iter().map(|filter| {
         let answer = match filter {
             SubscribeTarget::Refused(reason) => Err(reason),
-            SubscribeTarget::Machine => answers.next().expect("the machine answers every filter"),
+            SubscribeTarget::Shard => answers.next().expect("the shard returns a result for every filter"),
             SubscribeTarget::Hub(filter, options) => {
-                gateway.hub_subscribe(conn, &filter, options, asked.subscription_id).map(|(qos, new)| {
+                gateway.hub_subscribe(conn, &filter, options, request.subscription_id).map(|(qos, new)| {
                     let wanted = match options.retain_handling {
                         RetainHandling::Always => true,
                         RetainHandling::IfNew => new,
@@ -108,8 +108,8 @@ pub(super) fn confirm_subscribe(
     let reasons = reasons.collect();
     gateway.confirm(receipt, committed, Answer::Reasons(reasons));
     for (filter, qos) in retained {
-        machine.retained(&filter, gateway.wall(), |message| {
-            gateway.deliver_retained(conn, message, qos, asked.subscription_id);
+        state.retained(&filter, gateway.wall(), |message| {
+            gateway.deliver_retained(conn, message, qos, request.subscription_id);
         });
     }
 }
@@ -127,7 +127,7 @@ pub(super) fn confirm_unsubscribe(
     let reasons = filters.into_iter().map(|filter| {
         let existed = match filter {
             UnsubscribeTarget::Refused(reason) => return reason,
-            UnsubscribeTarget::Machine => existed.next().expect("the machine answers every filter"),
+            UnsubscribeTarget::Shard => existed.next().expect("the shard returns a result for every filter"),
             UnsubscribeTarget::Hub(filter) => gateway.hub_unsubscribe(conn, &filter),
         };
         unsubscribed(existed)

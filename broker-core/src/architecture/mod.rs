@@ -1,5 +1,5 @@
-//! The routing layer, with one implementation for each architecture. An architecture decides where
-//! a session lives, which nodes receive a publish, when it is acknowledged, and what survives a
+//! The architectures: `centralized`, `ownership` and `federated`. An architecture decides where a
+//! session lives, which nodes receive a publish, when it is acknowledged, and what survives a
 //! crash.
 //!
 //! [`crate::broker`] selects the implementation at startup, and afterwards uses it only through the
@@ -84,7 +84,7 @@ pub trait Architecture {
     fn set_wall(&mut self, now: Instant, wall: WallTime, gateway: &Gateway);
 
     /// Updates the free disk space for the WAL.
-    fn set_room(&mut self, now: Instant, room: DiskSpace, gateway: &mut Gateway);
+    fn set_room(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway);
 
     /// Applies committed entries, and delivers queued messages as far as flow control allows.
     fn advance(&mut self, gateway: &mut Gateway);
@@ -111,14 +111,14 @@ pub trait Architecture {
         self.machines()
     }
 
-    /// Returns a view of every shard as known to this node, `own`. `held` extracts the details of
+    /// Returns a view of every shard as known to this node, `own`. `summarize` extracts the details of
     /// each shard that this node leads.
-    fn shards(&self, own: NodeId, held: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
-        let view = |machine: &ShardState| ShardView {
-            shard: machine.shard(),
+    fn shards(&self, own: NodeId, summarize: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
+        let view = |state: &ShardState| ShardView {
+            shard: state.shard(),
             leader: Some(own),
             term: 0,
-            held: Some(ShardStats { behind: [(own, Some(0))].into(), ..held(machine) }),
+            held: Some(ShardStats { behind: [(own, Some(0))].into(), ..summarize(state) }),
         };
         self.led_machines().into_iter().map(view).collect()
     }

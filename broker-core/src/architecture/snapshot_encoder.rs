@@ -2,7 +2,7 @@
 //! stall the node.
 //!
 //! Snapshots for the local disk and for lagging replicas both start from frozen copies of the shard
-//! states ([`Machine::freeze`](crate::shard::ShardState::freeze)). The node handles other work between
+//! states ([`ShardState::freeze`](crate::shard::ShardState::freeze)). The node handles other work between
 //! slices.
 
 use crate::base::ids::ShardId;
@@ -15,19 +15,19 @@ use std::collections::VecDeque;
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The maximum size of a slice, which takes less than a millisecond to encode.
-const PIECE_BYTES_MAX: u64 = 128 << 10;
+const SLICE_BYTES_MAX: u64 = 128 << 10;
 
 /// A small state is still split into about this many slices. It could be encoded at once, but
 /// splitting makes every test exercise the interleaving with other work.
-const PIECES: u64 = 8;
-const PIECE_BYTES_MIN: u64 = 128;
+const SLICES: u64 = 8;
+const SLICE_BYTES_MIN: u64 = 128;
 
 /// An encoding in progress, which processes frozen shard states one after another.
 #[derive(Debug)]
 pub(super) struct SnapshotEncoder {
-    machines: VecDeque<(ShardId, ShardSnapshotEncoder)>,
+    pending: VecDeque<(ShardId, ShardSnapshotEncoder)>,
     encoded: Vec<(ShardId, Vec<Bytes>)>,
-    piece_bytes: usize,
+    slice_bytes: usize,
     /// When the next slice is due.
     next_at: Instant,
 }
@@ -36,32 +36,32 @@ impl SnapshotEncoder {
     /// Starts encoding the shard states, whose total size is about `bytes`. The first slice is due
     /// immediately.
     pub(super) fn new(
-        machines: impl IntoIterator<Item = (ShardId, ShardSnapshotEncoder)>,
+        pending: impl IntoIterator<Item = (ShardId, ShardSnapshotEncoder)>,
         bytes: u64,
         now: Instant,
     ) -> Self {
-        let piece_bytes = (bytes / PIECES).clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX);
+        let slice_bytes = (bytes / SLICES).clamp(SLICE_BYTES_MIN, SLICE_BYTES_MAX);
         SnapshotEncoder {
-            machines: machines.into_iter().collect(),
+            pending: pending.into_iter().collect(),
             encoded: Vec::new(),
-            piece_bytes: usize::try_from(piece_bytes).expect("a small number"),
+            slice_bytes: usize::try_from(slice_bytes).expect("the slice size fits usize"),
             next_at: now,
         }
     }
 
     /// Encodes one slice if it is due. Returns whether the encoding is complete.
-    pub(super) fn go_on(&mut self, now: Instant) -> bool {
+    pub(super) fn encode_step(&mut self, now: Instant) -> bool {
         if self.next_at <= now
-            && let Some((_, machine)) = self.machines.front_mut()
+            && let Some((_, encoder)) = self.pending.front_mut()
         {
             self.next_at = now + PAUSE;
-            if machine.encode_step(self.piece_bytes)
-                && let Some((shard, machine)) = self.machines.pop_front()
+            if encoder.encode_step(self.slice_bytes)
+                && let Some((shard, encoder)) = self.pending.pop_front()
             {
-                self.encoded.push((shard, machine.into_chunks()));
+                self.encoded.push((shard, encoder.into_chunks()));
             }
         }
-        self.machines.is_empty()
+        self.pending.is_empty()
     }
 
     /// Returns when the next slice is due.

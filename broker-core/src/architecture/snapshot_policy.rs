@@ -19,10 +19,10 @@ use super::disk_quota::DiskQuota;
 use crate::base::time::{Duration, Instant};
 
 /// The delay between snapshots while the disk is full or after a snapshot did not fit. It grows by
-/// one second for each [`BYTES_A_SECOND`] of snapshot size, so that snapshots do not monopolize the
+/// one second for each [`BYTES_PER_SECOND`] of snapshot size, so that snapshots do not monopolize the
 /// node.
 const PAUSE: Duration = Duration::from_secs(2);
-const BYTES_A_SECOND: u64 = 10 << 20;
+const BYTES_PER_SECOND: u64 = 10 << 20;
 
 /// While the disk is full, a snapshot is taken at once when the log has used this fraction of the
 /// reserve.
@@ -48,7 +48,7 @@ pub(super) struct SnapshotPolicy {
     /// The estimated size of the state when the last snapshot was taken.
     last_state_bytes: u64,
     is_pending: bool,
-    was_given_up: bool,
+    was_discarded: bool,
     /// Whether a second snapshot is needed to free space. Records are deleted only up to the older
     /// of the last two snapshots, which predates the full disk.
     wants_another: bool,
@@ -68,7 +68,7 @@ impl SnapshotPolicy {
             last_bytes,
             last_state_bytes: last_bytes,
             is_pending: false,
-            was_given_up: false,
+            was_discarded: false,
             wants_another: false,
             for_another: false,
             ended_at: None,
@@ -81,7 +81,7 @@ impl SnapshotPolicy {
         &mut self,
         log_bytes: u64,
         state_bytes: impl Fn() -> u64,
-        allowance: &DiskQuota,
+        disk_quota: &DiskQuota,
         now: Instant,
     ) -> bool {
         let ended_at = *self.ended_at.get_or_insert(now);
@@ -94,15 +94,15 @@ impl SnapshotPolicy {
         if log_bytes >= LOG_BYTES_MIN && log_bytes / LOG_PER_STATE >= self.cost(state_bytes()) {
             return true;
         }
-        let room = allowance.room();
-        if allowance.is_short() || self.was_given_up {
+        let space = disk_quota.space();
+        if disk_quota.is_short() || self.was_discarded {
             // Snapshot before consumers' progress records use up the space that it needs, or once
             // the state has halved, to reclaim that space soon.
             let is_urgent =
-                log_bytes * URGENT_SHARE > room.reserve || 2 * self.cost(state_bytes()) < self.last_bytes;
-            return (is_urgent && !self.was_given_up) || now.saturating_since(ended_at) >= self.pause();
+                log_bytes * URGENT_SHARE > space.reserve || 2 * self.cost(state_bytes()) < self.last_bytes;
+            return (is_urgent && !self.was_discarded) || now.saturating_since(ended_at) >= self.pause();
         }
-        log_bytes >= room.unreserved().max(room.reserve / WORTHWHILE_SHARE)
+        log_bytes >= space.unreserved().max(space.reserve / WORTHWHILE_SHARE)
     }
 
     /// Estimates the size of a new snapshot: the size of the last one plus the change in state size
@@ -112,22 +112,22 @@ impl SnapshotPolicy {
     }
 
     fn pause(&self) -> Duration {
-        PAUSE + Duration::from_secs(self.last_bytes / BYTES_A_SECOND)
+        PAUSE + Duration::from_secs(self.last_bytes / BYTES_PER_SECOND)
     }
 
     /// Returns when to check again, if a snapshot can become due through time alone.
-    pub(super) fn next_check_at(&self, allowance: &DiskQuota, now: Instant) -> Option<Instant> {
-        let waits = !self.is_pending && (allowance.is_short() || self.was_given_up);
+    pub(super) fn next_check_at(&self, disk_quota: &DiskQuota, now: Instant) -> Option<Instant> {
+        let waits = !self.is_pending && (disk_quota.is_short() || self.was_discarded);
         self.ended_at.filter(|_| waits).map(|ended_at| ended_at + self.pause()).filter(|at| *at > now)
     }
 
     /// Whether to write a no-op record so that a second snapshot can be taken. Without it, obsolete
     /// records would occupy the disk for as long as all new data is refused.
-    pub(super) fn needs_record(&mut self, log_bytes: u64, allowance: &DiskQuota, now: Instant) -> bool {
+    pub(super) fn needs_record(&mut self, log_bytes: u64, disk_quota: &DiskQuota, now: Instant) -> bool {
         let is_over = !self.is_pending
             && !self.for_another
             && self.ended_at.is_some_and(|ended_at| now.saturating_since(ended_at) >= self.pause());
-        if !(allowance.is_short() && self.wants_another && log_bytes == 0 && is_over) {
+        if !(disk_quota.is_short() && self.wants_another && log_bytes == 0 && is_over) {
             return false;
         }
         self.for_another = true;
@@ -148,7 +148,7 @@ impl SnapshotPolicy {
 
     /// Records that the pending snapshot was stored, or discarded for lack of disk space.
     pub(super) fn end(&mut self, is_stored: bool) {
-        (self.is_pending, self.was_given_up, self.ended_at) = (false, !is_stored, None);
+        (self.is_pending, self.was_discarded, self.ended_at) = (false, !is_stored, None);
     }
 }
 
@@ -164,43 +164,44 @@ mod tests {
 
     #[test]
     fn snapshot_is_due_when_the_log_grows_and_sooner_on_a_nearly_full_disk() {
-        let (mut snapshots, mut allowance) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
-        let due = |snapshots: &mut SnapshotPolicy, allowance: &DiskQuota, bytes| {
-            snapshots.is_due(bytes, || 0, allowance, Instant::ZERO)
+        let (mut snapshots, mut disk_quota) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
+        let due = |snapshots: &mut SnapshotPolicy, disk_quota: &DiskQuota, bytes| {
+            snapshots.is_due(bytes, || 0, disk_quota, Instant::ZERO)
         };
-        assert!(!due(&mut snapshots, &allowance, 999) && due(&mut snapshots, &allowance, 1_000));
-        allowance.set(DiskSpace { bytes: 310, reserve: 10 });
-        assert!(!due(&mut snapshots, &allowance, 299) && due(&mut snapshots, &allowance, 300));
+        assert!(!due(&mut snapshots, &disk_quota, 999) && due(&mut snapshots, &disk_quota, 1_000));
+        disk_quota.set(DiskSpace { bytes: 310, reserve: 10 });
+        assert!(!due(&mut snapshots, &disk_quota, 299) && due(&mut snapshots, &disk_quota, 300));
         take(&mut snapshots, 600, 0);
-        assert!(!due(&mut snapshots, &allowance, 5_000), "one is under way");
+        assert!(!due(&mut snapshots, &disk_quota, 5_000), "a snapshot is in progress");
         snapshots.end(true);
-        assert!(due(&mut snapshots, &allowance, 300), "it is larger, and lets the log go all the same");
-        allowance.set(DiskSpace::AMPLE);
-        assert!(!due(&mut snapshots, &allowance, 1_199) && due(&mut snapshots, &allowance, 1_200));
+        assert!(due(&mut snapshots, &disk_quota, 300), "a snapshot larger than the log still frees it");
+        disk_quota.set(DiskSpace::AMPLE);
+        assert!(!due(&mut snapshots, &disk_quota, 1_199) && due(&mut snapshots, &disk_quota, 1_200));
     }
 
     #[test]
     fn log_is_compacted_early_only_if_its_messages_are_no_longer_stored() {
         const MIB: u64 = 1 << 20;
         let mut snapshots = SnapshotPolicy::new(256 * MIB, 0);
-        let allowance = DiskQuota::default();
+        let disk_quota = DiskQuota::default();
         // Returns the MiB logged until the next snapshot, given the state size as a function of the
         // log size.
         let mut next = |state_bytes: &dyn Fn(u64) -> u64| {
-            let due =
-                |log: &u64| snapshots.is_due(log * MIB, || state_bytes(log * MIB), &allowance, Instant::ZERO);
-            let log = (1..1_000).find(due).expect("one is due some day");
+            let due = |log: &u64| {
+                snapshots.is_due(log * MIB, || state_bytes(log * MIB), &disk_quota, Instant::ZERO)
+            };
+            let log = (1..1_000).find(due).expect("a snapshot becomes due eventually");
             let state_bytes = state_bytes(log * MIB);
             // Each snapshot has a fixed overhead beyond the estimated state size.
             take(&mut snapshots, state_bytes + MIB, state_bytes);
             snapshots.end(true);
             log
         };
-        assert_eq!(next(&|_| 0), LOG_BYTES_MIN / MIB, "nothing is held");
-        assert_eq!(next(&|log| log), 256, "all is held");
-        assert_eq!(next(&|_| 256 * MIB), 514, "twice the last one, which was large");
-        assert_eq!(next(&|_| 10 * MIB), 11 * LOG_PER_STATE, "most of it has gone");
-        assert_eq!(next(&|_| 0), LOG_BYTES_MIN / MIB, "all of it");
+        assert_eq!(next(&|_| 0), LOG_BYTES_MIN / MIB, "no message is stored");
+        assert_eq!(next(&|log| log), 256, "all messages are stored");
+        assert_eq!(next(&|_| 256 * MIB), 514, "twice the size of the previous snapshot");
+        assert_eq!(next(&|_| 10 * MIB), 11 * LOG_PER_STATE, "most messages were consumed");
+        assert_eq!(next(&|_| 0), LOG_BYTES_MIN / MIB, "all messages were consumed");
     }
 
     #[test]
@@ -212,7 +213,7 @@ mod tests {
                 let due = |log: &u64| {
                     snapshots.is_due(log << 20, || state_mib << 20, &DiskQuota::default(), Instant::ZERO)
                 };
-                logged += (1..).find(due).expect("one is due some day");
+                logged += (1..).find(due).expect("a snapshot becomes due eventually");
                 written += state_mib;
                 take(&mut snapshots, state_mib << 20, state_mib << 20);
                 snapshots.end(true);
@@ -224,45 +225,45 @@ mod tests {
 
     #[test]
     fn second_snapshot_gets_a_no_op_record_if_the_log_is_idle() {
-        let (mut snapshots, mut allowance) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
-        allowance.set(DiskSpace { bytes: 5, reserve: 20 });
+        let (mut snapshots, mut disk_quota) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
+        disk_quota.set(DiskSpace { bytes: 5, reserve: 20 });
         let at = Instant::from_millis;
-        assert!(!snapshots.needs_record(0, &allowance, at(9_000)), "there was no first one");
+        assert!(!snapshots.needs_record(0, &disk_quota, at(9_000)), "no snapshot was taken yet");
         take(&mut snapshots, 1, 0);
         snapshots.end(true);
         assert!(
-            !snapshots.is_due(0, || 0, &allowance, at(10_000))
-                && !snapshots.needs_record(0, &allowance, at(11_999))
+            !snapshots.is_due(0, || 0, &disk_quota, at(10_000))
+                && !snapshots.needs_record(0, &disk_quota, at(11_999))
         );
-        assert!(snapshots.needs_record(0, &allowance, at(12_000)));
-        assert!(snapshots.is_due(1, || 0, &allowance, at(12_000)));
+        assert!(snapshots.needs_record(0, &disk_quota, at(12_000)));
+        assert!(snapshots.is_due(1, || 0, &disk_quota, at(12_000)));
         take(&mut snapshots, 1, 0);
         snapshots.end(true);
         assert!(
-            !snapshots.is_due(0, || 0, &allowance, at(13_000))
-                && !snapshots.needs_record(0, &allowance, at(60_000)),
-            "two are enough"
+            !snapshots.is_due(0, || 0, &disk_quota, at(13_000))
+                && !snapshots.needs_record(0, &disk_quota, at(60_000)),
+            "two snapshots are enough"
         );
     }
 
     #[test]
     fn snapshots_are_periodic_while_the_disk_is_full() {
-        let (mut snapshots, mut allowance) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
-        allowance.set(DiskSpace { bytes: 5, reserve: 20 });
+        let (mut snapshots, mut disk_quota) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
+        disk_quota.set(DiskSpace { bytes: 5, reserve: 20 });
         let at = Instant::from_millis;
         assert!(
-            !snapshots.is_due(1, || 0, &allowance, at(0))
-                && !snapshots.is_due(1, || 0, &allowance, at(1_999))
+            !snapshots.is_due(1, || 0, &disk_quota, at(0))
+                && !snapshots.is_due(1, || 0, &disk_quota, at(1_999))
         );
-        assert!(!snapshots.is_due(0, || 0, &allowance, at(2_000)), "nothing new would be in it");
-        assert!(snapshots.is_due(1, || 0, &allowance, at(2_000)));
+        assert!(!snapshots.is_due(0, || 0, &disk_quota, at(2_000)), "the log is empty");
+        assert!(snapshots.is_due(1, || 0, &disk_quota, at(2_000)));
         take(&mut snapshots, 1, 0);
         snapshots.end(false);
-        allowance.set(DiskSpace::AMPLE);
+        disk_quota.set(DiskSpace::AMPLE);
         assert!(
-            !snapshots.is_due(1, || 0, &allowance, at(3_000))
-                && !snapshots.is_due(1, || 0, &allowance, at(4_999))
+            !snapshots.is_due(1, || 0, &disk_quota, at(3_000))
+                && !snapshots.is_due(1, || 0, &disk_quota, at(4_999))
         );
-        assert!(snapshots.is_due(1, || 0, &allowance, at(5_000)), "there was no room for the last one");
+        assert!(snapshots.is_due(1, || 0, &disk_quota, at(5_000)), "the last snapshot did not fit");
     }
 }

@@ -14,7 +14,7 @@ pub(super) enum SubscribeTarget {
     /// Refused without a log entry.
     Refused(ReasonCode),
     /// Handled by the shard's state machine.
-    Machine,
+    Shard,
     /// A clean session's subscription, handled by the gateway.
     Hub(TopicFilter, SubscriptionOptions),
 }
@@ -25,7 +25,7 @@ pub(super) enum UnsubscribeTarget {
     /// Refused without a log entry.
     Refused(ReasonCode),
     /// Handled by the shard's state machine.
-    Machine,
+    Shard,
     /// A clean session's subscription, handled by the gateway.
     Hub(TopicFilter),
 }

@@ -7,8 +7,10 @@
 #![allow(deprecated, reason = "this module defines and re-exports the deprecated items")]
 
 mod aliases;
+mod architecture_methods;
 mod gateway_methods;
 pub(crate) mod modules;
 pub(crate) mod names;
+mod raft_methods;
 mod retained_store;
 mod shard_methods;

@@ -44,11 +44,13 @@ pub mod routing {
     }
 
     pub mod federated {
-        pub use crate::architecture::federated::{Federated, told};
+        pub use crate::architecture::federated::{Federated, describe_frame as told};
     }
 
     pub mod ownership {
-        pub use crate::architecture::ownership::{MemberOpenError, MemberSetup, Ownership, told};
+        pub use crate::architecture::ownership::{
+            MemberOpenError, MemberSetup, Ownership, describe_frame as told,
+        };
         pub use crate::compat::aliases::OpenError;
     }
 }

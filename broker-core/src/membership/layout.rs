@@ -1,7 +1,7 @@
 //! The preferred members for the replicas of a group, and for its leadership.
 
-use super::hash::{HashDomain, hash};
 use super::ring::Ring;
+use super::xxh64::{HashDomain, hash};
 use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
@@ -33,9 +33,9 @@ pub(super) fn leaders<'a>(
             let ((left, left_weight), (right, right_weight)) = (load(left), load(right));
             left * right_weight < right * left_weight
         };
-        let mut able = replicas.iter().copied().filter(|node| ring.weight(*node).0 > 0);
-        let Some(first) = able.next() else { continue };
-        let best = able.fold(first, |best, next| if lighter(next, best) { next } else { best });
+        let mut eligible = replicas.iter().copied().filter(|node| ring.weight(*node).0 > 0);
+        let Some(first) = eligible.next() else { continue };
+        let best = eligible.fold(first, |best, next| if lighter(next, best) { next } else { best });
         *leads.entry(best).or_default() += 1;
         leaders.insert(group, best);
     }

@@ -5,13 +5,13 @@
 //! the same on every platform and in every version, because stored data was placed by it.
 
 pub mod directory;
-mod hash;
 pub(crate) mod identity;
 mod introduction;
 mod layout;
 mod plan;
 pub mod ring;
 pub mod topic_sharding;
+mod xxh64;
 
 pub use directory::{Assignment, Change, Directory, META, Member, MemberState, Refusal, ReplicaCountError};
 pub use introduction::{FeatureLevels, IdentityMismatch, Introduction};

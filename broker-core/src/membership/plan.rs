@@ -24,7 +24,8 @@ impl Directory {
 /// The planner's next operation, or `None` if it has to wait or is done.
 fn next_op(directory: &Directory, is_reachable: &dyn Fn(NodeId) -> bool) -> Option<MetaOp> {
     let plan = Plan::new(directory);
-    let unsettled = directory.assignments().iter().find(|(_, held)| !held.settled).map(|(group, _)| *group);
+    let unsettled =
+        directory.assignments().iter().find(|(_, assignment)| !assignment.settled).map(|(group, _)| *group);
     if let Some(group) = unsettled {
         return plan.evacuate(group).or_else(|| plan.trim(group, |node| !is_reachable(node)));
     }
@@ -35,7 +36,7 @@ fn next_op(directory: &Directory, is_reachable: &dyn Fn(NodeId) -> bool) -> Opti
         .or_else(|| groups().find_map(|group| plan.trim(group, |_| true)))
         .or_else(|| groups().find_map(|group| plan.fill(group, is_reachable)))
         .or_else(|| groups().find_map(|group| plan.fill(group, |_| true)))
-        .or_else(|| plan.forget())
+        .or_else(|| plan.remove_drained_member())
         .or_else(|| plan.balance())
 }
 
@@ -57,7 +58,7 @@ impl<'a> Plan<'a> {
         let ring = directory.ring();
         let groups = directory.assignments();
         let mut load: BTreeMap<NodeId, usize> = directory.serving().map(|(node, _)| (node, 0)).collect();
-        for node in groups.values().flat_map(|held| &held.replicas) {
+        for node in groups.values().flat_map(|assignment| &assignment.replicas) {
             *load.entry(*node).or_default() += 1;
         }
         Plan {
@@ -71,40 +72,41 @@ impl<'a> Plan<'a> {
 
     /// Moves a replica off a draining or leaving node.
     fn evacuate(&self, group: ShardId) -> Option<MetaOp> {
-        let held = &self.directory.assignments()[&group];
-        let from = held.replicas.iter().copied().find(|node| !self.is_serving(*node))?;
-        let has_surplus = held.replicas.len() > self.wanted();
+        let assignment = &self.directory.assignments()[&group];
+        let from = assignment.replicas.iter().copied().find(|node| !self.is_serving(*node))?;
+        let has_surplus = assignment.replicas.len() > self.wanted();
         let to = if has_surplus { None } else { Some(self.best(group, Some(from), |_| true)?) };
-        Some(MetaOp::Move { group, epoch: held.epoch, to, from: Some(from) })
+        Some(MetaOp::Move { group, epoch: assignment.epoch, to, from: Some(from) })
     }
 
     /// Gives a group one more replica, on an eligible node, if it has too few.
     fn fill(&self, group: ShardId, is_eligible: impl Fn(NodeId) -> bool) -> Option<MetaOp> {
-        let held = &self.directory.assignments()[&group];
-        if held.replicas.len() >= self.wanted() {
+        let assignment = &self.directory.assignments()[&group];
+        if assignment.replicas.len() >= self.wanted() {
             return None;
         }
         let to = self.best(group, None, is_eligible)?;
-        Some(MetaOp::Move { group, epoch: held.epoch, to: Some(to), from: None })
+        Some(MetaOp::Move { group, epoch: assignment.epoch, to: Some(to), from: None })
     }
 
     /// Removes one replica from an eligible node, if the group has too many. Prefers a node that
     /// shares its failure domain with another replica, then the most loaded node.
     fn trim(&self, group: ShardId, is_eligible: impl Fn(NodeId) -> bool) -> Option<MetaOp> {
-        let held = &self.directory.assignments()[&group];
-        if held.replicas.len() <= self.wanted() {
+        let assignment = &self.directory.assignments()[&group];
+        if assignment.replicas.len() <= self.wanted() {
             return None;
         }
-        let holders = self.preference[&group].iter().copied().filter(|node| held.replicas.contains(node));
+        let holders =
+            self.preference[&group].iter().copied().filter(|node| assignment.replicas.contains(node));
         // Among equals `max_by_key` takes the last, which the group prefers least.
         let from = holders.filter(|node| is_eligible(*node)).max_by_key(|node| {
-            (self.shares_domain(*node, &held.replicas, Some(*node)), self.relative_load(*node))
+            (self.shares_domain(*node, &assignment.replicas, Some(*node)), self.relative_load(*node))
         })?;
-        Some(MetaOp::Move { group, epoch: held.epoch, to: None, from: Some(from) })
+        Some(MetaOp::Move { group, epoch: assignment.epoch, to: None, from: Some(from) })
     }
 
     /// Removes a leaving member that holds no replicas.
-    fn forget(&self) -> Option<MetaOp> {
+    fn remove_drained_member(&self) -> Option<MetaOp> {
         let leaving = |node: &NodeId| self.directory.members()[node].standing == MemberState::Leaving;
         let empty = |node: &NodeId| self.load.get(node).is_none_or(|load| *load == 0);
         let mut nodes = self.directory.members().keys().copied();
@@ -116,11 +118,11 @@ impl<'a> Plan<'a> {
     /// Groups that prefer the target node on the ring are tried first. Each move makes the
     /// distribution more even, so balancing terminates, and no node is filled beyond its share.
     fn balance(&self) -> Option<MetaOp> {
-        let mut poorest: Vec<NodeId> = self.directory.serving().map(|(node, _)| node).collect();
-        poorest.sort_by_key(|node| self.relative_load(*node));
-        let poor = || poorest.iter().copied().filter(|node| self.load[node] < self.share(*node));
-        let preferred = poor().find_map(|to| self.moves_to(to, true).next());
-        preferred.or_else(|| poor().find_map(|to| self.moves_to(to, false).next()))
+        let mut by_load: Vec<NodeId> = self.directory.serving().map(|(node, _)| node).collect();
+        by_load.sort_by_key(|node| self.relative_load(*node));
+        let underloaded = || by_load.iter().copied().filter(|node| self.load[node] < self.share(*node));
+        let preferred = underloaded().find_map(|to| self.moves_to(to, true).next());
+        preferred.or_else(|| underloaded().find_map(|to| self.moves_to(to, false).next()))
     }
 
     /// The possible moves to `to` from nodes above their fair share. If `preferred` is set, only of
@@ -128,19 +130,19 @@ impl<'a> Plan<'a> {
     fn moves_to(&self, to: NodeId, preferred: bool) -> impl Iterator<Item = MetaOp> {
         let wanted = self.wanted();
         self.preference.iter().filter_map(move |(group, preference)| {
-            let held = &self.directory.assignments()[group];
+            let assignment = &self.directory.assignments()[group];
             let top = &preference[..preference.len().min(wanted)];
-            if held.replicas.contains(&to) || (preferred && !top.contains(&to)) {
+            if assignment.replicas.contains(&to) || (preferred && !top.contains(&to)) {
                 return None;
             }
-            let able = held.replicas.iter().copied().filter(|from| {
+            let sources = assignment.replicas.iter().copied().filter(|from| {
                 let displaced = !preferred || !top.contains(from);
                 displaced
                     && self.is_above_share(*from)
-                    && !self.shares_domain(to, &held.replicas, Some(*from))
+                    && !self.shares_domain(to, &assignment.replicas, Some(*from))
             });
-            let from = able.max_by_key(|node| self.load[node])?;
-            Some(MetaOp::Move { group: *group, epoch: held.epoch, to: Some(to), from: Some(from) })
+            let from = sources.max_by_key(|node| self.load[node])?;
+            Some(MetaOp::Move { group: *group, epoch: assignment.epoch, to: Some(to), from: Some(from) })
         })
     }
 
@@ -153,18 +155,18 @@ impl<'a> Plan<'a> {
         from: Option<NodeId>,
         is_eligible: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        let held = &self.directory.assignments()[&group].replicas;
-        let free = self.preference[&group].iter().copied().filter(|node| !held.contains(node));
+        let holders = &self.directory.assignments()[&group].replicas;
+        let free = self.preference[&group].iter().copied().filter(|node| !holders.contains(node));
         free.min_by_key(|node| {
-            (self.shares_domain(*node, held, from), !is_eligible(*node), !self.has_room(*node))
+            (self.shares_domain(*node, holders, from), !is_eligible(*node), !self.is_below_share(*node))
         })
         .filter(|node| is_eligible(*node))
     }
 
-    /// Whether `to` shares its failure domain with a node in `held` other than `from`.
-    fn shares_domain(&self, to: NodeId, held: &[NodeId], from: Option<NodeId>) -> bool {
+    /// Whether `to` shares its failure domain with a node in `holders` other than `from`.
+    fn shares_domain(&self, to: NodeId, holders: &[NodeId], from: Option<NodeId>) -> bool {
         let domain = |node: &NodeId| self.directory.members().get(node).map_or("", |member| &member.domain);
-        let mut stay = held.iter().filter(|node| Some(**node) != from);
+        let mut stay = holders.iter().filter(|node| Some(**node) != from);
         !domain(&to).is_empty() && stay.any(|other| domain(other) == domain(&to))
     }
 
@@ -187,7 +189,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Whether `node` holds fewer replicas than its fair share, rounded up.
-    fn has_room(&self, node: NodeId) -> bool {
+    fn is_below_share(&self, node: NodeId) -> bool {
         self.load[&node] < (self.replicas * self.weight_of(node)).div_ceil(self.weight.max(1))
     }
 

@@ -4,7 +4,7 @@
 //! the first nodes clockwise from its hash. A joining node takes a share from every other node, and
 //! no keys move between the others.
 
-use super::hash::{HashDomain, hash};
+use super::xxh64::{HashDomain, hash};
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,57 +45,57 @@ impl RingParams {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ring {
     points: Vec<(u64, NodeId)>,
-    stands: BTreeMap<NodeId, RingParams>,
+    params: BTreeMap<NodeId, RingParams>,
 }
 
 impl Ring {
     /// Builds the ring of these members. Their order does not matter, except that the last entry
     /// wins if a node is listed twice.
     pub fn new(members: impl IntoIterator<Item = (NodeId, RingParams)>) -> Self {
-        let stands: BTreeMap<NodeId, RingParams> = members.into_iter().collect();
+        let params: BTreeMap<NodeId, RingParams> = members.into_iter().collect();
         let mut points: Vec<(u64, NodeId)> =
-            stands.iter().flat_map(|(node, stand)| points_of(*node, stand)).collect();
+            params.iter().flat_map(|(node, node_params)| points_of(*node, node_params)).collect();
         // Ties between virtual nodes are broken by node ID, so every host builds the same ring.
         points.sort_unstable();
-        Ring { points, stands }
+        Ring { points, params }
     }
 
-    /// The nodes with a nonzero weight, each once, in clockwise order from `place`. Nodes whose
+    /// The nodes with a nonzero weight, each once, in clockwise order from `position`. Nodes whose
     /// failure domain is already listed are moved to the end.
-    pub(super) fn walk(&self, place: u64) -> Vec<NodeId> {
-        let start = self.points.partition_point(|(point, _)| *point < place);
+    pub(super) fn walk(&self, position: u64) -> Vec<NodeId> {
+        let start = self.points.partition_point(|(point, _)| *point < position);
         let (before, after) = self.points.split_at(start);
-        let mut met = BTreeSet::new();
+        let mut visited = BTreeSet::new();
         let mut domains = BTreeSet::new();
-        let (mut first, mut behind) = (Vec::new(), Vec::new());
+        let (mut first, mut repeated_domains) = (Vec::new(), Vec::new());
         for (_, node) in after.iter().chain(before) {
-            if !met.insert(*node) {
+            if !visited.insert(*node) {
                 continue;
             }
-            let domain = self.stands[node].domain.as_str();
-            let apart = domain.is_empty() || domains.insert(domain);
-            if apart {
+            let domain = self.params[node].domain.as_str();
+            let is_new_domain = domain.is_empty() || domains.insert(domain);
+            if is_new_domain {
                 first.push(*node);
             } else {
-                behind.push(*node);
+                repeated_domains.push(*node);
             }
-            if met.len() == self.stands.len() {
+            if visited.len() == self.params.len() {
                 break;
             }
         }
-        first.append(&mut behind);
+        first.append(&mut repeated_domains);
         first
     }
 
     /// The weight of `node`, or 0 if it is not on the ring.
     pub(super) fn weight(&self, node: NodeId) -> Weight {
-        self.stands.get(&node).map_or(Weight(0), |stand| stand.weight)
+        self.params.get(&node).map_or(Weight(0), |node_params| node_params.weight)
     }
 }
 
-fn points_of(node: NodeId, stand: &RingParams) -> impl Iterator<Item = (u64, NodeId)> + use<> {
-    let seat = stand.seat;
-    (0..u32::from(stand.weight.0) * POINTS_PER_WEIGHT).map(move |number| {
+fn points_of(node: NodeId, node_params: &RingParams) -> impl Iterator<Item = (u64, NodeId)> + use<> {
+    let seat = node_params.seat;
+    (0..u32::from(node_params.weight.0) * POINTS_PER_WEIGHT).map(move |number| {
         let mut name = [0; 8];
         name[..4].copy_from_slice(&seat.0.to_le_bytes());
         name[4..].copy_from_slice(&number.to_le_bytes());
@@ -107,7 +107,7 @@ fn points_of(node: NodeId, stand: &RingParams) -> impl Iterator<Item = (u64, Nod
 mod tests {
     use super::{NodeId, Ring, RingParams, Weight};
 
-    fn stand(node: u32, weight: u8, domain: &str) -> (NodeId, RingParams) {
+    fn node_params(node: u32, weight: u8, domain: &str) -> (NodeId, RingParams) {
         let node = NodeId(node);
         (node, RingParams { seat: node, weight: Weight(weight), domain: domain.to_owned() })
     }
@@ -115,29 +115,38 @@ mod tests {
     #[test]
     fn walk_visits_every_node_once() {
         let ring = Ring::new([3, 1, 2].map(|node| (NodeId(node), RingParams::plain(NodeId(node)))));
-        for place in [0, 1, u64::MAX / 2, u64::MAX] {
-            let mut met: Vec<NodeId> = ring.walk(place);
-            met.sort_unstable();
-            assert_eq!(met, [NodeId(1), NodeId(2), NodeId(3)]);
+        for position in [0, 1, u64::MAX / 2, u64::MAX] {
+            let mut visited: Vec<NodeId> = ring.walk(position);
+            visited.sort_unstable();
+            assert_eq!(visited, [NodeId(1), NodeId(2), NodeId(3)]);
         }
     }
 
     #[test]
     fn key_share_is_proportional_to_weight() {
-        let ring = Ring::new([stand(1, 1, ""), stand(2, 3, ""), stand(3, 0, "")]);
+        let ring = Ring::new([node_params(1, 1, ""), node_params(2, 3, ""), node_params(3, 0, "")]);
         let places = (0..10_000_u64).map(|n| n * (u64::MAX / 10_000));
-        let heavy = places.filter(|place| ring.walk(*place).first() == Some(&NodeId(2))).count();
+        let heavy = places.filter(|position| ring.walk(*position).first() == Some(&NodeId(2))).count();
         assert!((7_000..8_000).contains(&heavy), "{heavy} of 10000 for three quarters of the weight");
         assert!(!ring.walk(0).contains(&NodeId(3)), "a member of weight 0 holds nothing");
     }
 
     #[test]
     fn walk_prefers_distinct_failure_domains() {
-        let ring = Ring::new([stand(1, 1, "a"), stand(2, 1, "a"), stand(3, 1, "b"), stand(4, 1, "b")]);
-        for place in (0..100).map(|n| n * (u64::MAX / 100)) {
-            let met = ring.walk(place);
-            let in_a = met[..2].iter().filter(|node| node.0 <= 2).count();
-            assert_eq!((met.len(), in_a), (4, 1), "the first two are of two domains: {met:?}");
+        let ring = Ring::new([
+            node_params(1, 1, "a"),
+            node_params(2, 1, "a"),
+            node_params(3, 1, "b"),
+            node_params(4, 1, "b"),
+        ]);
+        for position in (0..100).map(|n| n * (u64::MAX / 100)) {
+            let visited = ring.walk(position);
+            let in_a = visited[..2].iter().filter(|node| node.0 <= 2).count();
+            assert_eq!(
+                (visited.len(), in_a),
+                (4, 1),
+                "the first two nodes are in different domains: {visited:?}"
+            );
         }
     }
 }

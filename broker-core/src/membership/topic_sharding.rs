@@ -1,6 +1,7 @@
-//! Maps topics and sessions to shards.
+//! Topic-to-shard hashing. A topic name is hashed with XXH64, and the hash is scaled to the number of
+//! shards. A client identifier is mapped to the shard of its session in the same way.
 
-use super::hash::{HashDomain, hash};
+use super::xxh64::{HashDomain, hash};
 use crate::base::ids::ShardId;
 use crate::topic::{TopicFilter, TopicName};
 
@@ -35,7 +36,7 @@ impl Placement {
     /// # Panics
     /// If `shards` is 0.
     pub fn new(shards: u16) -> Self {
-        assert!(shards > 0, "a cluster has a shard");
+        assert!(shards > 0, "a cluster needs at least one shard");
         Placement { shards }
     }
 
@@ -75,7 +76,7 @@ impl Placement {
     /// number of shards.
     fn shard_of(&self, hash: u64) -> ShardId {
         let product = u128::from(hash) * u128::from(self.shards);
-        ShardId(u16::try_from(product >> 64).expect("below the number of shards"))
+        ShardId(u16::try_from(product >> 64).expect("the result is below the shard count"))
     }
 }
 

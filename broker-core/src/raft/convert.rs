@@ -15,7 +15,7 @@ pub(super) fn raft_id(node: NodeId) -> u64 {
 /// # Panics
 /// If the ID is out of range for a node.
 pub(super) fn node_of(id: u64) -> Option<NodeId> {
-    id.checked_sub(1).map(|node| NodeId(u32::try_from(node).expect("made of a node's number")))
+    id.checked_sub(1).map(|node| NodeId(u32::try_from(node).expect("raft-rs IDs are derived from node IDs")))
 }
 
 pub(super) fn hard_state_to_raft(hard: &HardState) -> eraftpb::HardState {

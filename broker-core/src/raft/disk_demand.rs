@@ -1,12 +1,7 @@
-//! Support for followers whose disks are full: the space that a Raft message needs, and a way for
-//! the leader to send a snapshot in place of entries.
+//! The disk space that a Raft message needs, so that a follower with a full disk can drop it.
 
-use super::convert::raft_id;
-use super::group::RaftGroup;
 use super::wire::Wire;
-use crate::base::ids::{Index, NodeId};
 use crate::replication::replica::LogEntry;
-use raft::ProgressState;
 
 /// The variant indices of [`Wire::Append`] and [`Wire::Piece`] in the encoded message.
 const APPEND: u8 = 0;
@@ -54,33 +49,11 @@ impl DiskDemand {
     }
 }
 
-impl RaftGroup {
-    /// Compacts the in-memory log past the match index of `followers`, so that they are sent a
-    /// snapshot. Keeps entries that other responsive followers lack, or that follow a snapshot in
-    /// transit.
-    pub(crate) fn compact_past(&mut self, followers: &[NodeId]) {
-        if !self.is_leader() {
-            return;
-        }
-        let ids: Vec<u64> = followers.iter().map(|follower| raft_id(*follower)).collect();
-        // These followers have discarded the appends in flight, so switch them back to probing.
-        for id in &ids {
-            self.raw.report_unreachable(*id);
-        }
-        let needed = self.raw.raft.prs().iter().filter(|(id, progress)| {
-            progress.state != ProgressState::Probe || (progress.recent_active && !ids.contains(id))
-        });
-        let positions = needed.map(|(_, progress)| Index(progress.matched.max(progress.pending_snapshot)));
-        let upto = positions.fold(self.applied(), Index::min);
-        self.raw.mut_store().compact(upto);
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{DiskDemand, Index, Wire};
-    use crate::base::ids::{NodeId, Term};
-    use crate::raft::wire::LogPlace;
+    use super::{DiskDemand, Wire};
+    use crate::base::ids::{Index, NodeId, Term};
+    use crate::raft::wire::LogPosition;
     use crate::replication::replica::SnapshotMeta;
 
     #[test]
@@ -91,7 +64,7 @@ mod tests {
             let base = SnapshotMeta::of_new_group(&[NodeId(1)]);
             Wire::Piece { term, base, number, count: 3, piece: vec![0; len].into() }
         };
-        let append = Wire::Append { term, previous: LogPlace::default(), commit, entries: Vec::new() };
+        let append = Wire::Append { term, previous: LogPosition::default(), commit, entries: Vec::new() };
         assert_eq!(demand(append), DiskDemand::Entries);
         assert_eq!(demand(Wire::Heartbeat { term, commit }), DiskDemand::Nothing);
         assert_eq!(demand(piece(0, 100)), DiskDemand::Snapshot { bytes: 200, is_last_piece: false });

@@ -11,7 +11,7 @@
 use super::convert::raft_id;
 use super::group::RaftGroup;
 use super::validate::term_of;
-use super::wire::{LogPlace, Wire};
+use super::wire::{LogPosition, Wire};
 use crate::base::ids::{Index, NodeId};
 use raft::{INVALID_ID, ProgressState, StateRole};
 
@@ -37,7 +37,7 @@ impl RaftGroup {
             progress.become_probe();
         }
         progress.matched = 0;
-        self.told = None;
+        self.idle_at = None;
     }
 
     /// Stops this replica until the node restarts: it ignores all messages, and neither votes nor
@@ -72,14 +72,17 @@ impl RaftGroup {
             }
             Wire::Append { previous, commit, entries, .. } => {
                 let indices = (previous.index.0 + 1..).map(Index);
-                let places = indices.zip(entries).map(|(index, entry)| LogPlace { index, term: entry.term });
+                let positions =
+                    indices.zip(entries).map(|(index, entry)| LogPosition { index, term: entry.term });
                 // Terms never decrease, so an entry above our commit index cannot be the first
                 // conflict.
-                let overlap = places.take_while(|place| place.index <= committed);
+                let overlap = positions.take_while(|position| position.index <= committed);
                 let mut all = std::iter::once(*previous).chain(overlap);
-                (all.find(|place| self.contradicts(*place))?.index, *commit)
+                (all.find(|position| self.contradicts(*position))?.index, *commit)
             }
-            Wire::Piece { base, .. } if self.contradicts(LogPlace { index: base.index, term: base.term }) => {
+            Wire::Piece { base, .. }
+                if self.contradicts(LogPosition { index: base.index, term: base.term }) =>
+            {
                 (base.index, base.index)
             }
             _ => return None,
@@ -88,17 +91,17 @@ impl RaftGroup {
         Some(Conflict { index, is_committed: leader_commit >= index })
     }
 
-    /// Whether a log with an entry at `place` must conflict with this replica's committed entries.
-    fn contradicts(&self, place: LogPlace) -> bool {
+    /// Whether a log with an entry at `position` must conflict with this replica's committed entries.
+    fn contradicts(&self, position: LogPosition) -> bool {
         let log = &self.raw.raft.raft_log;
         let (committed, committed_term) = log.commit_info();
-        if place.index.0 > committed {
-            return place.term.0 < committed_term;
+        if position.index.0 > committed {
+            return position.term.0 < committed_term;
         }
-        match log.term(place.index.0) {
-            Ok(term) if term != 0 => term != place.term.0,
+        match log.term(position.index.0) {
+            Ok(term) if term != 0 => term != position.term.0,
             // The entry is compacted, but its term was not above that of the last committed entry.
-            _ => place.term.0 > committed_term,
+            _ => position.term.0 > committed_term,
         }
     }
 }

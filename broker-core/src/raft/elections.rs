@@ -34,7 +34,7 @@ impl RaftGroup {
         if self.delays_campaign() {
             return;
         }
-        self.is_orphaned &= self.raw.raft.election_elapsed >= ELECTION_TICKS;
+        self.has_lost_leader &= self.raw.raft.election_elapsed >= ELECTION_TICKS;
         let timeout = self.election_timeout();
         self.raw.raft.set_randomized_election_timeout(timeout);
         self.raw.tick();
@@ -42,41 +42,43 @@ impl RaftGroup {
 
     /// Fast path for ticks at a follower with a live leader: only advances the election timer. If
     /// this returns false, the caller must call [`RaftGroup::tick_in_step`] instead.
-    pub fn pass_quietly(&mut self, ticks: u32) -> bool {
-        let is_quiet = !self.is_orphaned && self.held_back_ticks == 0 && !self.is_installing();
+    pub fn try_fast_tick(&mut self, ticks: u32) -> bool {
+        let is_quiet = !self.has_lost_leader && self.delayed_ticks == 0 && !self.is_installing();
         let raft = &mut self.raw.raft;
         let elapsed = raft.election_elapsed + ticks as usize;
-        let may_pass = is_quiet && raft.state == StateRole::Follower && elapsed < ELECTION_TICKS;
-        if may_pass {
+        let can_skip = is_quiet && raft.state == StateRole::Follower && elapsed < ELECTION_TICKS;
+        if can_skip {
             raft.election_elapsed = elapsed;
         }
-        may_pass
+        can_skip
     }
 
     /// Whether this leader's next heartbeat can be coalesced into the node-level frame that lists
-    /// all groups the node still leads (see [`RaftGroup::hear_again`]).
+    /// all groups the node still leads (see [`RaftGroup::on_coalesced_heartbeat`]).
     ///
     /// That suffices while every follower is in `linked`, has every entry, and knows that all are
     /// committed. Returns false if the leader has anything new to send, and once a second for the
     /// quorum check. The caller must then call [`RaftGroup::tick_in_step`].
-    pub fn leads_on(&mut self, linked: &[NodeId]) -> bool {
+    pub fn try_coalesce_heartbeat(&mut self, linked: &[NodeId]) -> bool {
         if !self.is_leader() {
             return false;
         }
-        let is_idle =
-            self.sending.is_empty() && self.handing_over_to().is_none() && self.raw.store().offer().is_none();
-        let (place, elapsed) = ((self.term(), self.last()), self.raw.raft.election_elapsed + HEARTBEAT_TICKS);
-        let leads_on = is_idle && self.told == Some(place) && elapsed < ELECTION_TICKS;
-        if leads_on {
+        let is_idle = self.sending.is_empty()
+            && self.transfer_target().is_none()
+            && self.raw.store().prepared().is_none();
+        let (position, elapsed) =
+            ((self.term(), self.last()), self.raw.raft.election_elapsed + HEARTBEAT_TICKS);
+        let can_coalesce = is_idle && self.idle_at == Some(position) && elapsed < ELECTION_TICKS;
+        if can_coalesce {
             self.raw.raft.election_elapsed = elapsed;
         } else {
             let raft = &self.raw.raft;
-            let is_everywhere = raft.raft_log.committed == place.1.0
-                && raft.prs().iter().all(|(_, progress)| progress.matched == place.1.0)
+            let is_fully_replicated = raft.raft_log.committed == position.1.0
+                && raft.prs().iter().all(|(_, progress)| progress.matched == position.1.0)
                 && self.followers().all(|follower| linked.contains(&follower));
-            self.told = is_everywhere.then_some(place);
+            self.idle_at = is_fully_replicated.then_some(position);
         }
-        leads_on
+        can_coalesce
     }
 
     /// All other replicas that the leader tracks, including learners.
@@ -87,7 +89,7 @@ impl RaftGroup {
 
     /// Handles a coalesced heartbeat from `leader`: resets the election timer if that is the
     /// current leader.
-    pub fn hear_again(&mut self, leader: NodeId) {
+    pub fn on_coalesced_heartbeat(&mut self, leader: NodeId) {
         if matches!(self.role(), Role::Follower { leader: Some(known), .. } if known == leader) {
             self.raw.raft.election_elapsed = 0;
         }
@@ -109,12 +111,12 @@ impl RaftGroup {
 
     /// Whether this replica can tolerate a delayed tick: it is a leader with no snapshot or
     /// leadership transfer in progress, or a follower with a live leader.
-    pub fn is_calm(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         match self.role() {
-            Role::Leader { .. } => self.sending.is_empty() && self.handing_over_to().is_none(),
+            Role::Leader { .. } => self.sending.is_empty() && self.transfer_target().is_none(),
             Role::Follower { leader: Some(_), .. } => {
-                let is_heard = self.raw.raft.election_elapsed <= 2 * HEARTBEAT_TICKS;
-                is_heard && !self.is_orphaned && !self.is_installing()
+                let has_recent_heartbeat = self.raw.raft.election_elapsed <= 2 * HEARTBEAT_TICKS;
+                has_recent_heartbeat && !self.has_lost_leader && !self.is_installing()
             }
             Role::Follower { leader: None, .. } | Role::Candidate { .. } => false,
         }
@@ -123,7 +125,7 @@ impl RaftGroup {
     /// A deterministic election timeout in ticks. It overrides the one that raft-rs draws from
     /// system randomness at every state change.
     pub(super) fn election_timeout(&self) -> usize {
-        if self.reluctant || self.is_orphaned {
+        if self.avoids_leadership || self.has_lost_leader {
             return ELECTION_TICKS_END - 1;
         }
         let GroupSetup { group, node, seed, .. } = &self.setup;
@@ -131,19 +133,19 @@ impl RaftGroup {
         let salts = [u64::from(node.0), u64::from(group.0), self.raw.raft.term, state];
         let drawn = salts.into_iter().fold(*seed, |drawn, salt| mix(drawn ^ mix(salt)));
         let range = (ELECTION_TICKS_END - ELECTION_TICKS) as u64;
-        ELECTION_TICKS + usize::try_from(drawn % range).expect("below ten")
+        ELECTION_TICKS + usize::try_from(drawn % range).expect("the value is below the timeout range")
     }
 
     /// Whether a replica that avoids leadership should skip this tick, so that others campaign
     /// first. Its leader lease has expired by then, so it still votes for them.
     pub(super) fn delays_campaign(&mut self) -> bool {
         let raft = &self.raw.raft;
-        if !self.reluctant || self.is_leader() || raft.election_elapsed <= ELECTION_TICKS {
-            self.held_back_ticks = 0;
+        if !self.avoids_leadership || self.is_leader() || raft.election_elapsed <= ELECTION_TICKS {
+            self.delayed_ticks = 0;
             return false;
         }
-        self.held_back_ticks += 1;
-        self.held_back_ticks <= CAMPAIGN_DELAY_TICKS
+        self.delayed_ticks += 1;
+        self.delayed_ticks <= CAMPAIGN_DELAY_TICKS
     }
 
     /// Speeds up the election if `peer`, whose link is down, is the leader. Its process has
@@ -155,23 +157,26 @@ impl RaftGroup {
             return;
         }
         let others = self.members().voters.iter().filter(|voter| **voter != peer);
-        let (count, place) = (others.clone().count(), others.clone().position(|voter| *voter == self.node()));
-        let Some(place) = place else { return };
+        let (count, position) =
+            (others.clone().count(), others.clone().position(|voter| *voter == self.node()));
+        let Some(position) = position else { return };
         // Rotate the order per group, so that the failed node's leaderships spread over the other
         // nodes.
-        let turn = (place + usize::from(self.setup.group.0)) % count;
+        let turn = (position + usize::from(self.setup.group.0)) % count;
         let wait = LEADER_LOST_TICKS + turn * CAMPAIGN_STAGGER_TICKS;
         let elapsed = (ELECTION_TICKS_END - 2).saturating_sub(wait).max(ELECTION_TICKS);
         self.raw.raft.election_elapsed = elapsed;
-        self.is_orphaned = true;
+        self.has_lost_leader = true;
     }
 
     /// Handles a leadership transfer to this replica (`MsgTimeoutNow`).
-    pub(super) fn take_over(&mut self, from: NodeId, term: Term) {
+    pub(super) fn on_timeout_now(&mut self, from: NodeId, term: Term) {
         // A joining or installing replica must not campaign: its log is empty or being replaced.
-        if !self.declines && !self.reluctant && !self.is_joining() && !self.is_installing() {
-            let message = Wire::TakeOver { term }.into_raft(from, self.node()).expect("it is the crate's");
-            self.raw.step(message).expect("a request to lead is taken");
+        if !self.declines_leadership && !self.avoids_leadership && !self.is_joining() && !self.is_installing()
+        {
+            let message =
+                Wire::TakeOver { term }.into_raft(from, self.node()).expect("TakeOver is a raft-rs message");
+            self.raw.step(message).expect("raft-rs accepts MsgTimeoutNow");
         }
         // raft-rs does not report whether it campaigned. A campaign raises the term, so an
         // unchanged term means that it did not.

@@ -13,7 +13,7 @@ use super::convert::{hard_state_of, node_of, raft_id};
 use super::log_storage::{GroupLog, PreparedSnapshot};
 use super::proposal_batch::ProposalBatch;
 use super::setup::{Commit, GroupSetup, Reader, Role, SnapshotValidator, config};
-use super::snapshot_transfer::{Arrived, Sending, SnapshotReceiver};
+use super::snapshot_transfer::{SnapshotReceiver, SnapshotSender, TransferProgress};
 use super::validate::{self, StepError};
 use super::wire::{Wire, commits_configuration, entry_of_raft};
 use crate::base::ids::{Index, Lsn, NodeId, Term};
@@ -36,16 +36,16 @@ pub(super) struct Unsynced {
     /// Messages to send after the fsync.
     messages: Vec<Message>,
     /// A received snapshot to apply after the fsync.
-    pub(super) machine: Option<(Index, Vec<Bytes>)>,
+    pub(super) snapshot: Option<(Index, Vec<Bytes>)>,
     /// Whether the `Ready` commits a configuration change.
     pub(super) reconfigures: bool,
 }
 
 /// A committed entry or a snapshot that is waiting to be applied.
 #[derive(Debug)]
-pub(super) enum Handed {
+pub(super) enum PendingCommit {
     Entry(Entry),
-    Machine { index: Index, chunks: Vec<Bytes> },
+    Snapshot { index: Index, chunks: Vec<Bytes> },
 }
 
 /// One replica of a shard's Raft group.
@@ -56,12 +56,12 @@ pub struct RaftGroup {
     pub(super) hard: HardState,
     pub(super) recorded: Lsn,
     pub(super) unsynced: VecDeque<Unsynced>,
-    pub(super) commits: VecDeque<Handed>,
+    pub(super) commits: VecDeque<PendingCommit>,
     /// Index ranges appended since the last `take_appended`. Each range replaces the log from its
     /// first index on.
     appended: Vec<(Index, Index)>,
     applied: Index,
-    pub(super) sending: Sending,
+    pub(super) sending: SnapshotSender,
     pub(super) receiving: Option<SnapshotReceiver>,
     /// A fully received snapshot, to be installed with the next `Ready`.
     pub(super) received: Option<(SnapshotMeta, Vec<Bytes>)>,
@@ -71,23 +71,23 @@ pub struct RaftGroup {
     pub(super) outbox: Vec<(NodeId, Bytes)>,
     /// Whether the membership has changed since the last [`RaftGroup::advance`], which may have
     /// produced new messages.
-    unsaid: bool,
-    /// Whether this replica avoids leadership unless no other replica is elected. `held_back_ticks`
+    is_dirty: bool,
+    /// Whether this replica avoids leadership unless no other replica is elected. `delayed_ticks`
     /// counts how long it has delayed campaigning.
-    pub(super) reluctant: bool,
-    pub(super) held_back_ticks: usize,
+    pub(super) avoids_leadership: bool,
+    pub(super) delayed_ticks: usize,
     /// The proposals of the current event-loop turn.
-    pub(super) gathered: ProposalBatch,
+    pub(super) proposals: ProposalBatch,
     /// Whether this node has too little disk space to accept new requests.
     is_full: bool,
     /// The term and last index at this leader's last full heartbeat, if all followers were
     /// connected and up to date then.
-    pub(super) told: Option<(Term, Index)>,
+    pub(super) idle_at: Option<(Term, Index)>,
     /// Whether the link to the leader is down, so that this replica campaigns after a fixed,
     /// staggered delay instead of a random timeout.
-    pub(super) is_orphaned: bool,
+    pub(super) has_lost_leader: bool,
     /// Whether this replica declines leadership transfers.
-    pub(super) declines: bool,
+    pub(super) declines_leadership: bool,
     /// Checks that received entries and snapshots can be applied. If `None`, all are accepted.
     pub(super) reader: Option<Reader>,
     /// Checks that a received snapshot can be restored, in addition to the check by `reader`.
@@ -104,10 +104,10 @@ impl RaftGroup {
         RaftGroup::new(setup, replica, recorded)
     }
 
-    /// Bootstraps a group, as one of its initial `voters`, and records that in the WAL. `machine`
+    /// Bootstraps a group, as one of its initial `voters`, and records that in the WAL. `snapshot`
     /// is the initial snapshot. Unless it is empty, [`RaftGroup::next_committed`] returns it first.
-    pub fn found(setup: GroupSetup, voters: &[NodeId], machine: Vec<Bytes>, log: &mut NodeLog) -> Self {
-        RaftGroup::begin(setup, SnapshotMeta::of_new_group(voters), machine, log)
+    pub fn bootstrap(setup: GroupSetup, voters: &[NodeId], snapshot: Vec<Bytes>, log: &mut NodeLog) -> Self {
+        RaftGroup::begin(setup, SnapshotMeta::of_new_group(voters), snapshot, log)
     }
 
     /// Creates a replica that joins an existing group, and records that in the WAL. It is empty
@@ -117,10 +117,10 @@ impl RaftGroup {
         RaftGroup::begin(setup, SnapshotMeta::of_joining(), Vec::new(), log)
     }
 
-    fn begin(setup: GroupSetup, base: SnapshotMeta, machine: Vec<Bytes>, log: &mut NodeLog) -> Self {
+    fn begin(setup: GroupSetup, base: SnapshotMeta, snapshot: Vec<Bytes>, log: &mut NodeLog) -> Self {
         let voted = log.voted(setup.group);
-        let recorded = log.base(setup.group, &base, &machine);
-        let mut replica = Replica::at(base, machine);
+        let recorded = log.append_snapshot(setup.group, &base, &snapshot);
+        let mut replica = Replica::at(base, snapshot);
         if voted.term >= replica.hard.term {
             (replica.hard.term, replica.hard.vote) = (voted.term, voted.vote);
         }
@@ -131,49 +131,49 @@ impl RaftGroup {
         let (hard, applied) = (replica.hard, replica.base.index);
         let mut commits = VecDeque::new();
         if !replica.machine.is_empty() {
-            commits.push_back(Handed::Machine { index: applied, chunks: replica.machine.clone() });
+            commits.push_back(PendingCommit::Snapshot { index: applied, chunks: replica.machine.clone() });
         }
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let config = config(&setup, applied);
         let raw = RawNode::new(&config, GroupLog::new(replica, setup.limits), &logger);
         RaftGroup {
             setup,
-            raw: raw.expect("the settings are sound, and the tail always answers"),
+            raw: raw.expect("the configuration is valid and the log storage cannot fail"),
             hard,
             recorded,
             unsynced: VecDeque::new(),
             commits,
             appended: Vec::new(),
             applied,
-            sending: Sending::default(),
+            sending: SnapshotSender::default(),
             receiving: None,
             received: None,
             sender: None,
             outbox: Vec::new(),
-            unsaid: false,
-            declines: false,
+            is_dirty: false,
+            declines_leadership: false,
             reader: None,
             validate_snapshot: None,
             is_quarantined: false,
-            reluctant: false,
-            held_back_ticks: 0,
-            gathered: ProposalBatch::default(),
+            avoids_leadership: false,
+            delayed_ticks: 0,
+            proposals: ProposalBatch::default(),
             is_full: false,
-            told: None,
-            is_orphaned: false,
+            idle_at: None,
+            has_lost_leader: false,
         }
     }
 
     /// From now on, accepts only entries and snapshots that `reader` can apply. The replica's
     /// existing state must already pass that check.
-    pub fn take_only(&mut self, reader: Reader) {
+    pub fn set_reader(&mut self, reader: Reader) {
         self.reader = Some(reader);
     }
 
     /// Removes this replica from the node, and records that in the WAL. The group continues without
     /// it.
-    pub fn give_up(self, log: &mut NodeLog) {
-        log.give_up(self.setup.group, hard_state_of(&self.raw.raft.hard_state()));
+    pub fn destroy(self, log: &mut NodeLog) {
+        log.remove_replica(self.setup.group, hard_state_of(&self.raw.raft.hard_state()));
     }
 
     /// The node that hosts this replica.
@@ -252,27 +252,30 @@ impl RaftGroup {
             Wire::Piece { term, base, number, count, piece } => {
                 return self.on_piece(from, term, base, (number, count), piece);
             }
-            Wire::Taken { term, index, taken } => {
-                if self.sending.on_taken(from, term, index, taken, &mut self.outbox) == Some(Arrived::Whole) {
+            Wire::PieceAck { term, index, taken } => {
+                if self.sending.on_piece_ack(from, term, index, taken, &mut self.outbox)
+                    == Some(TransferProgress::Complete)
+                {
                     self.raw.report_snapshot(raft_id(from), SnapshotStatus::Finish);
                 }
             }
             // Our vote request is still waiting for fsync, so no genuine response can exist yet.
             Wire::Vote { pre: false, term, .. } if self.cannot_have_campaigned(term) => {
-                return Err(StepError::Impossible("a vote that was not asked for"));
+                return Err(StepError::Impossible("received a vote before the vote request was sent"));
             }
             // A joining replica does not vote. It may have acknowledged entries before it was
             // removed and recreated, and its vote could elect a candidate that lacks them.
             Wire::Campaign { .. } if self.is_joining() => {}
-            Wire::TakeOver { term } => self.take_over(from, term),
+            Wire::TakeOver { term } => self.on_timeout_now(from, term),
             Wire::Declined { term } => self.on_declined(from, term),
             wire => {
-                let message =
-                    wire.into_raft(from, self.setup.node).expect("all that is not ours is the crate's");
+                let message = wire
+                    .into_raft(from, self.setup.node)
+                    .expect("the remaining variants are raft-rs messages");
                 match self.raw.step(message) {
                     // `StepPeerNotFound` is a response from a node that is no longer a member.
                     Ok(()) | Err(raft::Error::StepPeerNotFound) => {}
-                    Err(error) => unreachable!("messages that are possible are taken: {error}"),
+                    Err(error) => unreachable!("raft-rs rejected a validated message: {error}"),
                 }
             }
         }
@@ -285,8 +288,8 @@ impl RaftGroup {
             self.raw.report_snapshot(raft_id(peer), SnapshotStatus::Failure);
         }
         self.raw.report_unreachable(raft_id(peer));
-        self.told = None;
-        if self.handing_over_to() == Some(peer) {
+        self.idle_at = None;
+        if self.transfer_target() == Some(peer) {
             self.raw.raft.abort_leader_transfer();
         }
         self.note_lost_leader(peer);
@@ -295,7 +298,7 @@ impl RaftGroup {
     /// Finishes an event-loop turn: appends new state to the WAL and adds the messages that may be
     /// sent to `out`. Call it again when [`NodeLog::persisted`] returns this group.
     pub fn advance(&mut self, log: &mut NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
-        self.unsaid = false;
+        self.is_dirty = false;
         out.append(&mut self.outbox);
         self.submit();
         loop {
@@ -317,7 +320,7 @@ impl RaftGroup {
     /// Whether there is nothing to advance or apply until the next input or fsync.
     pub fn is_settled(&self, log: &NodeLog) -> bool {
         let durable = log.durable();
-        !self.is_unsaid()
+        !self.needs_advance()
             && self.outbox.is_empty()
             && self.commits.is_empty()
             && self.appended.is_empty()
@@ -327,12 +330,12 @@ impl RaftGroup {
 
     /// Whether [`RaftGroup::advance`] must be called again in this event-loop turn, because the
     /// membership has changed or there are new proposals.
-    pub fn is_unsaid(&self) -> bool {
-        self.unsaid || self.has_buffered_proposals()
+    pub fn needs_advance(&self) -> bool {
+        self.is_dirty || self.has_buffered_proposals()
     }
 
     pub(super) fn mark_needs_advance(&mut self) {
-        self.unsaid = true;
+        self.is_dirty = true;
     }
 
     /// Takes the index ranges appended since the last call. Each range replaces the log from its
@@ -346,11 +349,11 @@ impl RaftGroup {
     pub fn next_committed(&mut self) -> Option<Commit> {
         loop {
             match self.commits.pop_front()? {
-                Handed::Machine { index, chunks } => {
+                PendingCommit::Snapshot { index, chunks } => {
                     self.applied = index;
                     return Some(Commit::Machine { index, chunks });
                 }
-                Handed::Entry(entry) => {
+                PendingCommit::Entry(entry) => {
                     let index = Index(entry.index);
                     let entry = entry_of_raft(entry);
                     if entry.kind == EntryKind::Members {
@@ -368,54 +371,54 @@ impl RaftGroup {
     }
 
     /// Whether a follower needs a snapshot, which the caller supplies through
-    /// [`RaftGroup::offer_machine`].
-    pub fn wants_machine(&self) -> bool {
+    /// [`RaftGroup::provide_snapshot`].
+    pub fn needs_snapshot(&self) -> bool {
         self.is_leader() && self.raw.store().needs_snapshot()
     }
 
     /// Supplies a snapshot for lagging followers, taken at the current applied index.
-    pub fn offer_machine(&mut self, chunks: &[Bytes]) {
-        let base = self.begin_offer();
-        self.offer_machine_at(base, chunks);
+    pub fn provide_snapshot(&mut self, chunks: &[Bytes]) {
+        let base = self.begin_snapshot();
+        self.provide_snapshot_at(base, chunks);
     }
 
     /// Begins a snapshot at the current applied index and returns its base, to be passed to
-    /// [`RaftGroup::offer_machine_at`]. Until then, later entries are not compacted.
-    pub fn begin_offer(&mut self) -> SnapshotMeta {
+    /// [`RaftGroup::provide_snapshot_at`]. Until then, later entries are not compacted.
+    pub fn begin_snapshot(&mut self) -> SnapshotMeta {
         self.raw.mut_store().retain_entries_after(self.applied);
         self.raw.store().base_at(self.applied)
     }
 
     /// Supplies the snapshot taken at `base` for lagging followers. Ignored if this replica is no
     /// longer the leader.
-    pub fn offer_machine_at(&mut self, base: SnapshotMeta, chunks: &[Bytes]) {
+    pub fn provide_snapshot_at(&mut self, base: SnapshotMeta, chunks: &[Bytes]) {
         if !self.is_leader() {
             return;
         }
-        self.raw.mut_store().set_prepared_snapshot(Some(PreparedSnapshot::cut(
+        self.raw.mut_store().set_prepared_snapshot(Some(PreparedSnapshot::split(
             base,
             chunks,
             self.setup.limits.piece_bytes_max,
         )));
     }
 
-    /// The persistent state of this replica, for the node's snapshot. `machine` must encode the
+    /// The persistent state of this replica, for the node's snapshot. `snapshot` must encode the
     /// state at the applied index. Call this at the end of an event-loop turn, after advancing the
     /// group and taking the WAL write.
-    pub fn replica(&self, machine: impl FnOnce() -> Vec<Bytes>) -> Replica {
+    pub fn replica(&self, snapshot: impl FnOnce() -> Vec<Bytes>) -> Replica {
         let hard = hard_state_of(&self.raw.raft.hard_state());
-        let installing = self.unsynced.iter().rev().find_map(|step| step.machine.as_ref());
-        let handed_out = self.commits.iter().rev().find_map(|commit| match commit {
-            Handed::Machine { index, chunks } => Some((*index, chunks)),
-            Handed::Entry(_) => None,
+        let installing = self.unsynced.iter().rev().find_map(|step| step.snapshot.as_ref());
+        let queued = self.commits.iter().rev().find_map(|commit| match commit {
+            PendingCommit::Snapshot { index, chunks } => Some((*index, chunks)),
+            PendingCommit::Entry(_) => None,
         });
         // A snapshot that is waiting to be applied supersedes the current state.
-        let (index, machine) = match installing.map(|(index, chunks)| (*index, chunks)).or(handed_out) {
+        let (index, snapshot) = match installing.map(|(index, chunks)| (*index, chunks)).or(queued) {
             Some((index, chunks)) => (index, chunks.clone()),
-            None => (self.applied, machine()),
+            None => (self.applied, snapshot()),
         };
-        let tail = self.raw.store();
-        Replica { hard, base: tail.base_at(index), machine, entries: tail.after(index) }
+        let log = self.raw.store();
+        Replica { hard, base: log.base_at(index), machine: snapshot, entries: log.after(index) }
     }
 
     pub(super) fn is_leader(&self) -> bool {
@@ -431,16 +434,16 @@ impl RaftGroup {
     /// wait for fsync.
     fn take_ready(&mut self, log: &mut NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
         let mut ready = self.raw.ready();
-        let machine = if ready.snapshot().is_empty() { None } else { self.install(log) };
+        let snapshot = if ready.snapshot().is_empty() { None } else { self.install(log) };
         let reconfigures = commits_configuration(&ready);
-        self.record(&mut ready, machine.is_some() || reconfigures, log);
+        self.record(&mut ready, snapshot.is_some() || reconfigures, log);
         self.send_before_fsync(ready.take_messages(), out);
-        self.commits.extend(ready.take_committed_entries().into_iter().map(Handed::Entry));
+        self.commits.extend(ready.take_committed_entries().into_iter().map(PendingCommit::Entry));
         self.unsynced.push_back(Unsynced {
             ready: ready.number(),
             needs: self.recorded,
             messages: ready.take_persisted_messages(),
-            machine,
+            snapshot,
             reconfigures,
         });
         self.raw.advance_append_async(ready);
@@ -463,7 +466,7 @@ impl RaftGroup {
             self.appended.push((first, Index(last.index)));
         }
         let recorded: Vec<LogEntry> = entries.iter().cloned().map(entry_of_raft).collect();
-        self.recorded = log.turn(self.setup.group, hard, first, &recorded);
+        self.recorded = log.append_update(self.setup.group, hard, first, &recorded);
         self.raw.mut_store().append(entries);
     }
 
@@ -473,9 +476,9 @@ impl RaftGroup {
         let durable = log.durable();
         while let Some(step) = self.unsynced.pop_front_if(|step| step.needs <= durable) {
             self.raw.on_persist_ready(step.ready);
-            if let Some((index, chunks)) = step.machine {
+            if let Some((index, chunks)) = step.snapshot {
                 self.raw.advance_apply_to(index.0);
-                self.commits.push_back(Handed::Machine { index, chunks });
+                self.commits.push_back(PendingCommit::Snapshot { index, chunks });
             }
             for message in step.messages {
                 self.send(message, out);

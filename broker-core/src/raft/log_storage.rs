@@ -38,7 +38,7 @@ pub(super) struct PreparedSnapshot {
 impl PreparedSnapshot {
     /// Splits the snapshot at `base` into pieces of at most `piece_bytes_max`. Restoring does not
     /// depend on the piece boundaries.
-    pub(super) fn cut(base: SnapshotMeta, chunks: &[Bytes], piece_bytes_max: usize) -> Self {
+    pub(super) fn split(base: SnapshotMeta, chunks: &[Bytes], piece_bytes_max: usize) -> Self {
         let pieces = chunks.iter().flat_map(|chunk| {
             let begins = (0..chunk.len()).step_by(piece_bytes_max);
             begins.map(move |from| chunk.slice(from..chunk.len().min(from + piece_bytes_max)))
@@ -59,14 +59,14 @@ pub(super) struct GroupLog {
     bytes: usize,
     /// The memory budget for entries. Applied entries beyond it are compacted, unless a responsive
     /// follower needs them.
-    worth_bytes: usize,
+    budget_bytes: usize,
     /// On the leader, the lowest index that a responsive follower still needs.
-    lacked: Option<Index>,
-    offer: Option<PreparedSnapshot>,
+    oldest_needed: Option<Index>,
+    prepared: Option<PreparedSnapshot>,
     /// The index of the snapshot being prepared. Later entries are kept, because its receiver will
     /// need them.
-    held_from: Option<Index>,
-    /// Ticks since `offer` was last being sent.
+    pinned_after: Option<Index>,
+    /// Ticks since `prepared` was last being sent.
     idle_ticks: u32,
     /// Whether a follower needs a snapshot and no suitable one is cached.
     wanted: Cell<bool>,
@@ -76,22 +76,22 @@ impl GroupLog {
     /// Creates the log from a replica's persistent state.
     pub(super) fn new(replica: Replica, limits: GroupLimits) -> Self {
         let Replica { hard, base, entries, .. } = replica;
-        let mut tail = GroupLog {
+        let mut log = GroupLog {
             limits,
             hard,
             base,
             entries: VecDeque::new(),
             bytes: 0,
-            worth_bytes: usize::MAX,
-            lacked: None,
-            offer: None,
-            held_from: None,
+            budget_bytes: usize::MAX,
+            oldest_needed: None,
+            prepared: None,
+            pinned_after: None,
             idle_ticks: 0,
             wanted: Cell::new(false),
         };
-        let first = tail.base.index.0 + 1;
-        tail.append((first..).zip(entries).map(|(index, entry)| entry_to_raft(Index(index), entry)));
-        tail
+        let first = log.base.index.0 + 1;
+        log.append((first..).zip(entries).map(|(index, entry)| entry_to_raft(Index(index), entry)));
+        log
     }
 
     /// Appends entries, replacing the log from the index of the first one on.
@@ -132,10 +132,11 @@ impl GroupLog {
             let applied_entries = (applied.0 + 1).saturating_sub(first.index);
             let too_many =
                 applied_entries > limits.kept_entries_max as u64 || self.bytes > limits.kept_bytes_max;
-            let is_lacked = self.lacked.is_some_and(|lacked| lacked.0 <= first.index);
-            let is_spare = !is_lacked && self.bytes + self.entries.len() * ENTRY_BYTES > self.worth_bytes;
-            let is_held = self.held_from.is_some_and(|base| base.0 < first.index);
-            if applied_entries == 0 || is_held || !(too_many || is_spare) {
+            let is_needed = self.oldest_needed.is_some_and(|oldest_needed| oldest_needed.0 <= first.index);
+            let is_over_budget =
+                !is_needed && self.bytes + self.entries.len() * ENTRY_BYTES > self.budget_bytes;
+            let is_pinned = self.pinned_after.is_some_and(|base| base.0 < first.index);
+            if applied_entries == 0 || is_pinned || !(too_many || is_over_budget) {
                 return;
             }
             self.bytes -= first.data.len();
@@ -144,12 +145,12 @@ impl GroupLog {
         }
     }
 
-    /// Compacts applied entries once they take more memory than a snapshot of `machine_bytes`,
-    /// which is then cheaper to send. Entries from `lacked` on are exempt from this rule, because
+    /// Compacts applied entries once they take more memory than a snapshot of `snapshot_bytes`,
+    /// which is then cheaper to send. Entries from `oldest_needed` on are exempt from this rule, because
     /// the follower that is receiving them would otherwise never catch up.
-    pub(super) fn give_back(&mut self, applied: Index, machine_bytes: u64, lacked: Option<Index>) {
-        self.worth_bytes = usize::try_from(machine_bytes).unwrap_or(usize::MAX).max(KEPT_BYTES_MIN);
-        self.lacked = lacked;
+    pub(super) fn compact_log(&mut self, applied: Index, snapshot_bytes: u64, oldest_needed: Option<Index>) {
+        self.budget_bytes = usize::try_from(snapshot_bytes).unwrap_or(usize::MAX).max(KEPT_BYTES_MIN);
+        self.oldest_needed = oldest_needed;
         self.trim(applied);
         if self.entries.capacity() > CAPACITY_MIN.max(4 * self.entries.len()) {
             self.entries.shrink_to(2 * self.entries.len());
@@ -159,7 +160,7 @@ impl GroupLog {
     /// Compacts the entries up to `upto`, which must be applied. Keeps those that follow a snapshot
     /// being prepared.
     pub(super) fn compact(&mut self, upto: Index) {
-        let upto = self.held_from.map_or(upto, |base| base.min(upto));
+        let upto = self.pinned_after.map_or(upto, |base| base.min(upto));
         while let Some(first) = self.entries.pop_front_if(|first| first.index <= upto.0) {
             self.bytes -= first.data.len();
             (self.base.index, self.base.term) = (Index(first.index), Term(first.term));
@@ -171,7 +172,7 @@ impl GroupLog {
     /// # Panics
     /// If the term of `index` is no longer available.
     pub(super) fn base_at(&self, index: Index) -> SnapshotMeta {
-        let term = self.term(index.0).expect("what was applied last is not trimmed");
+        let term = self.term(index.0).expect("the term of the applied index is never compacted");
         SnapshotMeta { index, term: Term(term), members: self.base.members.clone() }
     }
 
@@ -196,13 +197,13 @@ impl GroupLog {
 
     /// Prevents compaction of the entries after `base` until the snapshot at `base` is ready.
     pub(super) fn retain_entries_after(&mut self, base: Index) {
-        self.held_from = Some(base);
+        self.pinned_after = Some(base);
     }
 
     /// Sets or clears the snapshot for lagging followers.
-    pub(super) fn set_prepared_snapshot(&mut self, offer: Option<PreparedSnapshot>) {
-        self.offer = offer;
-        self.held_from = None;
+    pub(super) fn set_prepared_snapshot(&mut self, prepared: Option<PreparedSnapshot>) {
+        self.prepared = prepared;
+        self.pinned_after = None;
         self.idle_ticks = 0;
         self.wanted.set(false);
     }
@@ -212,13 +213,13 @@ impl GroupLog {
     pub(super) fn age_prepared_snapshot(&mut self, needed: bool) {
         self.idle_ticks = if needed { 0 } else { self.idle_ticks.saturating_add(1) };
         if self.idle_ticks > SNAPSHOT_CACHE_TICKS {
-            self.offer = None;
+            self.prepared = None;
         }
     }
 
     /// The snapshot prepared for lagging followers.
-    pub(super) fn offer(&self) -> Option<&PreparedSnapshot> {
-        self.offer.as_ref()
+    pub(super) fn prepared(&self) -> Option<&PreparedSnapshot> {
+        self.prepared.as_ref()
     }
 
     fn last(&self) -> u64 {
@@ -227,7 +228,7 @@ impl GroupLog {
 
     /// The offset of log index `index` in `entries`. It may be past the end.
     fn position(&self, index: u64) -> usize {
-        usize::try_from(index - self.base.index.0 - 1).expect("as many fit into memory")
+        usize::try_from(index - self.base.index.0 - 1).expect("an offset in the in-memory log fits usize")
     }
 }
 
@@ -246,14 +247,14 @@ impl Storage for GroupLog {
         if low <= self.base.index.0 {
             return Err(Error::Store(StorageError::Compacted));
         }
-        let mut room = max_size.into().unwrap_or(u64::MAX);
+        let mut bytes_left = max_size.into().unwrap_or(u64::MAX);
         let mut entries: Vec<Entry> = Vec::new();
         for entry in self.entries.range(self.position(low)..self.position(high)) {
             let size = entry.data.len() as u64;
-            if size > room && !entries.is_empty() {
+            if size > bytes_left && !entries.is_empty() {
                 break;
             }
-            room = room.saturating_sub(size);
+            bytes_left = bytes_left.saturating_sub(size);
             entries.push(entry.clone());
         }
         Ok(entries)
@@ -282,11 +283,11 @@ impl Storage for GroupLog {
         // The snapshot must reach the start of the log, or the follower would need another one. Its
         // configuration must also include the follower.
         let least = request_index.max(self.base.index.0);
-        let fits = |offer: &&PreparedSnapshot| {
-            offer.base.index.0 >= least && node_of(to).is_some_and(|to| offer.base.members.contains(to))
+        let fits = |prepared: &&PreparedSnapshot| {
+            prepared.base.index.0 >= least && node_of(to).is_some_and(|to| prepared.base.members.contains(to))
         };
-        match self.offer.as_ref().filter(fits) {
-            Some(offer) => Ok(base_to_raft(&offer.base)),
+        match self.prepared.as_ref().filter(fits) {
+            Some(prepared) => Ok(base_to_raft(&prepared.base)),
             _ => {
                 self.wanted.set(true);
                 Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable))
@@ -308,70 +309,71 @@ mod tests {
         Entry { index, term, data: Bytes::from_static(b"0123456789"), ..Default::default() }
     }
 
-    fn tail(kept_entries_max: usize, kept_bytes_max: usize) -> GroupLog {
+    fn new_log(kept_entries_max: usize, kept_bytes_max: usize) -> GroupLog {
         let replica = Replica::at(SnapshotMeta::of_new_group(&[NodeId(1)]), vec![]);
         GroupLog::new(replica, GroupLimits { kept_entries_max, kept_bytes_max, ..GroupLimits::default() })
     }
 
-    fn indices(tail: &GroupLog, low: u64, high: u64, max: u64) -> Vec<u64> {
-        let entries = tail.entries(low, high, max, GetEntriesContext::empty(false)).expect("they are there");
+    fn indices(log: &GroupLog, low: u64, high: u64, max: u64) -> Vec<u64> {
+        let entries =
+            log.entries(low, high, max, GetEntriesContext::empty(false)).expect("the entries are in the log");
         entries.iter().map(|entry| entry.index).collect()
     }
 
     #[test]
     fn entries_are_kept_up_to_snapshot_size_or_for_lagging_followers() {
-        let mut tail = tail(100_000, 1 << 30);
+        let mut log = new_log(100_000, 1 << 30);
         let (few, many) = (KEPT_BYTES_MIN / (10 + ENTRY_BYTES), 50_000);
-        tail.append((2..many + 2).map(|index| entry(index, 2)));
+        log.append((2..many + 2).map(|index| entry(index, 2)));
         let applied = Index(many + 1);
-        let kept = |tail: &GroupLog| tail.entries.len();
-        tail.trim(applied);
-        assert_eq!(kept(&tail), 50_000, "nobody has said what the machine has");
-        tail.give_back(applied, 1 << 30, None);
-        assert_eq!(kept(&tail), 50_000, "the machine is larger");
-        tail.give_back(applied, 0, Some(Index(10_002)));
-        assert_eq!(kept(&tail), 40_000, "somebody lacks the others");
-        tail.give_back(Index(20_001), 0, None);
-        assert_eq!(kept(&tail), 30_000, "the others are not applied");
-        tail.give_back(applied, 0, None);
-        assert_eq!(kept(&tail), few);
-        assert!(tail.entries.capacity() < 3 * few, "room for {}", tail.entries.capacity());
+        let kept = |log: &GroupLog| log.entries.len();
+        log.trim(applied);
+        assert_eq!(kept(&log), 50_000, "the snapshot size is not known yet");
+        log.compact_log(applied, 1 << 30, None);
+        assert_eq!(kept(&log), 50_000, "the snapshot is larger than the entries");
+        log.compact_log(applied, 0, Some(Index(10_002)));
+        assert_eq!(kept(&log), 40_000, "a follower still needs these entries");
+        log.compact_log(Index(20_001), 0, None);
+        assert_eq!(kept(&log), 30_000, "unapplied entries are kept");
+        log.compact_log(applied, 0, None);
+        assert_eq!(kept(&log), few);
+        assert!(log.entries.capacity() < 3 * few, "capacity {}", log.entries.capacity());
     }
 
     #[test]
     fn append_overwrites_conflicting_suffix() {
-        let mut tail = tail(100, 1000);
-        tail.append((2..=5).map(|index| entry(index, 2)));
-        tail.append([entry(4, 3)]);
-        assert_eq!((tail.first_index(), tail.last_index()), (Ok(2), Ok(4)));
-        assert_eq!((tail.term(1), tail.term(3), tail.term(4)), (Ok(1), Ok(2), Ok(3)));
-        assert!(tail.term(5).is_err() && tail.term(0).is_err());
+        let mut log = new_log(100, 1000);
+        log.append((2..=5).map(|index| entry(index, 2)));
+        log.append([entry(4, 3)]);
+        assert_eq!((log.first_index(), log.last_index()), (Ok(2), Ok(4)));
+        assert_eq!((log.term(1), log.term(3), log.term(4)), (Ok(1), Ok(2), Ok(3)));
+        assert!(log.term(5).is_err() && log.term(0).is_err());
         assert_eq!(
-            tail.after(Index(3)),
+            log.after(Index(3)),
             [LogEntry { term: Term(3), kind: EntryKind::Machine, data: entry(4, 3).data }]
         );
     }
 
     #[test]
     fn first_entry_is_returned_even_if_it_exceeds_max_size() {
-        let mut tail = tail(100, 1000);
-        tail.append((2..=5).map(|index| entry(index, 2)));
-        assert_eq!(indices(&tail, 2, 6, 1), [2]);
-        assert_eq!(indices(&tail, 2, 6, 20), [2, 3]);
-        assert_eq!(indices(&tail, 3, 5, u64::MAX), [3, 4]);
-        assert!(tail.entries(1, 3, None, GetEntriesContext::empty(false)).is_err());
+        let mut log = new_log(100, 1000);
+        log.append((2..=5).map(|index| entry(index, 2)));
+        assert_eq!(indices(&log, 2, 6, 1), [2]);
+        assert_eq!(indices(&log, 2, 6, 20), [2, 3]);
+        assert_eq!(indices(&log, 3, 5, u64::MAX), [3, 4]);
+        assert!(log.entries(1, 3, None, GetEntriesContext::empty(false)).is_err());
     }
 
     #[test]
     fn only_applied_entries_beyond_limits_are_compacted() {
-        let mut few = tail(2, 1000);
+        let mut few = new_log(2, 1000);
         few.append((2..=9).map(|index| entry(index, 2)));
         few.trim(Index(6));
         assert_eq!((few.first_index(), few.term(4)), (Ok(5), Ok(2)), "2 applied entries are kept");
-        let mut small = tail(100, 20);
+        let mut small = new_log(100, 20);
         small.append((2..=9).map(|index| entry(index, 2)));
         small.trim(Index(4));
-        assert_eq!(small.first_index(), Ok(5), "what is not applied is kept");
+        assert_eq!(small.first_index(), Ok(5), "unapplied entries are kept");
         small.trim(Index(9));
         assert_eq!(small.first_index(), Ok(8));
         assert_eq!(small.base_at(Index(9)).term, Term(2));
@@ -379,38 +381,38 @@ mod tests {
 
     #[test]
     fn snapshot_is_sent_only_if_following_entries_are_retained() {
-        let mut tail = tail(2, 1000);
-        tail.append((2..=9).map(|index| entry(index, 2)));
-        assert!(tail.snapshot(0, 2).is_err() && tail.needs_snapshot());
-        let offer = |tail: &GroupLog| PreparedSnapshot { base: tail.base_at(Index(5)), pieces: [].into() };
-        tail.set_prepared_snapshot(Some(offer(&tail)));
-        assert!(tail.snapshot(0, 2).is_ok_and(|snapshot| snapshot.get_metadata().index == 5));
-        assert!(tail.snapshot(6, 2).is_err(), "a later one is asked for");
-        assert!(tail.snapshot(0, 3).is_err(), "who asks is no member there");
-        tail.set_prepared_snapshot(Some(offer(&tail)));
-        tail.trim(Index(9));
-        assert!(tail.snapshot(0, 2).is_err() && tail.needs_snapshot(), "entries from 8 on are left");
-        (0..SNAPSHOT_CACHE_TICKS).for_each(|_| tail.age_prepared_snapshot(false));
-        tail.age_prepared_snapshot(true);
-        (0..SNAPSHOT_CACHE_TICKS).for_each(|_| tail.age_prepared_snapshot(false));
-        assert!(tail.offer().is_some(), "it was being sent");
-        tail.age_prepared_snapshot(false);
-        assert!(tail.offer().is_none(), "nobody is sent it");
+        let mut log = new_log(2, 1000);
+        log.append((2..=9).map(|index| entry(index, 2)));
+        assert!(log.snapshot(0, 2).is_err() && log.needs_snapshot());
+        let prepared = |log: &GroupLog| PreparedSnapshot { base: log.base_at(Index(5)), pieces: [].into() };
+        log.set_prepared_snapshot(Some(prepared(&log)));
+        assert!(log.snapshot(0, 2).is_ok_and(|snapshot| snapshot.get_metadata().index == 5));
+        assert!(log.snapshot(6, 2).is_err(), "a later snapshot is requested");
+        assert!(log.snapshot(0, 3).is_err(), "the snapshot's configuration lacks the follower");
+        log.set_prepared_snapshot(Some(prepared(&log)));
+        log.trim(Index(9));
+        assert!(log.snapshot(0, 2).is_err() && log.needs_snapshot(), "entries from 8 on are left");
+        (0..SNAPSHOT_CACHE_TICKS).for_each(|_| log.age_prepared_snapshot(false));
+        log.age_prepared_snapshot(true);
+        (0..SNAPSHOT_CACHE_TICKS).for_each(|_| log.age_prepared_snapshot(false));
+        assert!(log.prepared().is_some(), "a transfer resets the snapshot's age");
+        log.age_prepared_snapshot(false);
+        assert!(log.prepared().is_none(), "an unused snapshot is dropped");
     }
 
     #[test]
     fn overwritten_entries_do_not_count_towards_limit() {
-        let mut tail = tail(100, 25);
-        tail.append((2..=5).map(|index| entry(index, 2)));
-        tail.append([entry(3, 3)]);
-        tail.trim(Index(3));
-        assert_eq!(tail.first_index(), Ok(2));
+        let mut log = new_log(100, 25);
+        log.append((2..=5).map(|index| entry(index, 2)));
+        log.append([entry(3, 3)]);
+        log.trim(Index(3));
+        assert_eq!(log.first_index(), Ok(2));
     }
 
     #[test]
     fn snapshot_is_split_into_bounded_pieces() {
         let chunks = [Bytes::from_static(b"12345"), Bytes::from_static(b"67")];
-        let offer = PreparedSnapshot::cut(SnapshotMeta::of_new_group(&[NodeId(1)]), &chunks, 2);
-        assert_eq!(offer.pieces[..], [&b"12"[..], b"34", b"5", b"67"]);
+        let prepared = PreparedSnapshot::split(SnapshotMeta::of_new_group(&[NodeId(1)]), &chunks, 2);
+        assert_eq!(prepared.pieces[..], [&b"12"[..], b"34", b"5", b"67"]);
     }
 }

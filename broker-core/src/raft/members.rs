@@ -18,7 +18,7 @@ impl RaftGroup {
     }
 
     /// The replication lag of each member, in entries. Only meaningful on the leader.
-    pub fn behind(&self) -> BTreeMap<NodeId, u64> {
+    pub fn replication_lag(&self) -> BTreeMap<NodeId, u64> {
         let last = self.last().0;
         let progress = self.raw.raft.prs().iter();
         let behind = progress
@@ -47,14 +47,14 @@ impl RaftGroup {
     }
 
     /// The target of the leadership transfer in progress, if any.
-    pub fn handing_over_to(&self) -> Option<NodeId> {
+    pub fn transfer_target(&self) -> Option<NodeId> {
         self.raw.raft.lead_transferee.and_then(node_of)
     }
 
     /// Whether this replica is the leader and could transfer leadership to `to` now: `to` is a
     /// caught-up voter, and no configuration change is pending. A replica with an unapplied change
     /// does not campaign.
-    pub fn can_hand_over_to(&self, to: NodeId) -> bool {
+    pub fn can_transfer_to(&self, to: NodeId) -> bool {
         let votes = to != self.node() && self.members().voters.contains(&to);
         votes && !self.raw.raft.has_pending_conf() && self.is_caught_up(to)
     }
@@ -62,18 +62,18 @@ impl RaftGroup {
     /// Makes this replica decline all future leadership transfers, because its node is shutting
     /// down.
     pub fn decline_to_lead(&mut self) {
-        self.declines = true;
+        self.declines_leadership = true;
     }
 
     /// Sets whether this replica avoids leadership unless no other replica is elected, because its
     /// node is low on disk space.
-    pub fn set_reluctant(&mut self, reluctant: bool) {
-        (self.reluctant, self.held_back_ticks) = (reluctant, 0);
+    pub fn set_avoids_leadership(&mut self, avoids_leadership: bool) {
+        (self.avoids_leadership, self.delayed_ticks) = (avoids_leadership, 0);
     }
 
     /// Aborts a leadership transfer that `from` has declined, without waiting for its timeout.
     pub(super) fn on_declined(&mut self, from: NodeId, term: Term) {
-        if self.is_leader() && self.raw.raft.term == term.0 && self.handing_over_to() == Some(from) {
+        if self.is_leader() && self.raw.raft.term == term.0 && self.transfer_target() == Some(from) {
             self.raw.raft.abort_leader_transfer();
         }
     }
@@ -104,7 +104,7 @@ impl RaftGroup {
     /// departing leader transfers leadership first. If no current voter stays, as in a group with a
     /// single replica, the new replica is first added as an extra voter. A voter is removed without
     /// a replacement only if a majority of the remaining voters is caught up.
-    pub fn steer(&mut self, wanted: &[NodeId], epoch: u64) -> bool {
+    pub fn reconfigure_towards(&mut self, wanted: &[NodeId], epoch: u64) -> bool {
         if self.is_at(wanted, epoch) {
             return true;
         }
@@ -119,30 +119,32 @@ impl RaftGroup {
             return false;
         }
         // Remove unresponsive members first, so that each step keeps its quorum.
-        let to_go = |of: &[NodeId]| {
+        let next_to_remove = |of: &[NodeId]| {
             let unwanted = of.iter().copied().filter(|member| !wanted.contains(member));
             unwanted.min_by_key(|member| self.is_responsive(*member))
         };
-        if let Some(stray) = to_go(&members.learners) {
+        if let Some(stray) = next_to_remove(&members.learners) {
             self.reconfigure(&change(vec![MemberStep::Remove(stray)]));
             return false;
         }
-        let goes = to_go(&members.voters);
-        let comes = wanted.iter().copied().find(|member| !members.voters.contains(member));
-        match (comes, goes) {
+        let leaving = next_to_remove(&members.voters);
+        let joining = wanted.iter().copied().find(|member| !members.voters.contains(member));
+        match (joining, leaving) {
             // The last change is not durable yet.
             (None, None) => {}
-            (Some(comes), _) if !members.learners.contains(&comes) => {
-                self.reconfigure(&change(vec![MemberStep::Learner(comes)]));
+            (Some(joining), _) if !members.learners.contains(&joining) => {
+                self.reconfigure(&change(vec![MemberStep::Learner(joining)]));
             }
-            (Some(comes), _) if !self.is_caught_up(comes) => {}
-            (Some(comes), Some(_)) if !members.voters.iter().any(|member| wanted.contains(member)) => {
-                self.reconfigure(&change(vec![MemberStep::Voter(comes)]));
+            (Some(joining), _) if !self.is_caught_up(joining) => {}
+            (Some(joining), Some(_)) if !members.voters.iter().any(|member| wanted.contains(member)) => {
+                self.reconfigure(&change(vec![MemberStep::Voter(joining)]));
             }
-            (_, Some(goes)) if goes == self.node() => self.hand_over(&members.voters, wanted),
-            (None, Some(goes)) if !self.has_quorum_without(goes) => {}
-            (comes, goes) => {
-                let steps = comes.map(MemberStep::Voter).into_iter().chain(goes.map(MemberStep::Remove));
+            (_, Some(leaving)) if leaving == self.node() => {
+                self.transfer_to_remaining_voter(&members.voters, wanted);
+            }
+            (None, Some(leaving)) if !self.has_quorum_without(leaving) => {}
+            (joining, leaving) => {
+                let steps = joining.map(MemberStep::Voter).into_iter().chain(leaving.map(MemberStep::Remove));
                 self.reconfigure(&change(steps.collect()));
             }
         }
@@ -161,17 +163,18 @@ impl RaftGroup {
     }
 
     /// Transfers leadership to a caught-up voter that stays in the group.
-    fn hand_over(&mut self, voters: &[NodeId], wanted: &[NodeId]) {
+    fn transfer_to_remaining_voter(&mut self, voters: &[NodeId], wanted: &[NodeId]) {
         let stays = |member: &&NodeId| **member != self.node() && wanted.contains(member);
-        let able = voters.iter().filter(stays).copied().find(|member| self.is_caught_up(*member));
-        if let Some(to) = able.filter(|_| self.handing_over_to().is_none()) {
+        let candidate = voters.iter().filter(stays).copied().find(|member| self.is_caught_up(*member));
+        if let Some(to) = candidate.filter(|_| self.transfer_target().is_none()) {
             self.transfer_leader(to);
         }
     }
 
     /// Applies a committed configuration change.
     pub(super) fn apply_members(&mut self, data: &[u8]) {
-        let change = Reconfigure::decode(data).expect("what was proposed can be read");
+        let change =
+            Reconfigure::decode(data).expect("configuration changes are validated before they are stored");
         // A change that is invalid for the current configuration is ignored, on every replica
         // alike.
         let Ok(state) = self.raw.apply_conf_change(&change_to_raft(&change)) else { return };

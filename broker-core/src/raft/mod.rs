@@ -1,12 +1,9 @@
 //! Consensus: one Raft group per shard, built on raft-rs (the `raft` crate) behind our own
 //! interface.
 //!
-//! Modules, from the bottom up: `ids` (conversions to and from raft-rs types), `setup` (settings
-//! and output types), `wire` (our message format), `tail` (the in-memory log), `check` (message
-//! validation), `transfer` (chunked snapshot transfer), `install` (snapshot installation),
-//! `gathered` and `propose` (proposal batching), `keep` (log compaction), `group` (persisting,
-//! sending and applying), `elections` (ticks and election timing), `members` (membership changes
-//! and leadership transfer), `divergence` (rolled-back replicas).
+//! Start with `group`, which persists state, sends messages and returns committed entries. It
+//! builds on `log_storage` (the in-memory log), `wire` (the message format) and `validate`. The
+//! other modules each add one feature to [`RaftGroup`], such as `elections` or `log_compaction`.
 //!
 //! Rules that this module must uphold, because raft-rs does not:
 //! - The election timeout, the only randomness in raft-rs, is set from the seed before every tick.
@@ -16,12 +13,12 @@
 //! - No entry is applied before it is synced to the local disk.
 //! - raft-rs panics on messages that contradict its state, so messages are validated first.
 
-mod compaction;
 mod convert;
 mod disk_demand;
 mod divergence;
 mod elections;
 mod group;
+mod log_compaction;
 mod log_storage;
 mod members;
 mod outgoing;
@@ -39,4 +36,4 @@ pub(crate) use disk_demand::DiskDemand;
 pub use group::RaftGroup;
 pub use setup::{Commit, GroupSetup, ProposeError, Reader, Role, TICK};
 pub use validate::StepError;
-pub(crate) use wire::{may_wait, told};
+pub(crate) use wire::{describe_message, may_wait};

@@ -18,7 +18,7 @@ impl RaftGroup {
                 self.send(message, out);
                 continue;
             }
-            let to = node_of(message.to).expect("a message is for somebody");
+            let to = node_of(message.to).expect("raft-rs addresses every message");
             let content =
                 (message.term, message.log_term, message.index, message.entries.len(), message.commit);
             let bytes = match last.take() {
@@ -31,12 +31,12 @@ impl RaftGroup {
     }
 
     pub(super) fn send(&mut self, message: Message, out: &mut Vec<(NodeId, Bytes)>) {
-        let to = node_of(message.to).expect("a message is for somebody");
+        let to = node_of(message.to).expect("raft-rs addresses every message");
         if message.get_msg_type() != MessageType::MsgSnapshot {
             return out.push((to, Wire::of_raft(message).encode()));
         }
-        match self.raw.store().offer().cloned().filter(|_| self.is_leader()) {
-            Some(offer) => self.sending.begin(to, Term(message.term), offer, out),
+        match self.raw.store().prepared().cloned().filter(|_| self.is_leader()) {
+            Some(prepared) => self.sending.begin(to, Term(message.term), prepared, out),
             // The snapshot was discarded during this event-loop turn, or this replica is no longer
             // the leader.
             None => self.raw.report_snapshot(message.to, SnapshotStatus::Failure),

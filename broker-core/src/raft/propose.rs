@@ -21,30 +21,30 @@ impl RaftGroup {
     /// # Panics
     /// If `data` is empty, which is reserved for the no-op entry of a new leader.
     pub fn propose(&mut self, data: Bytes) -> Result<(), ProposeError> {
-        assert!(!data.is_empty(), "an empty entry has nothing to apply");
+        assert!(!data.is_empty(), "empty entries are reserved for a new leader's no-op");
         if !self.is_leader() {
             return Err(ProposeError::NotLeader { leader: node_of(self.raw.raft.leader_id) });
         }
-        self.gathered.begin(Term(self.raw.raft.term));
+        self.proposals.begin(Term(self.raw.raft.term));
         let uncommitted = self.uncommitted_bytes();
         let fits =
             uncommitted == 0 || (uncommitted + data.len()) as u64 <= self.setup.limits.uncommitted_bytes_max;
         if !fits || self.raw.raft.lead_transferee.is_some() {
             return Err(ProposeError::Busy);
         }
-        self.gathered.add(data);
+        self.proposals.add(data);
         Ok(())
     }
 
     /// Whether the group can accept new requests: the disk is not full, and uncommitted data is at
     /// most half of its limit.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         !self.is_full() && self.uncommitted_bytes() as u64 <= self.setup.limits.uncommitted_bytes_max / 2
     }
 
     /// Whether there are buffered proposals not yet submitted to raft-rs.
     pub(super) fn has_buffered_proposals(&self) -> bool {
-        !self.gathered.is_empty()
+        !self.proposals.is_empty()
     }
 
     /// Submits the buffered proposals to raft-rs, in batches that each fit one message. Call this
@@ -52,7 +52,7 @@ impl RaftGroup {
     /// in the meantime, they are lost, like entries that reached no follower.
     pub(super) fn submit(&mut self) {
         let term = Term(self.raw.raft.term);
-        for run in self.gathered.take(term, self.setup.limits.append_bytes_max) {
+        for run in self.proposals.take(term, self.setup.limits.append_bytes_max) {
             if self.is_leader() {
                 self.submit_batch(run);
             }
@@ -68,6 +68,6 @@ impl RaftGroup {
     }
 
     fn uncommitted_bytes(&self) -> usize {
-        self.raw.raft.uncommitted_size() + self.gathered.bytes()
+        self.raw.raft.uncommitted_size() + self.proposals.bytes()
     }
 }

@@ -31,13 +31,13 @@ impl RaftGroup {
         if index.0 <= self.raw.raft.raft_log.committed {
             // The snapshot is stale. raft-rs ignores it and responds with our commit index.
             let message = snapshot_to_raft(&base, term, from, self.setup.node);
-            self.raw.step(message).expect("a snapshot that is not needed is taken");
+            self.raw.step(message).expect("raft-rs accepts a stale snapshot");
             return Ok(());
         }
         let same = self.receiving.take().filter(|receiving| receiving.is_of(&base, count));
         let mut receiving = same.unwrap_or_else(|| SnapshotReceiver::new(base, count));
         let taken = receiving.take(number, piece);
-        self.outbox.push((from, Wire::Taken { term, index, taken }.encode()));
+        self.outbox.push((from, Wire::PieceAck { term, index, taken }.encode()));
         match receiving.into_complete() {
             Err(partly) => self.receiving = Some(*partly),
             Ok((base, chunks)) => {
@@ -48,7 +48,7 @@ impl RaftGroup {
                     return Err(StepError::Malformed);
                 }
                 let message = snapshot_to_raft(&base, term, from, self.setup.node);
-                self.raw.step(message).expect("a snapshot of this group is taken");
+                self.raw.step(message).expect("raft-rs accepts a validated snapshot");
                 let accepted =
                     self.raw.snap().is_some_and(|snapshot| snapshot.get_metadata().index == index.0);
                 if accepted {
@@ -62,8 +62,9 @@ impl RaftGroup {
 
     /// Starts installing the received snapshot: appends it to the WAL and resets the in-memory log.
     pub(super) fn install(&mut self, log: &mut NodeLog) -> Option<(Index, Vec<Bytes>)> {
-        let (base, chunks) = self.received.take().expect("the crate goes on with what it was told of");
-        self.recorded = log.base(self.setup.group, &base, &chunks);
+        let (base, chunks) =
+            self.received.take().expect("raft-rs only installs a snapshot that was received");
+        self.recorded = log.append_snapshot(self.setup.group, &base, &chunks);
         let index = base.index;
         self.raw.mut_store().restart(base);
         // The snapshot covers all entries that were still waiting to be applied.
@@ -79,6 +80,6 @@ impl RaftGroup {
 
     /// Whether a received snapshot is not synced to disk yet.
     pub(super) fn is_installing(&self) -> bool {
-        self.received.is_some() || self.unsynced.iter().any(|step| step.machine.is_some())
+        self.received.is_some() || self.unsynced.iter().any(|step| step.snapshot.is_some())
     }
 }

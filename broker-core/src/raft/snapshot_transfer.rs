@@ -20,14 +20,14 @@ const TRANSFER_TIMEOUT_TICKS: u32 = 20;
 
 /// A leader's snapshot transfers in progress.
 #[derive(Debug, Default)]
-pub(super) struct Sending {
+pub(super) struct SnapshotSender {
     to: BTreeMap<NodeId, Transfer>,
 }
 
 #[derive(Debug)]
 struct Transfer {
     term: Term,
-    offer: PreparedSnapshot,
+    prepared: PreparedSnapshot,
     /// The number of pieces acknowledged; `sent` is the number sent.
     taken: usize,
     sent: usize,
@@ -36,41 +36,41 @@ struct Transfer {
 
 /// The progress of a snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Arrived {
+pub(super) enum TransferProgress {
     /// Some pieces are not acknowledged yet.
-    Partly,
+    Partial,
     /// All pieces are acknowledged.
-    Whole,
+    Complete,
 }
 
-impl Sending {
-    /// Starts sending `offer` to `to`, replacing any transfer in progress to that node.
+impl SnapshotSender {
+    /// Starts sending `prepared` to `to`, replacing any transfer in progress to that node.
     pub(super) fn begin(
         &mut self,
         to: NodeId,
         term: Term,
-        offer: PreparedSnapshot,
+        prepared: PreparedSnapshot,
         out: &mut Vec<(NodeId, Bytes)>,
     ) {
-        let mut transfer = Transfer { term, offer, taken: 0, sent: 0, silent_ticks: 0 };
+        let mut transfer = Transfer { term, prepared, taken: 0, sent: 0, silent_ticks: 0 };
         transfer.send(to, out);
         self.to.insert(to, transfer);
     }
 
     /// Handles the acknowledgement from `from` of the first `taken` pieces of the snapshot at
     /// `index`. `None` if it matches no transfer in progress.
-    pub(super) fn on_taken(
+    pub(super) fn on_piece_ack(
         &mut self,
         from: NodeId,
         term: Term,
         index: Index,
         taken: u32,
         out: &mut Vec<(NodeId, Bytes)>,
-    ) -> Option<Arrived> {
+    ) -> Option<TransferProgress> {
         let transfer = self.to.get_mut(&from)?;
         let taken = usize::try_from(taken).ok()?;
-        let pieces = transfer.offer.count();
-        if transfer.term != term || transfer.offer.base.index != index || taken > pieces {
+        let pieces = transfer.prepared.count();
+        if transfer.term != term || transfer.prepared.base.index != index || taken > pieces {
             return None;
         }
         transfer.silent_ticks = 0;
@@ -79,10 +79,10 @@ impl Sending {
         transfer.sent = transfer.sent.max(transfer.taken);
         if transfer.taken == pieces {
             self.to.remove(&from);
-            return Some(Arrived::Whole);
+            return Some(TransferProgress::Complete);
         }
         transfer.send(from, out);
-        Some(Arrived::Partly)
+        Some(TransferProgress::Partial)
     }
 
     /// Advances the timeouts by one tick, and returns the receivers whose transfers timed out.
@@ -116,15 +116,15 @@ impl Sending {
 
 impl Transfer {
     fn send(&mut self, to: NodeId, out: &mut Vec<(NodeId, Bytes)>) {
-        let end = self.offer.count().min(self.taken + WINDOW);
+        let end = self.prepared.count().min(self.taken + WINDOW);
         for number in self.sent..end {
             let wire = Wire::Piece {
                 term: self.term,
-                base: self.offer.base.clone(),
+                base: self.prepared.base.clone(),
                 number: u32_of(number),
-                count: u32_of(self.offer.count()),
+                count: u32_of(self.prepared.count()),
                 // An empty snapshot is sent as a single empty piece.
-                piece: self.offer.pieces.get(number).cloned().unwrap_or_default(),
+                piece: self.prepared.pieces.get(number).cloned().unwrap_or_default(),
             };
             out.push((to, wire.encode()));
         }
@@ -189,14 +189,14 @@ impl SnapshotReceiver {
 }
 
 fn u32_of(number: usize) -> u32 {
-    u32::try_from(number).expect("fewer than 2^32 pieces of a megabyte")
+    u32::try_from(number).expect("the piece count fits u32")
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        Arrived, Bytes, Index, NodeId, PreparedSnapshot, Sending, SnapshotMeta, SnapshotReceiver,
-        TRANSFER_TIMEOUT_TICKS, Term, WINDOW, Wire,
+        Bytes, Index, NodeId, PreparedSnapshot, SnapshotMeta, SnapshotReceiver, SnapshotSender,
+        TRANSFER_TIMEOUT_TICKS, Term, TransferProgress, WINDOW, Wire,
     };
     use crate::replication::configuration::Configuration;
 
@@ -206,45 +206,52 @@ mod tests {
         SnapshotMeta { index: Index(9), term: Term(2), members: Configuration::of(&[NodeId(1), TO]) }
     }
 
-    fn offer(pieces: u8) -> PreparedSnapshot {
+    fn prepared(pieces: u8) -> PreparedSnapshot {
         PreparedSnapshot { base: base(), pieces: (0..pieces).map(|byte| Bytes::from(vec![byte])).collect() }
     }
 
     fn numbers(out: &mut Vec<(NodeId, Bytes)>) -> Vec<u32> {
         let number = |(to, bytes): (NodeId, Bytes)| match Wire::decode(&bytes) {
             Ok(Wire::Piece { number, .. }) if to == TO => number,
-            other => panic!("{other:?} to {to} is no piece for node 2"),
+            other => panic!("expected a piece for node 2, got {other:?} for node {to}"),
         };
         out.drain(..).map(number).collect()
     }
 
     #[test]
     fn acknowledgements_advance_send_window() {
-        let (mut sending, mut out) = (Sending::default(), Vec::new());
-        sending.begin(TO, Term(3), offer(6), &mut out);
+        let (mut sending, mut out) = (SnapshotSender::default(), Vec::new());
+        sending.begin(TO, Term(3), prepared(6), &mut out);
         assert_eq!(numbers(&mut out), [0, 1, 2, 3], "a window of {WINDOW}");
-        assert_eq!(sending.on_taken(TO, Term(3), Index(9), 2, &mut out), Some(Arrived::Partly));
+        assert_eq!(sending.on_piece_ack(TO, Term(3), Index(9), 2, &mut out), Some(TransferProgress::Partial));
         assert_eq!(numbers(&mut out), [4, 5]);
-        assert_eq!(sending.on_taken(TO, Term(3), Index(9), 1, &mut out), Some(Arrived::Partly));
-        assert!(out.is_empty(), "an old word sends nothing again");
-        assert_eq!(sending.on_taken(TO, Term(3), Index(8), 6, &mut out), None, "that was another machine");
-        assert_eq!(sending.on_taken(TO, Term(3), Index(9), 6, &mut out), Some(Arrived::Whole));
+        assert_eq!(sending.on_piece_ack(TO, Term(3), Index(9), 1, &mut out), Some(TransferProgress::Partial));
+        assert!(out.is_empty(), "a stale acknowledgement resends nothing");
+        assert_eq!(
+            sending.on_piece_ack(TO, Term(3), Index(8), 6, &mut out),
+            None,
+            "the acknowledgement is for another snapshot"
+        );
+        assert_eq!(
+            sending.on_piece_ack(TO, Term(3), Index(9), 6, &mut out),
+            Some(TransferProgress::Complete)
+        );
         assert!(sending.is_empty());
     }
 
     #[test]
     fn timed_out_transfer_is_aborted_and_resumes() {
-        let (mut sending, mut out) = (Sending::default(), Vec::new());
-        sending.begin(TO, Term(3), offer(9), &mut out);
+        let (mut sending, mut out) = (SnapshotSender::default(), Vec::new());
+        sending.begin(TO, Term(3), prepared(9), &mut out);
         for _ in 1..TRANSFER_TIMEOUT_TICKS {
             assert!(sending.tick().is_empty());
         }
         assert_eq!(sending.tick(), [TO]);
         assert!(sending.is_empty());
-        sending.begin(TO, Term(3), offer(9), &mut out);
+        sending.begin(TO, Term(3), prepared(9), &mut out);
         numbers(&mut out);
-        assert_eq!(sending.on_taken(TO, Term(3), Index(9), 7, &mut out), Some(Arrived::Partly));
-        assert_eq!(numbers(&mut out), [7, 8], "what arrived before is not sent again");
+        assert_eq!(sending.on_piece_ack(TO, Term(3), Index(9), 7, &mut out), Some(TransferProgress::Partial));
+        assert_eq!(numbers(&mut out), [7, 8], "acknowledged pieces are not resent");
     }
 
     #[test]
@@ -254,21 +261,21 @@ mod tests {
         assert_eq!(receiving.take(1, piece(1)), 0);
         assert_eq!(receiving.take(5, piece(9)), 0, "beyond the window");
         assert_eq!(receiving.take(0, piece(0)), 2);
-        assert_eq!(receiving.take(0, piece(9)), 2, "one that comes twice counts once");
+        assert_eq!(receiving.take(0, piece(9)), 2, "a duplicate piece counts once");
         for number in 2..5 {
             receiving.take(number, piece(u8::try_from(number).expect("a small number")));
         }
-        let mut receiving = receiving.into_complete().expect_err("one is missing");
+        let mut receiving = receiving.into_complete().expect_err("one piece is missing");
         assert_eq!(receiving.take(5, piece(5)), 6);
         assert_eq!(receiving.take(6, piece(6)), 6);
-        let (at, pieces) = receiving.into_complete().expect("all are there");
+        let (at, pieces) = receiving.into_complete().expect("all pieces were received");
         assert_eq!((at, pieces), (base(), (0..6).map(piece).collect()));
     }
 
     #[test]
     fn empty_snapshot_is_transferred() {
-        let (mut sending, mut out) = (Sending::default(), Vec::new());
-        sending.begin(TO, Term(3), offer(0), &mut out);
+        let (mut sending, mut out) = (SnapshotSender::default(), Vec::new());
+        sending.begin(TO, Term(3), prepared(0), &mut out);
         assert_eq!(numbers(&mut out), [0]);
         let mut receiving = SnapshotReceiver::new(base(), 1);
         assert_eq!(receiving.take(0, Bytes::new()), 1);

@@ -44,15 +44,17 @@ pub enum StepError {
 impl fmt::Display for StepError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StepError::Version(version) => write!(f, "it has version {version}, which is unknown here"),
-            StepError::Level(level) => write!(f, "it is of level {level}, which is unknown here"),
-            StepError::Malformed => f.write_str("it cannot be decoded"),
-            StepError::Own => f.write_str("it comes from this node itself"),
+            StepError::Version(version) => write!(f, "message format version {version} is not supported"),
+            StepError::Level(level) => {
+                write!(f, "the message requires feature level {level}, which is not supported")
+            }
+            StepError::Malformed => f.write_str("the message cannot be decoded"),
+            StepError::Own => f.write_str("the message's sender is this node itself"),
             StepError::Impossible(why) => f.write_str(why),
             StepError::LostEntries { last, had } => write!(
                 f,
-                "the log ends with entry {last}, and entry {had} had been acknowledged: the disk lost it; remove the node from the \
-                 cluster and let it come back under a new number, with an empty data folder"
+                "this replica acknowledged entry {had}, but its log now ends at entry {last}. Was the data directory restored from a \
+                 copy? Replace this node with `quorate members replace`; see docs/guide/recovery.md"
             ),
             StepError::Diverged { index } => {
                 write!(f, "the leader and this replica have committed different entries up to entry {index}")
@@ -76,25 +78,34 @@ impl From<FormatError> for StepError {
 /// Validates the message `wire` against the state of the replica `raw`.
 pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepError> {
     let term = term_of(wire);
-    require((1..=COUNTER_MAX).contains(&term.0), "its term is none")?;
+    require((1..=COUNTER_MAX).contains(&term.0), "the message's term is out of range")?;
     let last = raw.raft.raft_log.last_index();
     match wire {
         Wire::Append { previous, commit, entries, .. } => {
-            require(previous.index.0 >= 1 && previous.term.0 >= 1, "entries follow nothing")?;
+            require(
+                previous.index.0 >= 1 && previous.term.0 >= 1,
+                "the append's previous index or term is 0",
+            )?;
             let end = previous.index.0.saturating_add(entries.len() as u64);
-            require(end <= COUNTER_MAX && commit.0 <= COUNTER_MAX, "its indices are none")?;
+            require(end <= COUNTER_MAX && commit.0 <= COUNTER_MAX, "the append's indices are out of range")?;
             let mut before = previous.term;
             for entry in entries {
-                require(before <= entry.term && entry.term <= term, "the terms of its entries do not rise")?;
+                require(
+                    before <= entry.term && entry.term <= term,
+                    "the terms of the appended entries decrease, or exceed the leader's term",
+                )?;
                 before = entry.term;
             }
-            require(before <= term, "it follows an entry of a later term")
+            require(before <= term, "the append's previous entry has a term above the leader's term")
         }
         Wire::Appended { index, refused, .. } => {
             // Only a response to this leader in its current term can be checked against its log.
-            let concerns = raw.raft.state == StateRole::Leader && term.0 == raw.raft.term;
-            let hint = refused.map_or(0, |place| place.index.0);
-            require(!concerns || (index.0 <= last && hint <= last), "it has entries that its leader has not")
+            let is_for_this_leader = raw.raft.state == StateRole::Leader && term.0 == raw.raft.term;
+            let hint = refused.map_or(0, |position| position.index.0);
+            require(
+                !is_for_this_leader || (index.0 <= last && hint <= last),
+                "the follower acknowledges entries beyond the end of the leader's log",
+            )
         }
         Wire::Heartbeat { commit, .. } => {
             if term.0 >= raw.raft.term && commit.0 > last {
@@ -103,20 +114,23 @@ pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepErro
             Ok(())
         }
         Wire::Piece { base, number, count, .. } => {
-            require((1..=COUNTER_MAX).contains(&base.index.0), "a machine at no place")?;
-            require(base.term.0 >= 1 && base.term <= term, "a machine of a later term")?;
-            require(number < count, "a piece beyond the last one")?;
-            require(base.members.is_valid(), "a snapshot with an invalid configuration")?;
+            require((1..=COUNTER_MAX).contains(&base.index.0), "the snapshot's index is out of range")?;
+            require(
+                base.term.0 >= 1 && base.term <= term,
+                "the snapshot's term is 0 or above the leader's term",
+            )?;
+            require(number < count, "the snapshot piece's number exceeds the piece count")?;
+            require(base.members.is_valid(), "the snapshot's configuration is invalid")?;
             require(
                 node_of(raw.raft.id).is_some_and(|node| base.members.contains(node)),
-                "a machine for others",
+                "the snapshot's configuration does not include this node",
             )
         }
         Wire::Campaign { .. }
         | Wire::Vote { .. }
-        | Wire::Heard { .. }
+        | Wire::HeartbeatResponse { .. }
         | Wire::TakeOver { .. }
-        | Wire::Taken { .. }
+        | Wire::PieceAck { .. }
         | Wire::Declined { .. } => Ok(()),
     }
 }
@@ -127,16 +141,16 @@ pub(super) fn term_of(wire: &Wire) -> Term {
         Wire::Append { term, .. }
         | Wire::Appended { term, .. }
         | Wire::Heartbeat { term, .. }
-        | Wire::Heard { term, .. }
+        | Wire::HeartbeatResponse { term, .. }
         | Wire::Campaign { term, .. }
         | Wire::Vote { term, .. }
         | Wire::TakeOver { term }
         | Wire::Declined { term }
         | Wire::Piece { term, .. }
-        | Wire::Taken { term, .. } => *term,
+        | Wire::PieceAck { term, .. } => *term,
     }
 }
 
-fn require(holds: bool, otherwise: &'static str) -> Result<(), StepError> {
-    if holds { Ok(()) } else { Err(StepError::Impossible(otherwise)) }
+fn require(holds: bool, reason: &'static str) -> Result<(), StepError> {
+    if holds { Ok(()) } else { Err(StepError::Impossible(reason)) }
 }

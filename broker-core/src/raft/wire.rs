@@ -16,51 +16,51 @@ use serde::{Deserialize, Serialize};
 /// The format versions of [`Wire`].
 const VERSIONS: Versions = Versions(&[(2, FeatureLevel::FIRST)]);
 
-/// The variant index of [`Wire::Heard`], which postcard writes first.
-const HEARD: u8 = 3;
+/// The variant index of [`Wire::HeartbeatResponse`], which postcard writes first.
+const HEARTBEAT_RESPONSE: u8 = 3;
 
 /// A Raft message. The variant order is part of the format: add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Wire {
     /// `AppendEntries`: entries that follow `previous`, with the leader's commit index.
-    Append { term: Term, previous: LogPlace, commit: Index, entries: Vec<LogEntry> },
+    Append { term: Term, previous: LogPosition, commit: Index, entries: Vec<LogEntry> },
     /// The response to an append: the sender's log matches the leader's up to `index`. If `refused`
     /// is set, it does not match at `index`, and `refused` is a hint for where to retry.
-    Appended { term: Term, index: Index, commit: Index, refused: Option<LogPlace> },
+    Appended { term: Term, index: Index, commit: Index, refused: Option<LogPosition> },
     /// A leader's heartbeat.
     Heartbeat { term: Term, commit: Index },
     /// The response to a heartbeat.
-    Heard { term: Term, commit: Index },
+    HeartbeatResponse { term: Term, commit: Index },
     /// `RequestVote` for `term`, or a pre-vote if `pre` is set. The sender's log ends at `last`.
-    Campaign { pre: bool, term: Term, last: LogPlace, committed: LogPlace, transfer: bool },
+    Campaign { pre: bool, term: Term, last: LogPosition, committed: LogPosition, transfer: bool },
     /// The response to a vote or pre-vote request.
-    Vote { pre: bool, term: Term, granted: bool, committed: LogPlace },
+    Vote { pre: bool, term: Term, granted: bool, committed: LogPosition },
     /// `TimeoutNow`: the leader is transferring leadership to the receiver.
     TakeOver { term: Term },
     /// A piece of the snapshot at `base`, for a follower too far behind to catch up from the log.
     Piece { term: Term, base: SnapshotMeta, number: u32, count: u32, piece: Bytes },
     /// Acknowledges the first `taken` pieces of the snapshot at `index`.
-    Taken { term: Term, index: Index, taken: u32 },
+    PieceAck { term: Term, index: Index, taken: u32 },
     /// Declines a leadership transfer requested by [`Wire::TakeOver`].
     Declined { term: Term },
 }
 
 /// A short description of an encoded message. `None` for routine messages such as heartbeats, and
 /// for undecodable bytes.
-pub(crate) fn told(bytes: &[u8]) -> Option<String> {
-    Wire::decode(bytes).ok()?.told()
+pub(crate) fn describe_message(bytes: &[u8]) -> Option<String> {
+    Wire::decode(bytes).ok()?.describe()
 }
 
 /// Whether an encoded message may be delayed briefly, which holds only for heartbeat responses.
 /// This runs for every outgoing message, so it reads only the variant index. Decoding would copy
 /// all entries of an append.
 pub(crate) fn may_wait(bytes: &[u8]) -> bool {
-    matches!(bytes, [_version, HEARD, ..])
+    matches!(bytes, [_version, HEARTBEAT_RESPONSE, ..])
 }
 
 /// A log position: an index and the term of its entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct LogPlace {
+pub(super) struct LogPosition {
     pub(super) index: Index,
     pub(super) term: Term,
 }
@@ -71,7 +71,7 @@ impl Wire {
     }
 
     /// A short description of the message. `None` for routine messages such as heartbeats.
-    fn told(&self) -> Option<String> {
+    fn describe(&self) -> Option<String> {
         Some(match self {
             Wire::Append { entries, .. } if !entries.is_empty() => match entries.len() {
                 1 => "Append 1 entry".to_owned(),
@@ -103,31 +103,31 @@ impl Wire {
     /// If the message is a snapshot, or of a type that replicas do not exchange.
     pub(super) fn of_raft(mut message: Message) -> Wire {
         let (term, index, commit) = (Term(message.term), Index(message.index), Index(message.commit));
-        let place = LogPlace { index, term: Term(message.log_term) };
-        let committed = LogPlace { index: commit, term: Term(message.commit_term) };
+        let position = LogPosition { index, term: Term(message.log_term) };
+        let committed = LogPosition { index: commit, term: Term(message.commit_term) };
         let kind = message.get_msg_type();
         match kind {
             MessageType::MsgAppend => {
                 let entries = message.take_entries().into_iter().map(entry_of_raft).collect();
-                Wire::Append { term, previous: place, commit, entries }
+                Wire::Append { term, previous: position, commit, entries }
             }
             MessageType::MsgAppendResponse => {
-                let hint = LogPlace { index: Index(message.reject_hint), term: Term(message.log_term) };
+                let hint = LogPosition { index: Index(message.reject_hint), term: Term(message.log_term) };
                 Wire::Appended { term, index, commit, refused: message.reject.then_some(hint) }
             }
             MessageType::MsgHeartbeat => Wire::Heartbeat { term, commit },
-            MessageType::MsgHeartbeatResponse => Wire::Heard { term, commit },
+            MessageType::MsgHeartbeatResponse => Wire::HeartbeatResponse { term, commit },
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 let transfer = message.context == CAMPAIGN_TRANSFER;
                 let pre = kind == MessageType::MsgRequestPreVote;
-                Wire::Campaign { pre, term, last: place, committed, transfer }
+                Wire::Campaign { pre, term, last: position, committed, transfer }
             }
             MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => {
                 let pre = kind == MessageType::MsgRequestPreVoteResponse;
                 Wire::Vote { pre, term, granted: !message.reject, committed }
             }
             MessageType::MsgTimeoutNow => Wire::TakeOver { term },
-            other => unreachable!("a replica does not send {other:?} to another one"),
+            other => unreachable!("replicas do not exchange {other:?} messages"),
         }
     }
 
@@ -158,7 +158,7 @@ impl Wire {
                 message.set_msg_type(MessageType::MsgHeartbeat);
                 (message.term, message.commit) = (term.0, commit.0);
             }
-            Wire::Heard { term, commit } => {
+            Wire::HeartbeatResponse { term, commit } => {
                 message.set_msg_type(MessageType::MsgHeartbeatResponse);
                 (message.term, message.commit) = (term.0, commit.0);
             }
@@ -181,7 +181,7 @@ impl Wire {
                 message.set_msg_type(MessageType::MsgTimeoutNow);
                 message.term = term.0;
             }
-            Wire::Piece { .. } | Wire::Taken { .. } | Wire::Declined { .. } => return None,
+            Wire::Piece { .. } | Wire::PieceAck { .. } | Wire::Declined { .. } => return None,
         }
         Some(message)
     }
@@ -222,7 +222,7 @@ pub(super) fn entry_to_raft(index: Index, entry: LogEntry) -> Entry {
 
 #[cfg(test)]
 mod tests {
-    use super::{Bytes, EntryKind, Index, LogEntry, LogPlace, NodeId, SnapshotMeta, Term, Wire};
+    use super::{Bytes, EntryKind, Index, LogEntry, LogPosition, NodeId, SnapshotMeta, Term, Wire};
     use crate::base::format::tests::check_golden_bytes;
     use crate::base::rng::Rng;
     use crate::replication::configuration::Configuration;
@@ -230,8 +230,8 @@ mod tests {
     const FROM: NodeId = NodeId(0);
     const TO: NodeId = NodeId(2);
 
-    fn place(index: u64, term: u64) -> LogPlace {
-        LogPlace { index: Index(index), term: Term(term) }
+    fn position(index: u64, term: u64) -> LogPosition {
+        LogPosition { index: Index(index), term: Term(term) }
     }
 
     fn one_of_each() -> Vec<Wire> {
@@ -243,19 +243,25 @@ mod tests {
         ];
         let base = SnapshotMeta { index, term: Term(2), members: Configuration::of(&[FROM, TO]) };
         let mut all = vec![
-            Wire::Append { term, previous: place(7, 3), commit, entries },
+            Wire::Append { term, previous: position(7, 3), commit, entries },
             Wire::Appended { term, index, commit, refused: None },
-            Wire::Appended { term, index, commit, refused: Some(place(5, 2)) },
+            Wire::Appended { term, index, commit, refused: Some(position(5, 2)) },
             Wire::Heartbeat { term, commit },
-            Wire::Heard { term, commit },
+            Wire::HeartbeatResponse { term, commit },
             Wire::TakeOver { term },
             Wire::Piece { term, base, number: 1, count: 3, piece: Bytes::from_static(b"piece") },
-            Wire::Taken { term, index, taken: 2 },
+            Wire::PieceAck { term, index, taken: 2 },
             Wire::Declined { term },
         ];
         for (pre, flag) in [(false, false), (false, true), (true, false), (true, true)] {
-            all.push(Wire::Campaign { pre, term, last: place(7, 3), committed: place(6, 3), transfer: flag });
-            all.push(Wire::Vote { pre, term, granted: flag, committed: place(6, 3) });
+            all.push(Wire::Campaign {
+                pre,
+                term,
+                last: position(7, 3),
+                committed: position(6, 3),
+                transfer: flag,
+            });
+            all.push(Wire::Vote { pre, term, granted: flag, committed: position(6, 3) });
         }
         all
     }
@@ -269,7 +275,7 @@ mod tests {
     fn every_message_round_trips() {
         for wire in one_of_each() {
             assert_eq!(Wire::decode(&wire.encode()), Ok(wire.clone()));
-            let ours = matches!(wire, Wire::Piece { .. } | Wire::Taken { .. } | Wire::Declined { .. });
+            let ours = matches!(wire, Wire::Piece { .. } | Wire::PieceAck { .. } | Wire::Declined { .. });
             match wire.clone().into_raft(FROM, TO) {
                 Some(message) => assert_eq!(Wire::of_raft(message), wire),
                 None => assert!(ours, "{wire:?}"),
@@ -280,7 +286,11 @@ mod tests {
     #[test]
     fn only_heartbeat_responses_may_be_delayed() {
         for wire in one_of_each() {
-            assert_eq!(super::may_wait(&wire.encode()), matches!(wire, Wire::Heard { .. }), "{wire:?}");
+            assert_eq!(
+                super::may_wait(&wire.encode()),
+                matches!(wire, Wire::HeartbeatResponse { .. }),
+                "{wire:?}"
+            );
         }
     }
 
@@ -291,9 +301,9 @@ mod tests {
         let mut rng = Rng::from_seed(1);
         for wire in one_of_each() {
             let mut bytes = wire.encode().to_vec();
-            assert_eq!(Wire::decode(&bytes[..bytes.len() - 1]), Err(None), "{wire:?} without its end");
+            assert_eq!(Wire::decode(&bytes[..bytes.len() - 1]), Err(None), "truncated {wire:?}");
             bytes.push(0);
-            assert_eq!(Wire::decode(&bytes), Err(None), "{wire:?} with more behind it");
+            assert_eq!(Wire::decode(&bytes), Err(None), "{wire:?} with a trailing byte");
             // Decoding must not panic on a corrupted byte.
             for _ in 0..200 {
                 let mut damaged = bytes.clone();
@@ -308,12 +318,13 @@ mod tests {
 
     #[test]
     fn only_notable_messages_are_described() {
-        let told: Vec<String> = one_of_each().iter().filter_map(|wire| super::told(&wire.encode())).collect();
-        assert_eq!(told[..3], ["Append 3 entries", "Appended up to 7", "Campaign in term 4"]);
-        assert_eq!(told[3..5], ["Vote in term 4: false", "Campaign in term 4"]);
-        assert_eq!(told.len(), 10);
+        let descriptions: Vec<String> =
+            one_of_each().iter().filter_map(|wire| super::describe_message(&wire.encode())).collect();
+        assert_eq!(descriptions[..3], ["Append 3 entries", "Appended up to 7", "Campaign in term 4"]);
+        assert_eq!(descriptions[3..5], ["Vote in term 4: false", "Campaign in term 4"]);
+        assert_eq!(descriptions.len(), 10);
         let nothing =
-            Wire::Append { term: Term(4), previous: place(7, 3), commit: Index(6), entries: vec![] };
-        assert_eq!((super::told(&nothing.encode()), super::told(b"?")), (None, None));
+            Wire::Append { term: Term(4), previous: position(7, 3), commit: Index(6), entries: vec![] };
+        assert_eq!((super::describe_message(&nothing.encode()), super::describe_message(b"?")), (None, None));
     }
 }

@@ -53,13 +53,13 @@ pub fn decode(record: &Record) -> Result<Entry, RecordError> {
     decode_as(FeatureLevel::NEWEST, record)
 }
 
-/// Decodes the entry in a WAL record, as a binary whose highest feature level is `program` would.
+/// Decodes the entry in a WAL record, as a binary whose highest feature level is `max_level` would.
 ///
 /// # Errors
 /// If the record has an unsupported version or is malformed.
-pub fn decode_as(program: FeatureLevel, record: &Record) -> Result<Entry, RecordError> {
+pub fn decode_as(max_level: FeatureLevel, record: &Record) -> Result<Entry, RecordError> {
     let entry = match record.body.first() {
-        Some(&version) if !VERSIONS.is_readable_by(program, version) => Err(Some(version)),
+        Some(&version) if !VERSIONS.is_readable_by(max_level, version) => Err(Some(version)),
         _ => decode_entry(&record.body),
     };
     entry.map_err(|version| match version {
@@ -82,16 +82,16 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Option<u8>> {
     }
 }
 
-/// Checks that a binary whose highest feature level is `program` can apply an encoded entry.
+/// Checks that a binary whose highest feature level is `max_level` can apply an encoded entry.
 /// Decodes the whole entry.
 ///
 /// # Errors
 /// If the entry is malformed, or its version or feature level is unsupported.
-pub fn check_entry(program: FeatureLevel, bytes: &[u8]) -> Result<(), FormatError> {
+pub fn check_entry(max_level: FeatureLevel, bytes: &[u8]) -> Result<(), FormatError> {
     match bytes.first() {
-        Some(&version) if !VERSIONS.is_readable_by(program, version) => Err(FormatError::Version(version)),
+        Some(&version) if !VERSIONS.is_readable_by(max_level, version) => Err(FormatError::Version(version)),
         _ => match decode_entry(bytes).map_err(|_| FormatError::Malformed)?.op.level() {
-            level if level > program => Err(FormatError::Level(level)),
+            level if level > max_level => Err(FormatError::Level(level)),
             _ => Ok(()),
         },
     }
@@ -147,7 +147,7 @@ pub struct LocalGroup<T> {
     /// The highest record whose fsync a proposal is waiting for.
     waited_for: Lsn,
     /// The last record submitted in an urgent write.
-    hurried: Lsn,
+    last_urgent: Lsn,
     unwritten_bytes: u64,
     writes: VecDeque<(WriteId, Lsn, Instant)>,
     next_write: WriteId,
@@ -168,7 +168,7 @@ impl<T> LocalGroup<T> {
             queue: VecDeque::new(),
             unwritten: Vec::new(),
             waited_for: last,
-            hurried: last,
+            last_urgent: last,
             unwritten_bytes: 0,
             writes: VecDeque::new(),
             next_write: WriteId(1),
@@ -202,15 +202,15 @@ impl<T> LocalGroup<T> {
     ///
     /// # Panics
     /// If an earlier proposal has not been applied yet: see [`LocalGroup::is_settled`].
-    pub fn propose_passing(&mut self, entry: Entry, ticket: T) {
-        assert!(self.is_settled(), "entries are applied in their order");
+    pub fn propose_lazy(&mut self, entry: Entry, ticket: T) {
+        assert!(self.is_settled(), "a lazy commit must not overtake an unapplied proposal");
         self.propose(entry, ticket, false);
-        self.queue.back_mut().expect("just proposed").at_once = true;
+        self.queue.back_mut().expect("the proposal was just queued").at_once = true;
     }
 
     /// Queues a barrier: a proposal without an entry that commits once all earlier proposals have.
     /// With sync durability, this makes their fsync urgent.
-    pub fn follow(&mut self, ticket: T) {
+    pub fn propose_barrier(&mut self, ticket: T) {
         if self.durability == Durability::Sync {
             self.waited_for = self.last;
         }
@@ -219,12 +219,12 @@ impl<T> LocalGroup<T> {
 
     /// Whether a proposal is now waiting for a record that was submitted as non-urgent. The caller
     /// must then propose an urgent entry to trigger a prompt fsync.
-    pub fn is_to_be_hurried(&self) -> bool {
+    pub fn needs_urgent_sync(&self) -> bool {
         self.unwritten.is_empty() && self.is_urgent()
     }
 
     fn is_urgent(&self) -> bool {
-        self.waited_for > self.hurried.max(self.durable)
+        self.waited_for > self.last_urgent.max(self.durable)
     }
 
     /// The LSN of the last proposed entry.
@@ -261,7 +261,7 @@ impl<T> LocalGroup<T> {
         self.writes.push_back((id, self.last, now));
         let urgent = self.is_urgent();
         if urgent {
-            self.hurried = self.last;
+            self.last_urgent = self.last;
         }
         Some(Write { id, records: std::mem::take(&mut self.unwritten), urgent })
     }
@@ -323,14 +323,14 @@ mod tests {
     #[test]
     fn unsupported_version_is_distinguished_from_corruption() {
         let known = encode_entry(&tick(1));
-        let said = |body: Vec<u8>| {
+        let error_text = |body: Vec<u8>| {
             let record = Record { lsn: Lsn(7), body: body.into() };
-            decode(&record).expect_err("it cannot be read").to_string()
+            decode(&record).expect_err("the record is rejected").to_string()
         };
-        let newer = said([&[u8::MAX], &known[1..]].concat());
+        let newer = error_text([&[u8::MAX], &known[1..]].concat());
         assert!(newer.contains("record 7") && newer.contains("use the program that wrote it"), "{newer}");
-        assert_eq!(said(known[..2].to_vec()), "record 7 of the log cannot be decoded");
-        assert_eq!(said([&known[..], &[0]].concat()), "record 7 of the log cannot be decoded");
+        assert_eq!(error_text(known[..2].to_vec()), "record 7 of the log cannot be decoded");
+        assert_eq!(error_text([&known[..], &[0]].concat()), "record 7 of the log cannot be decoded");
     }
 
     #[test]
@@ -356,11 +356,11 @@ mod tests {
     #[test]
     fn lazy_entry_commits_without_waiting_for_fsync() {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(4), 0, Instant::ZERO);
-        group.propose_passing(tick(1), "a");
+        group.propose_lazy(tick(1), "a");
         assert!(!group.is_settled());
         assert_eq!(group.next_commit().map(|commit| commit.ticket), Some("a"));
         assert_eq!((group.is_settled(), group.applied()), (true, Lsn(5)));
-        assert!(!group.take_write(Instant::ZERO).expect("it is written all the same").urgent);
+        assert!(!group.take_write(Instant::ZERO).expect("a lazy entry is still written").urgent);
         group.propose(tick(2), "b", true);
         assert!(group.next_commit().is_none());
         let write = group.take_write(Instant::ZERO).expect("a record to write");
@@ -373,7 +373,7 @@ mod tests {
     fn nothing_is_committed_before_it_is_on_disk() {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(4), 0, Instant::ZERO);
         group.propose(tick(1), "a", true);
-        group.follow("b");
+        group.propose_barrier("b");
         let write = group.take_write(Instant::from_millis(1)).expect("a record to write");
         assert_eq!(decode(&write.records[0]), Ok(tick(1)));
         group.propose(tick(2), "c", true);
@@ -383,7 +383,7 @@ mod tests {
         assert_eq!(group.stalled_since(), None);
         assert_eq!(group.next_commit().map(|commit| commit.ticket), Some("a"));
         assert_eq!(group.next_commit().map(|commit| commit.ticket), Some("b"));
-        assert!(group.next_commit().is_none(), "c was not handed out to be written");
+        assert!(group.next_commit().is_none(), "c has not been submitted for writing");
         assert_eq!(group.applied(), Lsn(5));
     }
 
@@ -403,16 +403,16 @@ mod tests {
         let write = group.take_write(Instant::ZERO).expect("a record to write");
         assert_eq!((group.is_idle(), group.log_bytes()), (false, 7 + write.records[0].body.len() as u64));
         group.persisted(write.id);
-        assert!(!group.is_idle(), "it is to be applied");
+        assert!(!group.is_idle(), "the entry is not applied yet");
         assert!(group.next_commit().is_some() && group.is_idle());
         group.reset_log_bytes();
         assert_eq!(group.log_bytes(), 0);
 
         let mut group = LocalGroup::new(Durability::Async, Lsn(0), 0, Instant::ZERO);
         group.propose(tick(1), (), false);
-        assert!(group.next_commit().is_some() && !group.is_idle(), "it is to be written");
+        assert!(group.next_commit().is_some() && !group.is_idle(), "the record is not written yet");
         let write = group.take_write(Instant::ZERO).expect("a record to write");
-        assert!(!group.is_idle(), "it is being written");
+        assert!(!group.is_idle(), "the write is in flight");
         group.persisted(write.id);
         assert!(group.is_idle());
     }
@@ -432,24 +432,24 @@ mod tests {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
         group.propose(tick(1), "lazy", false);
         let lazy = group.take_write(Instant::ZERO).expect("a record to write");
-        assert!(!lazy.urgent && !group.is_to_be_hurried());
-        group.follow("waits");
-        assert!(group.is_to_be_hurried());
+        assert!(!lazy.urgent && !group.needs_urgent_sync());
+        group.propose_barrier("waits");
+        assert!(group.needs_urgent_sync());
         group.propose(tick(2), "hurries", true);
         assert!(group.take_write(Instant::ZERO).expect("a record to write").urgent);
-        assert!(!group.is_to_be_hurried(), "once is enough");
+        assert!(!group.needs_urgent_sync(), "one urgent write is enough");
         group.propose(tick(3), "lazy", false);
         let lazy = group.take_write(Instant::ZERO).expect("a record to write");
-        group.follow("waits");
+        group.propose_barrier("waits");
         group.persisted(lazy.id);
-        assert!(!group.is_to_be_hurried(), "it came to be on disk by itself");
+        assert!(!group.needs_urgent_sync(), "the write has already been synced");
         group.propose(tick(4), "lazy", false);
         assert!(!group.take_write(Instant::ZERO).expect("a record to write").urgent);
 
         let mut group = LocalGroup::new(Durability::Async, Lsn(0), 0, Instant::ZERO);
         group.propose(tick(1), "lazy", false);
         group.take_write(Instant::ZERO).expect("a record to write");
-        group.follow("does not wait for the disk");
-        assert!(!group.is_to_be_hurried());
+        group.propose_barrier("does not wait for the disk");
+        assert!(!group.needs_urgent_sync());
     }
 }

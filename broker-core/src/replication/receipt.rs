@@ -1,7 +1,7 @@
 //! Types that prevent acknowledging a packet before its effect is committed.
 //!
-//! Session code creates a [`Receipt`] for each packet that needs a response, and passes it to
-//! routing with the intent. Sending the response requires a [`Committed`] token, which only the
+//! The gateway creates a [`Receipt`] for each packet that needs a response, and passes it to the
+//! architecture with the intent. Sending the response requires a [`Committed`] token, which only the
 //! `replication` module can create.
 
 use crate::base::ids::{ConnId, PacketId, Position, ShardId};
@@ -12,10 +12,10 @@ pub use crate::compat::names::replication_receipt::*;
 
 /// A pending response to a client. It can be consumed only once.
 #[derive(Debug)]
-#[must_use = "a receipt that is dropped is an answer that is never sent"]
+#[must_use = "dropping a receipt means that the client never gets its response"]
 pub struct Receipt {
     conn: ConnId,
-    owed: ResponseKind,
+    kind: ResponseKind,
     /// When the request arrived, if its response latency is measured.
     since: Option<Instant>,
 }
@@ -49,13 +49,13 @@ pub enum ResponseKind {
 
 impl Receipt {
     /// Creates a receipt for a response on `conn`.
-    pub fn new(conn: ConnId, owed: ResponseKind) -> Self {
-        Receipt { conn, owed, since: None }
+    pub fn new(conn: ConnId, kind: ResponseKind) -> Self {
+        Receipt { conn, kind, since: None }
     }
 
     /// Creates a receipt for a response on `conn`, whose latency is measured from `now`.
-    pub fn asked_at(conn: ConnId, owed: ResponseKind, now: Instant) -> Self {
-        Receipt { conn, owed, since: Some(now) }
+    pub fn asked_at(conn: ConnId, kind: ResponseKind, now: Instant) -> Self {
+        Receipt { conn, kind, since: Some(now) }
     }
 
     /// When the request arrived, if its response latency is measured.
@@ -70,7 +70,7 @@ impl Receipt {
 
     /// The packet identifier of the PUBLISH to acknowledge, if the response is a PUBACK or PUBREC.
     pub(crate) fn publish_id(&self) -> Option<PacketId> {
-        match self.owed {
+        match self.kind {
             ResponseKind::PubAck(id) | ResponseKind::PubRec(id) => Some(id),
             _ => None,
         }
@@ -78,7 +78,7 @@ impl Receipt {
 
     /// Consumes the receipt, given a proof of commit, and returns the response to send.
     pub fn spend(self, _proof: Committed) -> ResponseKind {
-        self.owed
+        self.kind
     }
 }
 

@@ -30,7 +30,7 @@ pub struct HardState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotMeta {
     /// The index of the last entry included in the snapshot.
-    #[serde(deserialize_with = "reachable")]
+    #[serde(deserialize_with = "bounded_index")]
     pub index: Index,
     /// The term of the last entry included in the snapshot.
     pub term: Term,
@@ -39,10 +39,10 @@ pub struct SnapshotMeta {
 }
 
 /// Deserializes an index, rejecting values so large that appending entries could overflow.
-fn reachable<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Index, D::Error> {
+fn bounded_index<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Index, D::Error> {
     let index = Index::deserialize(deserializer)?;
     if index.0 > u64::MAX / 2 {
-        return Err(D::Error::custom("no group has so many entries"));
+        return Err(D::Error::custom("the log index is out of range"));
     }
     Ok(index)
 }
@@ -111,11 +111,11 @@ impl Replica {
     ///
     /// # Errors
     /// If `first` would leave a gap in the log, or is covered by the snapshot.
-    pub(super) fn replace_from(&mut self, first: Index, entries: Vec<LogEntry>) -> Result<(), Missing> {
+    pub(super) fn replace_from(&mut self, first: Index, entries: Vec<LogEntry>) -> Result<(), LogGap> {
         if first <= self.base.index || first > self.last().next() {
-            return Err(Missing { expected: self.last().next(), found: first });
+            return Err(LogGap { expected: self.last().next(), found: first });
         }
-        let kept = usize::try_from(first.0 - self.base.index.0 - 1).expect("at most as many as there are");
+        let kept = usize::try_from(first.0 - self.base.index.0 - 1).expect("the offset is within the log");
         self.entries.truncate(kept);
         self.entries.extend(entries);
         Ok(())
@@ -124,7 +124,7 @@ impl Replica {
 
 /// The error for entries that are not contiguous with the existing log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Missing {
+pub(super) struct LogGap {
     pub(super) expected: Index,
     pub(super) found: Index,
 }

@@ -164,15 +164,15 @@ mod tests {
         for op in "abcd".chars() {
             stream.request(op, ());
         }
-        assert_eq!(unsent(&mut stream), "", "nobody leads");
+        assert_eq!(unsent(&mut stream), "", "no leader is known");
         assert!(stream.on_leader(NodeId(1), 5));
         assert_eq!(unsent(&mut stream), "abcd");
         assert_eq!(unsent(&mut stream), "");
         assert!(stream.on_answer(2).is_some());
-        assert!(stream.on_answer(2).is_none(), "it had come before");
-        assert!(!stream.on_leader(NodeId(2), 4), "an old leader is no news");
+        assert!(stream.on_answer(2).is_none(), "a duplicate response is ignored");
+        assert!(!stream.on_leader(NodeId(2), 4), "a leader of an earlier term is ignored");
         assert!(stream.on_leader(NodeId(2), 6));
-        assert_eq!(unsent(&mut stream), "acd", "what was answered is not asked again");
+        assert_eq!(unsent(&mut stream), "acd", "answered requests are not resent");
         stream.request('e', ());
         assert_eq!(unsent(&mut stream), "e");
     }
@@ -204,7 +204,7 @@ mod tests {
         assert_eq!(stream.answered(), 2);
         assert!(stream.on_answer(2).is_some());
         assert_eq!(stream.answered(), 4);
-        assert!(stream.on_answer(9).is_none(), "nobody asked");
+        assert!(stream.on_answer(9).is_none(), "the request is unknown");
     }
 
     #[test]
@@ -212,7 +212,7 @@ mod tests {
         let mut stream = Upstream::new();
         stream.request('a', 1);
         stream.request('b', 2);
-        assert_eq!((stream.leadership(), stream.has_unsent()), ((None, 0), false), "nobody leads");
+        assert_eq!((stream.leadership(), stream.has_unsent()), ((None, 0), false), "no leader is known");
         assert!(stream.on_leader(NodeId(7), 5));
         assert_eq!((stream.leader(), stream.leadership()), (Some(NodeId(7)), (Some(NodeId(7)), 5)));
         assert!(stream.has_unsent());

@@ -14,7 +14,7 @@ use super::disk::{Disk, DiskError, DiskErrorKind};
 /// # Panics
 /// If the disk violates the contract of the trait.
 pub fn check<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
-    assert_eq!(disk.list()?, Vec::<String>::new(), "the check begins with an empty folder");
+    assert_eq!(disk.list()?, Vec::<String>::new(), "the directory must be empty at the start");
     contents(disk)?;
     names(disk)?;
     refusals(disk)?;
@@ -25,24 +25,28 @@ pub fn check<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
 fn contents<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     disk.create("a", 1000)?;
     assert_eq!(disk.len("a")?, 1000);
-    assert_eq!(disk.read_at("a", 0, 1000)?, vec![0; 1000], "a new file is zeros");
+    assert_eq!(disk.read_at("a", 0, 1000)?, vec![0; 1000], "a new file is zero-filled");
 
     disk.write_at("a", 500, b"hello")?;
     assert_eq!(disk.read_at("a", 498, 9)?, b"\0\0hello\0\0", "a write is readable at once");
     assert_eq!(disk.len("a")?, 1000, "a write within a file does not change its length");
     disk.sync("a")?;
-    assert_eq!(disk.read_at("a", 500, 5)?, b"hello", "and after a sync");
+    assert_eq!(disk.read_at("a", 500, 5)?, b"hello", "a write is readable after a sync");
     disk.write_at("a", 501, b"u")?;
     disk.write_at("a", 504, b"")?;
     assert_eq!(disk.read_at("a", 500, 5)?, b"hullo", "a write changes its own bytes only");
 
-    assert_eq!(disk.read_at("a", 998, 10)?, [0, 0], "a read is cut at the end of the file");
-    assert_eq!(disk.read_at("a", 1000, 10)?, Vec::<u8>::new(), "a read behind the end is empty");
-    assert_eq!(disk.read_at("a", 5000, 10)?, Vec::<u8>::new(), "also far behind it");
+    assert_eq!(disk.read_at("a", 998, 10)?, [0, 0], "a read is truncated at the end of the file");
+    assert_eq!(disk.read_at("a", 1000, 10)?, Vec::<u8>::new(), "a read at the end of the file is empty");
+    assert_eq!(disk.read_at("a", 5000, 10)?, Vec::<u8>::new(), "a read past the end of the file is empty");
 
     disk.write_at("a", 1500, b"end")?;
-    assert_eq!(disk.len("a")?, 1503, "a write behind the end grows the file");
-    assert_eq!(disk.read_at("a", 1000, 503)?, [vec![0; 500], b"end".to_vec()].concat(), "the gap is zeros");
+    assert_eq!(disk.len("a")?, 1503, "a write past the end extends the file");
+    assert_eq!(
+        disk.read_at("a", 1000, 503)?,
+        [vec![0; 500], b"end".to_vec()].concat(),
+        "the gap is zero-filled"
+    );
     disk.sync("a")?;
     disk.remove("a")
 }
@@ -69,7 +73,7 @@ fn names<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
 
     disk.remove("d")?;
     disk.create("d", 2)?;
-    assert_eq!(disk.read_at("d", 0, 9)?, [0, 0], "a name used again is a new file");
+    assert_eq!(disk.read_at("d", 0, 9)?, [0, 0], "a reused name is a new file");
     disk.remove("d")?;
     disk.remove("c")?;
     disk.sync_dir()
@@ -91,7 +95,7 @@ fn refusals<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     disk.write_at("a", 0, b"abc")?;
     let exists = disk.create("a", 5).expect_err("the file exists");
     assert_eq!((exists.kind, exists.call, exists.file.as_str()), (DiskErrorKind::Exists, "create", "a"));
-    assert_eq!(disk.read_at("a", 0, 9)?, b"abc", "a refused creation touches nothing");
+    assert_eq!(disk.read_at("a", 0, 9)?, b"abc", "a failed creation leaves the file unchanged");
     disk.remove("a")?;
     disk.sync_dir()
 }

@@ -74,7 +74,7 @@ mod tests {
         estimate.on_snapshot(Lsn(6), 50);
         assert_eq!(estimate.bytes(), 450);
         estimate.on_snapshot(Lsn(7), 50);
-        assert_eq!(estimate.bytes(), 450, "between two samples it errs on the high side");
+        assert_eq!(estimate.bytes(), 450, "between two samples the estimate is an upper bound");
         estimate.on_append(Lsn(11), 100);
         estimate.on_snapshot(Lsn(11), 70);
         assert_eq!(estimate.bytes(), 70);

@@ -205,7 +205,7 @@ mod tests {
         assert_eq!(
             scan(&bytes, 0, SALT, Lsn(1), Some(Lsn(3))).next,
             Lsn(3),
-            "and a scan stops where it is told"
+            "a scan stops at the given limit"
         );
     }
 

@@ -6,8 +6,8 @@
 //!
 //! Modules, lowest layer first: `disk` (file operations), `data` (records and recovery results),
 //! `error`, `header` (file headers), `frame` (record framing), `segment` (WAL files), `snapshot`,
-//! `estimate` (size of the next snapshot), `space` (file allocation), `room` (remaining capacity),
-//! `recovery` (read-only validation of the directory), `wal` (the log), `backlog` (queued writes).
+//! `estimate` (size of the next snapshot), `space` (file allocation), `capacity` (space left),
+//! `recovery` (read-only validation of the directory), `engine` (the log), `backlog` (queued writes).
 //! The on-disk format is specified in `docs/reference/wal-format.md`.
 
 mod backlog;

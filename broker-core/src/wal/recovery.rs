@@ -95,7 +95,11 @@ impl Files {
 }
 
 /// Reads and validates the data directory of `node`, which must not be new.
-pub(super) fn survey<D: Disk>(disk: &mut D, node: NodeId, files: Files) -> Result<RecoveryScan, WalError> {
+pub(super) fn scan_directory<D: Disk>(
+    disk: &mut D,
+    node: NodeId,
+    files: Files,
+) -> Result<RecoveryScan, WalError> {
     let mut owner = DataOwner { node, data: None };
     let segments = read_headers(disk, &mut owner, &files.segments)?;
     let (base, unreadable) = read_snapshot(disk, &mut owner, &files.snapshots)?;
@@ -249,5 +253,5 @@ fn read_sealed<D: Disk>(disk: &mut D, one: &Segment, next: &Segment) -> Result<V
 }
 
 fn to_usize(bytes: u64) -> usize {
-    usize::try_from(bytes).expect("files of this program fit into its address space")
+    usize::try_from(bytes).expect("a file's length fits usize")
 }

@@ -1,7 +1,7 @@
 //! A gateway that cannot be notified of a session takeover serves the old connection only until its
 //! lease expires.
 
-use super::{STEADY, TICK, elected};
+use super::{STABLE_PERIOD, TICK, elected};
 use crate::nodes::SHARDS;
 use broker_core::ids::NodeId;
 use broker_core::membership::Placement;
@@ -14,7 +14,7 @@ const BOUND: Duration = Duration::from_millis(10_500);
 #[test]
 fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() {
     let mut nodes = elected(6);
-    nodes.pass(STEADY + Duration::from_secs(3));
+    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
     let (leaders, placement) = (nodes.leaders(), Placement::new(SHARDS));
     let leader = leaders[&placement.session_shard("c")];
     let shard = placement.all().find(|shard| leaders[shard] != leader).expect("all nodes lead");
@@ -30,7 +30,7 @@ fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() 
         nodes.publish(old, shard);
         nodes.settle();
         acknowledged_at.extend((nodes.acknowledged > before).then_some(nodes.now));
-        nodes.pass(TICK);
+        nodes.advance(TICK);
     }
     let last = acknowledged_at.last().expect("the old gateway does not know of the takeover at first");
     assert!(
@@ -47,6 +47,6 @@ fn a_disconnect_that_cannot_be_committed_is_not_answered_with_a_second_connack()
     nodes.connect_with_will(gateway);
     [2, 3].into_iter().for_each(|peer| nodes.unlink(gateway, NodeId(peer)));
     nodes.disconnect(gateway);
-    nodes.pass(2 * BOUND);
+    nodes.advance(2 * BOUND);
     assert_eq!(nodes.connacks, [0]);
 }

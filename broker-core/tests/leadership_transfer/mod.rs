@@ -11,15 +11,15 @@ use broker_core::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const TICK: Duration = Duration::from_millis(100);
-const STEADY: Duration = Duration::from_secs(10);
+const STABLE_PERIOD: Duration = Duration::from_secs(10);
 const SEEDS: u64 = 8;
 
 /// A three-node cluster just after its first elections, before any transfer to a preferred leader.
 fn elected(seed: u64) -> Nodes {
     let mut nodes = Nodes::new(3, 100 * seed);
-    nodes.pass(Duration::from_secs(3));
+    nodes.advance(Duration::from_secs(3));
     assert_eq!(nodes.leaders().len(), usize::from(SHARDS) + 1, "every group has a leader");
-    assert!(nodes.transfers_since(Instant::ZERO).is_empty(), "nobody has led for long enough");
+    assert!(nodes.transfers_since(Instant::ZERO).is_empty(), "no leadership has been stable for long enough");
     nodes
 }
 
@@ -28,19 +28,20 @@ fn leadership_converges_on_preferred_leaders() {
     let mut moved = 0;
     for seed in 0..SEEDS {
         let mut nodes = elected(seed);
-        let elected_at: BTreeMap<_, _> = nodes.said.iter().map(|said| (said.shard, said.at)).collect();
-        nodes.pass(STEADY + Duration::from_secs(3));
+        let elected_at: BTreeMap<_, _> =
+            nodes.leadership_events.iter().map(|event| (event.shard, event.at)).collect();
+        nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
         assert_eq!(nodes.leaders(), nodes.preferred(), "seed {seed}");
-        let asked = nodes.transfers_since(Instant::ZERO);
-        for said in &asked {
-            assert!(said.at >= elected_at[&said.shard] + STEADY, "{said:?} is too early");
-            let others = asked.iter().filter(|other| other.node == said.node && other.at == said.at);
+        let requested = nodes.transfers_since(Instant::ZERO);
+        for event in &requested {
+            assert!(event.at >= elected_at[&event.shard] + STABLE_PERIOD, "{event:?} is too early");
+            let others = requested.iter().filter(|other| other.node == event.node && other.at == event.at);
             assert_eq!(others.count(), 1, "one at a time");
         }
-        moved += asked.len();
-        let (now, before) = (nodes.now, nodes.said.len());
-        nodes.pass(Duration::from_secs(60));
-        assert_eq!(nodes.said.len(), before, "and nothing moves from {now:?} on");
+        moved += requested.len();
+        let (now, before) = (nodes.now, nodes.leadership_events.len());
+        nodes.advance(Duration::from_secs(60));
+        assert_eq!(nodes.leadership_events.len(), before, "no leadership moves after {now:?}");
     }
     assert!(moved >= 20, "{moved} groups moved");
 }
@@ -48,16 +49,16 @@ fn leadership_converges_on_preferred_leaders() {
 #[test]
 fn reconnect_restarts_stability_period() {
     let mut nodes = elected(1);
-    nodes.pass(Duration::from_secs(8));
+    nodes.advance(Duration::from_secs(8));
     let all = [1, 2, 3].map(NodeId);
     for (one, other) in [(0, 1), (0, 2), (1, 2)].map(|(one, other)| (all[one], all[other])) {
         nodes.unlink(one, other);
         nodes.link(one, other);
     }
     let linked_at = nodes.now;
-    nodes.pass(STEADY + Duration::from_secs(3));
+    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
     assert_eq!(nodes.leaders(), nodes.preferred());
-    assert!(nodes.transfers_since(Instant::ZERO).iter().all(|said| said.at >= linked_at + STEADY));
+    assert!(nodes.transfers_since(Instant::ZERO).iter().all(|event| event.at >= linked_at + STABLE_PERIOD));
 }
 
 #[test]
@@ -67,12 +68,13 @@ fn declined_transfer_is_retried_after_stability_period() {
     // A node that is shutting down declines leadership transfers.
     nodes.input(to, Input::Shutdown);
     nodes.settle();
-    nodes.pass(STEADY + Duration::from_secs(25));
-    let asked = nodes.transfers_since(Instant::ZERO).into_iter();
-    let asked = asked.filter(|said| (said.node, said.shard, said.asks) == (leader, shard, Some(to)));
-    let asked: Vec<Instant> = asked.map(|said| said.at).collect();
-    assert!(asked.len() >= 2, "it is asked again: {asked:?}");
-    assert!(asked.windows(2).all(|pair| pair[0] + STEADY <= pair[1]), "{asked:?}");
+    nodes.advance(STABLE_PERIOD + Duration::from_secs(25));
+    let requested = nodes.transfers_since(Instant::ZERO).into_iter();
+    let requested =
+        requested.filter(|event| (event.node, event.shard, event.transfer_to) == (leader, shard, Some(to)));
+    let requested: Vec<Instant> = requested.map(|event| event.at).collect();
+    assert!(requested.len() >= 2, "the transfer is retried: {requested:?}");
+    assert!(requested.windows(2).all(|pair| pair[0] + STABLE_PERIOD <= pair[1]), "{requested:?}");
     assert_eq!(nodes.leaders()[&shard], leader);
 }
 
@@ -83,24 +85,24 @@ fn uncommitted_publishes_pause_reading() {
     for _ in 1..4_096 {
         nodes.retain(NodeId(1));
     }
-    assert!(!nodes.pauses, "4,095 packets may wait");
+    assert!(!nodes.is_read_paused, "4,095 packets may wait");
     nodes.retain(NodeId(1));
-    assert!(nodes.pauses, "not one more");
+    assert!(nodes.is_read_paused, "reading pauses at 4,096 packets");
     nodes.settle();
-    assert!(!nodes.pauses, "all are committed");
+    assert!(!nodes.is_read_paused, "all are committed");
 }
 
 #[test]
 fn heartbeats_are_answered_with_the_next_frame_and_keep_their_leaders() {
     let mut nodes = elected(4);
-    nodes.pass(STEADY + Duration::from_secs(3));
-    let (before, said) = (nodes.prompt, nodes.said.len());
-    nodes.pass(Duration::from_secs(30));
-    assert_eq!((nodes.prompt, nodes.said.len()), (before, said));
+    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
+    let (before, event) = (nodes.immediate_raft_messages, nodes.leadership_events.len());
+    nodes.advance(Duration::from_secs(30));
+    assert_eq!((nodes.immediate_raft_messages, nodes.leadership_events.len()), (before, event));
     nodes.connect(NodeId(1));
     nodes.retain(NodeId(1));
     nodes.settle();
-    assert!(nodes.prompt > before, "entries are answered at once");
+    assert!(nodes.immediate_raft_messages > before, "entries are answered at once");
 }
 
 /// Finds a shard that is not led by its preferred leader. Returns the shard, its leader and its
@@ -108,7 +110,7 @@ fn heartbeats_are_answered_with_the_next_frame_and_keep_their_leaders() {
 fn shard_with_non_preferred_leader(nodes: &Nodes) -> (ShardId, NodeId, NodeId) {
     let (leaders, preferred) = (nodes.leaders(), nodes.preferred());
     let shards = (0..SHARDS).map(ShardId).map(|shard| (shard, leaders[&shard], preferred[&shard]));
-    shards.into_iter().find(|(_, leader, to)| leader != to).expect("one is led by another")
+    shards.into_iter().find(|(_, leader, to)| leader != to).expect("some shard has a non-preferred leader")
 }
 
 #[test]
@@ -121,23 +123,24 @@ fn request_during_failed_transfer_completes_afterwards() {
         (nodes, shard, leader, to, gateway)
     };
     let (mut nodes, shard, ..) = connected();
-    nodes.pass(STEADY + Duration::from_secs(3));
-    let asked = nodes.transfers_since(Instant::ZERO);
-    let asked = asked.iter().find(|said| said.shard == shard).expect("it is handed over");
+    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
+    let requested = nodes.transfers_since(Instant::ZERO);
+    let requested =
+        requested.iter().find(|event| event.shard == shard).expect("the shard's leadership is transferred");
     // Repeat the run, but drop the leader's frames to the transfer target.
     let (mut nodes, shard, leader, to, gateway) = connected();
-    let before = asked.at.saturating_since(nodes.now).saturating_sub(TICK);
-    nodes.pass(before);
-    nodes.deaf.insert((leader, to));
-    nodes.pass(TICK);
+    let before = requested.at.saturating_since(nodes.now).saturating_sub(TICK);
+    nodes.advance(before);
+    nodes.blocked.insert((leader, to));
+    nodes.advance(TICK);
     // Another node may hand over another shard at the same time.
-    assert!(nodes.transfers_since(asked.at).contains(asked));
+    assert!(nodes.transfers_since(requested.at).contains(requested));
     nodes.publish(gateway, shard);
     nodes.settle();
-    nodes.pass(Duration::from_millis(800));
+    nodes.advance(Duration::from_millis(800));
     assert_eq!(nodes.acknowledged, 0);
-    nodes.deaf.clear();
-    nodes.pass(Duration::from_millis(300));
+    nodes.blocked.clear();
+    nodes.advance(Duration::from_millis(300));
     assert_eq!((nodes.leaders()[&shard], nodes.acknowledged), (leader, 1));
 }
 
@@ -145,25 +148,25 @@ fn request_during_failed_transfer_completes_afterwards() {
 fn graceful_shutdown_causes_no_election() {
     for seed in 0..SEEDS {
         let mut nodes = elected(seed);
-        let stops = nodes.leaders().into_values().next().expect("somebody leads");
+        let stopping = nodes.leaders().into_values().next().expect("the group has a leader");
         let (led, now) = (nodes.leaders(), nodes.now);
-        nodes.input(stops, Input::Shutdown);
-        assert!(!nodes.may_stop(stops.0), "others have to be asked first");
+        nodes.input(stopping, Input::Shutdown);
+        assert!(!nodes.may_stop(stopping.0), "leadership must be transferred first");
         nodes.settle();
         assert_eq!(nodes.now, now, "no time was needed");
-        if !nodes.may_stop(stops.0) {
+        if !nodes.may_stop(stopping.0) {
             // A follower that has not responded in the current second counts as lagging until it
             // responds.
-            nodes.pass(Duration::from_millis(300));
+            nodes.advance(Duration::from_millis(300));
         }
-        assert!(nodes.may_stop(stops.0), "seed {seed}: {:?}", nodes.transfers_since(now));
+        assert!(nodes.may_stop(stopping.0), "seed {seed}: {:?}", nodes.transfers_since(now));
         let after = nodes.leaders();
-        assert!(after.values().all(|leader| *leader != stops), "seed {seed}");
-        assert!(led.iter().all(|(shard, leader)| *leader == stops || after[shard] == *leader));
-        nodes.end(stops);
-        let before = nodes.said.len();
-        nodes.pass(Duration::from_secs(5));
-        assert_eq!(nodes.said.len(), before, "seed {seed}: nobody was elected");
+        assert!(after.values().all(|leader| *leader != stopping), "seed {seed}");
+        assert!(led.iter().all(|(shard, leader)| *leader == stopping || after[shard] == *leader));
+        nodes.kill(stopping);
+        let before = nodes.leadership_events.len();
+        nodes.advance(Duration::from_secs(5));
+        assert_eq!(nodes.leadership_events.len(), before, "seed {seed}: no election follows");
     }
 }
 
@@ -174,11 +177,11 @@ fn shutdown_does_not_wait_without_transfer_target() {
         nodes.input(node, Input::Shutdown);
     }
     nodes.settle();
-    nodes.pass(Duration::from_millis(300));
+    nodes.advance(Duration::from_millis(300));
     assert!([1, 2, 3].iter().all(|node| nodes.may_stop(*node)), "all have declined");
 
     let mut alone = Nodes::new(1, 1);
-    alone.pass(Duration::from_secs(3));
+    alone.advance(Duration::from_secs(3));
     assert_eq!(alone.leaders().len(), usize::from(SHARDS) + 1);
     alone.input(NodeId(1), Input::Shutdown);
     assert!(alone.may_stop(1));
@@ -187,14 +190,14 @@ fn shutdown_does_not_wait_without_transfer_target() {
 #[test]
 fn transfer_at_shutdown_times_out() {
     let mut nodes = elected(4);
-    let stops = nodes.leaders().into_values().next().expect("somebody leads");
-    for other in [1, 2, 3].map(NodeId).into_iter().filter(|other| *other != stops) {
-        nodes.deaf.insert((stops, other));
+    let stopping = nodes.leaders().into_values().next().expect("the group has a leader");
+    for other in [1, 2, 3].map(NodeId).into_iter().filter(|other| *other != stopping) {
+        nodes.blocked.insert((stopping, other));
     }
-    nodes.input(stops, Input::Shutdown);
+    nodes.input(stopping, Input::Shutdown);
     nodes.settle();
-    nodes.pass(Duration::from_millis(900));
-    assert!(!nodes.may_stop(stops.0), "they may answer yet");
-    nodes.pass(Duration::from_millis(1_200));
-    assert!(nodes.may_stop(stops.0));
+    nodes.advance(Duration::from_millis(900));
+    assert!(!nodes.may_stop(stopping.0), "the transfer has not timed out yet");
+    nodes.advance(Duration::from_millis(1_200));
+    assert!(nodes.may_stop(stopping.0));
 }

@@ -37,7 +37,7 @@ fn leader_acknowledges_if_publisher_node_is_unreachable() {
 
 #[test]
 fn publisher_gateway_accepts_only_current_leaders_term() {
-    let is_believed = |term: &u8| {
+    let is_accepted = |term: &u8| {
         let (mut nodes, shard) = (elected(1), ShardId(0));
         let leader = nodes.leaders()[&shard];
         let own = if leader == NodeId(1) { 2 } else { 1 };
@@ -54,5 +54,5 @@ fn publisher_gateway_accepts_only_current_leaders_term() {
         nodes.input(gateway, Input::PeerFrame { peer: leader, frame });
         nodes.acknowledged == 2
     };
-    assert_eq!((0..10).filter(is_believed).count(), 1, "a leader has one term");
+    assert_eq!((0..10).filter(is_accepted).count(), 1, "a leader has one term");
 }

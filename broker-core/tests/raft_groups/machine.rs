@@ -10,11 +10,11 @@ const CHUNK_BYTES: usize = 64;
 
 /// The applied commands, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Machine {
+pub(crate) struct TestStateMachine {
     pub(crate) commands: Vec<u64>,
 }
 
-impl Machine {
+impl TestStateMachine {
     pub(crate) fn chunks(&self) -> Vec<Bytes> {
         let bytes: Vec<u8> = self.commands.iter().flat_map(|command| command.to_le_bytes()).collect();
         bytes.chunks(CHUNK_BYTES).map(Bytes::copy_from_slice).collect()
@@ -22,9 +22,9 @@ impl Machine {
 
     pub(crate) fn of_chunks(chunks: &[Bytes]) -> Self {
         let bytes = chunks.concat();
-        assert_eq!(bytes.len() % 8, 0, "a machine arrives whole");
+        assert_eq!(bytes.len() % 8, 0, "a snapshot contains whole commands");
         let number = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("eight bytes"));
-        Machine { commands: bytes.chunks(8).map(number).collect() }
+        TestStateMachine { commands: bytes.chunks(8).map(number).collect() }
     }
 }
 
@@ -46,10 +46,13 @@ impl SafetyChecker {
 
     /// Checks that a snapshot installed at `index` holds exactly the commands committed up to that
     /// index.
-    pub(crate) fn on_machine(&self, group: ShardId, index: Index, machine: &Machine) {
+    pub(crate) fn on_snapshot(&self, group: ShardId, index: Index, machine: &TestStateMachine) {
         let range = (group, Index(0))..=(group, index);
         let expected: Vec<u64> = self.entries.range(range).map(|(_, (_, command))| *command).collect();
-        assert_eq!(machine.commands, expected, "shard {group}: a machine at {index} is another one");
+        assert_eq!(
+            machine.commands, expected,
+            "shard {group}: the snapshot at {index} differs from the committed log"
+        );
     }
 
     /// Records that a leader applied its own proposal, which counts as an acknowledgement.
@@ -64,7 +67,7 @@ impl SafetyChecker {
     }
 
     /// Checks a replica's final state: it has every acknowledged command, and no command twice.
-    pub(crate) fn check_complete(&self, group: ShardId, machine: &Machine) {
+    pub(crate) fn check_complete(&self, group: ShardId, machine: &TestStateMachine) {
         let applied: BTreeSet<u64> = machine.commands.iter().copied().collect();
         assert_eq!(applied.len(), machine.commands.len(), "shard {group}: a command was applied twice");
         let lost: Vec<u64> = self

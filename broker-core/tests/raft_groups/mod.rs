@@ -22,10 +22,10 @@ fn replicas_agree_and_lose_nothing_that_was_acknowledged() {
     // Check that the faults exercised the intended code paths.
     assert!(sum(|run| run.acknowledged) > 20_000, "{} acknowledged", sum(|run| run.acknowledged));
     assert!(sum(|run| run.elections) > 1_500, "{} elections", sum(|run| run.elections));
-    assert!(sum(|run| run.installs) > 200, "{} machines were sent", sum(|run| run.installs));
-    assert!(sum(|run| run.moves) > 100, "{} moves came to their end", sum(|run| run.moves));
-    assert!(sum(|run| run.joins) > 100, "{} replicas began", sum(|run| run.joins));
-    assert!(sum(|run| run.losses) > 100, "{} crashes took records", sum(|run| run.losses));
+    assert!(sum(|run| run.installs) > 200, "only {} snapshots were installed", sum(|run| run.installs));
+    assert!(sum(|run| run.moves) > 100, "only {} replica moves completed", sum(|run| run.moves));
+    assert!(sum(|run| run.joins) > 100, "only {} replicas joined", sum(|run| run.joins));
+    assert!(sum(|run| run.losses) > 100, "only {} crashes lost records", sum(|run| run.losses));
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn replicas_move_even_if_no_remaining_voter_can_lead() {
     for replicas in [1, 2] {
         let runs = (0..60).map(|seed| World::new(seed, 4, Some(replicas)).run(FAULTS_MS));
         let moves: usize = runs.map(|run| run.moves).sum();
-        assert!(moves > 100, "{moves} moves of {replicas} replicas came to their end");
+        assert!(moves > 100, "only {moves} moves completed with {replicas} replicas");
     }
 }
 

@@ -1,6 +1,6 @@
 //! A simulated node: its Raft groups, their WAL, and a disk that loses unsynced writes in a crash.
 
-use super::machine::{Machine, SafetyChecker};
+use super::machine::{SafetyChecker, TestStateMachine};
 use broker_core::api::{GroupLimits, Record, Recovered, Snapshot};
 use broker_core::ids::{Index, NodeId, ShardId, WriteId};
 use broker_core::membership::Assignment;
@@ -28,7 +28,7 @@ pub(crate) enum DiskJob {
 struct Process {
     log: NodeLog,
     groups: BTreeMap<ShardId, RaftGroup>,
-    machines: BTreeMap<ShardId, Machine>,
+    machines: BTreeMap<ShardId, TestStateMachine>,
     /// Commands that this node proposed as leader and has not seen applied.
     proposed: BTreeSet<(ShardId, u64)>,
     snapshot_pending: bool,
@@ -83,10 +83,10 @@ impl Node {
     }
 
     /// Starts the node and recovers its state from disk.
-    pub(crate) fn start(&mut self, agreement: &mut SafetyChecker, now: Instant) -> Turn {
+    pub(crate) fn start(&mut self, checker: &mut SafetyChecker, now: Instant) -> Turn {
         let Opened { mut log, replicas, .. } =
-            NodeLog::open(&self.disk, now).expect("what was written can be read");
-        log.begin_life();
+            NodeLog::open(&self.disk, now).expect("the written log is readable");
+        log.increment_boot_epoch();
         let mut process = Process {
             log,
             groups: BTreeMap::new(),
@@ -96,12 +96,12 @@ impl Node {
         };
         for (shard, replica) in replicas {
             process.groups.insert(shard, RaftGroup::open(self.setup(shard), replica, &process.log));
-            process.machines.insert(shard, Machine::default());
+            process.machines.insert(shard, TestStateMachine::default());
         }
         self.process = Some(process);
-        self.follow_view();
+        self.reconcile_replicas();
         let installs = self.installs;
-        let turn = self.end_turn(agreement, now);
+        let turn = self.end_turn(checker, now);
         self.installs = installs;
         turn
     }
@@ -119,8 +119,8 @@ impl Node {
     }
 
     /// Completes the oldest disk operation.
-    pub(crate) fn synced(&mut self, agreement: &mut SafetyChecker, now: Instant) -> Turn {
-        match self.jobs.pop_front().expect("the disk has something to do") {
+    pub(crate) fn synced(&mut self, checker: &mut SafetyChecker, now: Instant) -> Turn {
+        match self.jobs.pop_front().expect("a disk operation is pending") {
             DiskJob::Write { id, records } => {
                 self.disk.records.extend(records);
                 if let Some(process) = &mut self.process {
@@ -135,47 +135,48 @@ impl Node {
                 }
             }
         }
-        self.end_turn(agreement, now)
+        self.end_turn(checker, now)
     }
 
-    pub(crate) fn tick(&mut self, agreement: &mut SafetyChecker, now: Instant) -> Turn {
+    pub(crate) fn tick(&mut self, checker: &mut SafetyChecker, now: Instant) -> Turn {
         let mut settled = Vec::new();
         for (shard, group) in self.process.iter_mut().flat_map(|process| &mut process.groups) {
             group.tick();
             let wanted = &self.view[shard];
-            if group.steer(&wanted.replicas, wanted.epoch) {
+            if group.reconfigure_towards(&wanted.replicas, wanted.epoch) {
                 settled.push((*shard, wanted.epoch));
             }
         }
-        Turn { settled, ..self.end_turn(agreement, now) }
+        Turn { settled, ..self.end_turn(checker, now) }
     }
 
     /// Updates the node's view of the assignments.
     pub(crate) fn learn(&mut self, view: BTreeMap<ShardId, Assignment>) {
         self.view = view;
-        self.follow_view();
+        self.reconcile_replicas();
     }
 
     /// Creates the replicas assigned to this node, and removes those whose move elsewhere has
     /// completed.
-    fn follow_view(&mut self) {
-        for (shard, held) in self.view.clone() {
+    fn reconcile_replicas(&mut self) {
+        for (shard, assignment) in self.view.clone() {
             let setup = self.setup(shard);
             let Some(process) = &mut self.process else { return };
-            let (mine, has) = (held.replicas.contains(&self.id), process.groups.contains_key(&shard));
-            if mine && !has {
-                let begins = held.epoch == 0 && !process.log.has_given_up(shard);
-                let group = if begins {
-                    RaftGroup::found(setup, &held.replicas, Vec::new(), &mut process.log)
+            let (is_assigned, has) =
+                (assignment.replicas.contains(&self.id), process.groups.contains_key(&shard));
+            if is_assigned && !has {
+                let bootstraps = assignment.epoch == 0 && !process.log.was_replica_removed(shard);
+                let group = if bootstraps {
+                    RaftGroup::bootstrap(setup, &assignment.replicas, Vec::new(), &mut process.log)
                 } else {
                     self.joins += 1;
                     RaftGroup::join(setup, &mut process.log)
                 };
                 process.groups.insert(shard, group);
-                process.machines.insert(shard, Machine::default());
-            } else if !mine && has && held.settled {
+                process.machines.insert(shard, TestStateMachine::default());
+            } else if !is_assigned && has && assignment.settled {
                 process.machines.remove(&shard);
-                process.groups.remove(&shard).expect("just seen").give_up(&mut process.log);
+                process.groups.remove(&shard).expect("the replica exists").destroy(&mut process.log);
             }
         }
     }
@@ -190,14 +191,14 @@ impl Node {
         from: NodeId,
         shard: ShardId,
         frame: &[u8],
-        agreement: &mut SafetyChecker,
+        checker: &mut SafetyChecker,
         now: Instant,
     ) -> Turn {
         let group = self.process.as_mut().and_then(|process| process.groups.get_mut(&shard));
         if let Some(group) = group {
-            group.step(from, frame).expect("what members say is taken");
+            group.step(from, frame).expect("messages from members are valid");
         }
-        self.end_turn(agreement, now)
+        self.end_turn(checker, now)
     }
 
     pub(crate) fn unreachable(&mut self, peer: NodeId) {
@@ -211,16 +212,16 @@ impl Node {
         &mut self,
         shard: ShardId,
         command: u64,
-        agreement: &mut SafetyChecker,
+        checker: &mut SafetyChecker,
         now: Instant,
     ) -> Turn {
         if let Some(process) = &mut self.process {
-            let group = process.groups.get_mut(&shard).expect("it leads it");
+            let group = process.groups.get_mut(&shard).expect("the node leads the shard");
             if group.propose(Bytes::copy_from_slice(&command.to_le_bytes())).is_ok() {
                 process.proposed.insert((shard, command));
             }
         }
-        self.end_turn(agreement, now)
+        self.end_turn(checker, now)
     }
 
     /// Transfers leadership of `shard` to `to`. The node must be the leader.
@@ -228,13 +229,13 @@ impl Node {
         &mut self,
         shard: ShardId,
         to: NodeId,
-        agreement: &mut SafetyChecker,
+        checker: &mut SafetyChecker,
         now: Instant,
     ) -> Turn {
         if let Some(process) = &mut self.process {
-            process.groups.get_mut(&shard).expect("it leads it").transfer_leader(to);
+            process.groups.get_mut(&shard).expect("the node leads the shard").transfer_leader(to);
         }
-        self.end_turn(agreement, now)
+        self.end_turn(checker, now)
     }
 
     /// Whether this node is the leader of `shard`.
@@ -243,7 +244,7 @@ impl Node {
         matches!(role, Some(Role::Leader { .. }))
     }
 
-    pub(crate) fn applied(&self, shard: ShardId) -> Option<(Index, &Machine)> {
+    pub(crate) fn applied(&self, shard: ShardId) -> Option<(Index, &TestStateMachine)> {
         let process = self.process.as_ref()?;
         Some((process.groups.get(&shard)?.applied(), &process.machines[&shard]))
     }
@@ -252,40 +253,40 @@ impl Node {
         self.process.iter_mut().flat_map(|process| process.groups.values_mut())
     }
 
-    /// Ends an event-loop turn like the production router: advances every group, applies committed
+    /// Ends an event-loop turn like a production node: advances every group, applies committed
     /// entries, and submits new WAL records to the disk.
-    pub(crate) fn end_turn(&mut self, agreement: &mut SafetyChecker, now: Instant) -> Turn {
+    pub(crate) fn end_turn(&mut self, checker: &mut SafetyChecker, now: Instant) -> Turn {
         let mut turn = Turn::default();
         let Some(process) = &mut self.process else { return turn };
         for (shard, group) in &mut process.groups {
             let mut out = Vec::new();
             loop {
                 group.advance(&mut process.log, &mut out);
-                let machine = process.machines.get_mut(shard).expect("every group has one");
+                let machine = process.machines.get_mut(shard).expect("every group has a state machine");
                 while let Some(commit) = group.next_committed() {
                     match commit {
                         Commit::Machine { index, chunks } => {
-                            *machine = Machine::of_chunks(&chunks);
-                            agreement.on_machine(*shard, index, machine);
+                            *machine = TestStateMachine::of_chunks(&chunks);
+                            checker.on_snapshot(*shard, index, machine);
                             self.installs += 1;
                         }
                         Commit::Entry { index, term, data } => {
                             let command = u64::from_le_bytes(data[..].try_into().expect("eight bytes"));
-                            agreement.on_applied(*shard, index, term, command);
+                            checker.on_applied(*shard, index, term, command);
                             machine.commands.push(command);
                             if process.proposed.remove(&(*shard, command)) {
-                                agreement.on_acknowledged(*shard, command);
+                                checker.on_acknowledged(*shard, command);
                             }
                         }
                     }
                 }
                 if let Role::Leader { term } = group.role() {
-                    agreement.on_leader(*shard, term, self.id.0);
+                    checker.on_leader(*shard, term, self.id.0);
                 }
-                if group.wants_machine() {
-                    group.offer_machine(&machine.chunks());
+                if group.needs_snapshot() {
+                    group.provide_snapshot(&machine.chunks());
                 }
-                if !group.is_unsaid() {
+                if !group.needs_advance() {
                     break;
                 }
             }

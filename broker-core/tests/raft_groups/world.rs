@@ -26,7 +26,7 @@ struct FaultConfig {
     crashes: bool,
     partitions: bool,
     /// Whether one node starts out isolated, so that it falls far behind.
-    away: bool,
+    starts_isolated: bool,
     /// Whether replicas are moved between nodes.
     moves: bool,
     /// Maximum interval between proposals to a group, in milliseconds.
@@ -62,15 +62,15 @@ pub(crate) struct Summary {
 
 pub(crate) struct World {
     rng: Rng,
-    weather: FaultConfig,
+    faults: FaultConfig,
     nodes: Vec<Node>,
     /// The replica assignment of each group.
     assignments: BTreeMap<ShardId, Assignment>,
     moves: usize,
     /// Each node's boot epoch. It is incremented on a crash, so that stale sync completions are
     /// ignored.
-    lives: Vec<u32>,
-    agreement: SafetyChecker,
+    boot_epochs: Vec<u32>,
+    checker: SafetyChecker,
     now: Instant,
     events: BTreeMap<(Instant, u64), Event>,
     next_event: u64,
@@ -89,33 +89,33 @@ impl World {
         let root = Rng::from_seed(seed);
         let mut rng = root.fork("weather");
         let often = |rng: &mut Rng, most: u64| if rng.chance(1, 2) { rng.below(most + 1) } else { 0 };
-        let weather = FaultConfig {
+        let faults = FaultConfig {
             lost: often(&mut rng, 250),
             delay_ms_max: rng.between(2, 120),
             sync_ms_max: rng.between(1, 40),
             stalls: often(&mut rng, 20),
             crashes: rng.chance(2, 3),
             partitions: rng.chance(2, 3),
-            away: rng.chance(1, 2),
+            starts_isolated: rng.chance(1, 2),
             moves: replicas.is_some() || (size > 3 && rng.chance(2, 3)),
             pace_ms_max: rng.between(20, 200),
         };
         let members: Vec<NodeId> = (0..size).map(NodeId).collect();
         // Without moves, every node replicates every group.
-        let held = if weather.moves { replicas.unwrap_or(3) } else { members.len() };
-        let first: Vec<NodeId> = members.iter().copied().take(held).collect();
+        let count = if faults.moves { replicas.unwrap_or(3) } else { members.len() };
+        let first: Vec<NodeId> = members.iter().copied().take(count).collect();
         let assignment = Assignment { replicas: first, epoch: 0, settled: true };
         let assignments: BTreeMap<ShardId, Assignment> =
             (0..GROUPS).map(|shard| (ShardId(shard), assignment.clone())).collect();
         let node = |id: &NodeId| Node::new(*id, assignments.clone(), seed);
         let mut world = World {
             rng: root.fork("events"),
-            weather,
+            faults,
             nodes: members.iter().map(node).collect(),
             assignments: assignments.clone(),
             moves: 0,
-            lives: vec![0; members.len()],
-            agreement: SafetyChecker::default(),
+            boot_epochs: vec![0; members.len()],
+            checker: SafetyChecker::default(),
             now: Instant::ZERO,
             events: BTreeMap::new(),
             next_event: 0,
@@ -132,7 +132,7 @@ impl World {
         for shard in (0..GROUPS).map(ShardId) {
             world.schedule(1_000, Event::Propose(shard));
             world.schedule(4_000, Event::Transfer(shard));
-            if weather.moves {
+            if faults.moves {
                 let at = world.rng.between(1_500, 4_000);
                 world.schedule(at, Event::Move(shard));
             }
@@ -154,20 +154,21 @@ impl World {
             for shard in (0..GROUPS).map(ShardId) {
                 self.propose_to_leaders(shard);
             }
-            assert!(self.now < limit, "they do not come to agree: {}", self.state());
+            assert!(self.now < limit, "the replicas did not converge: {}", self.state());
             let next = self.now + Duration::from_millis(500);
             self.run_until(next);
         }
         for shard in (0..GROUPS).map(ShardId) {
             for node in &self.assignments[&shard].replicas {
-                let (_, machine) = self.nodes[index(*node)].applied(shard).expect("it has a replica");
-                self.agreement.check_complete(shard, machine);
+                let (_, machine) =
+                    self.nodes[index(*node)].applied(shard).expect("the assigned node has a replica");
+                self.checker.check_complete(shard, machine);
             }
         }
         Summary {
             trace: self.trace,
-            acknowledged: self.agreement.acknowledged(),
-            elections: self.agreement.elections(),
+            acknowledged: self.checker.acknowledged(),
+            elections: self.checker.elections(),
             installs: self.nodes.iter().map(|node| node.installs).sum(),
             losses: self.nodes.iter().map(|node| node.losses).sum(),
             joins: self.nodes.iter().map(|node| node.joins).sum(),
@@ -176,16 +177,16 @@ impl World {
     }
 
     fn plan_faults(&mut self) {
-        if self.weather.crashes {
+        if self.faults.crashes {
             let at = self.rng.between(1_500, 4_000);
             let node = self.any_node();
             self.schedule(at, Event::Crash(node));
         }
-        if self.weather.partitions {
+        if self.faults.partitions {
             let at = self.rng.between(1_500, 4_000);
             self.schedule(at, Event::Partition);
         }
-        if self.weather.away {
+        if self.faults.starts_isolated {
             let node = self.any_node();
             let others: Vec<usize> = (0..self.nodes.len()).filter(|other| *other != node).collect();
             self.cut.extend(others.iter().flat_map(|other| [(*other, node), (node, *other)]));
@@ -195,8 +196,8 @@ impl World {
     fn heal(&mut self) {
         self.healed = true;
         self.cut.clear();
-        self.weather.lost = 0;
-        self.weather.stalls = 0;
+        self.faults.lost = 0;
+        self.faults.stalls = 0;
         for node in 0..self.nodes.len() {
             if !self.nodes[node].is_up() {
                 self.schedule(1, Event::Start(node));
@@ -219,28 +220,28 @@ impl World {
         match event {
             Event::Tick(node) => {
                 self.schedule(TICK_MS, Event::Tick(node));
-                self.turn(node, |node, agreement| node.tick(agreement, now));
+                self.turn(node, |node, checker| node.tick(checker, now));
             }
             Event::Frame { to, from, shard, frame } => {
-                self.turn(to, |node, agreement| node.receive(from, shard, &frame, agreement, now));
+                self.turn(to, |node, checker| node.receive(from, shard, &frame, checker, now));
             }
-            Event::Synced { node, life } if life == self.lives[node] => {
-                self.turn(node, |node, agreement| node.synced(agreement, now));
+            Event::Synced { node, life } if life == self.boot_epochs[node] => {
+                self.turn(node, |node, checker| node.synced(checker, now));
             }
             Event::Synced { .. } => {}
             Event::Propose(shard) => self.propose(shard),
             Event::Crash(node) => self.crash(node),
             Event::Start(node) if self.nodes[node].is_up() => {}
             Event::Start(node) => {
-                self.turn(node, |node, agreement| node.start(agreement, now));
+                self.turn(node, |node, checker| node.start(checker, now));
             }
             Event::Partition => self.partition(),
             Event::Move(shard) => self.move_replica(shard),
             Event::Learn(node) => {
                 let view = self.assignments.clone();
-                self.turn(node, |node, agreement| {
+                self.turn(node, |node, checker| {
                     node.learn(view);
-                    node.end_turn(agreement, now)
+                    node.end_turn(checker, now)
                 });
             }
             Event::Transfer(shard) => {
@@ -249,7 +250,7 @@ impl World {
                 let to = self.any_node();
                 let to = self.nodes[to].id;
                 for node in self.leaders(shard) {
-                    self.turn(node, |node, agreement| node.transfer(shard, to, agreement, now));
+                    self.turn(node, |node, checker| node.transfer(shard, to, checker, now));
                 }
             }
         }
@@ -259,7 +260,7 @@ impl World {
         if self.healed {
             return;
         }
-        let after = self.rng.between(1, self.weather.pace_ms_max);
+        let after = self.rng.between(1, self.faults.pace_ms_max);
         self.schedule(after, Event::Propose(shard));
         self.propose_to_leaders(shard);
     }
@@ -270,7 +271,7 @@ impl World {
         for node in self.leaders(shard) {
             let command = self.next_command;
             self.next_command += 1;
-            self.turn(node, |node, agreement| node.propose(shard, command, agreement, now));
+            self.turn(node, |node, checker| node.propose(shard, command, checker, now));
         }
     }
 
@@ -279,7 +280,7 @@ impl World {
             return;
         }
         let kept = usize::try_from(self.rng.below(4)).expect("a few");
-        self.lives[node] += 1;
+        self.boot_epochs[node] += 1;
         self.nodes[node].crash(kept);
         let down = self.rng.between(10, 4_000);
         self.schedule(down, Event::Start(node));
@@ -299,21 +300,21 @@ impl World {
         }
         let after = self.rng.between(200, 5_000);
         self.schedule(after, Event::Move(shard));
-        let held = self.assignments[&shard].clone();
+        let assignment = self.assignments[&shard].clone();
         let to = NodeId(u32::try_from(self.any_node()).expect("a small number"));
-        let waits = !held.settled && self.rng.chance(3, 4);
-        if held.replicas.contains(&to) || waits {
+        let waits = !assignment.settled && self.rng.chance(3, 4);
+        if assignment.replicas.contains(&to) || waits {
             return;
         }
-        let from = usize::try_from(self.rng.below(held.replicas.len() as u64)).expect("a small number");
-        let mut replicas = held.replicas;
+        let from = usize::try_from(self.rng.below(assignment.replicas.len() as u64)).expect("a small number");
+        let mut replicas = assignment.replicas;
         replicas[from] = to;
         replicas.sort_unstable();
-        self.assignments.insert(shard, Assignment { replicas, epoch: held.epoch + 1, settled: false });
-        self.tell();
+        self.assignments.insert(shard, Assignment { replicas, epoch: assignment.epoch + 1, settled: false });
+        self.announce_assignments();
     }
 
-    fn tell(&mut self) {
+    fn announce_assignments(&mut self) {
         for node in 0..self.nodes.len() {
             let after = self.rng.between(1, 1_000);
             self.schedule(after, Event::Learn(node));
@@ -322,11 +323,11 @@ impl World {
 
     fn note_settled(&mut self, settled: Vec<(ShardId, u64)>) {
         for (shard, epoch) in settled {
-            let held = self.assignments.get_mut(&shard).expect("a group");
-            if held.epoch == epoch && !held.settled {
-                held.settled = true;
+            let assignment = self.assignments.get_mut(&shard).expect("a group");
+            if assignment.epoch == epoch && !assignment.settled {
+                assignment.settled = true;
                 self.moves += 1;
-                self.tell();
+                self.announce_assignments();
             }
         }
     }
@@ -353,15 +354,15 @@ impl World {
 
     /// Runs one event-loop turn of a node, and schedules the resulting frames and disk operations.
     fn turn(&mut self, node: usize, act: impl FnOnce(&mut Node, &mut SafetyChecker) -> Turn) {
-        let turn = act(&mut self.nodes[node], &mut self.agreement);
+        let turn = act(&mut self.nodes[node], &mut self.checker);
         self.sync(node, turn.disk_jobs);
         self.note_settled(turn.settled);
         let from = self.nodes[node].id;
         for (to, shard, frame) in turn.frames {
             let to = usize::try_from(to.0).expect("a small number");
-            let lost = self.rng.chance(self.weather.lost, 1_000) || self.cut.contains(&(node, to));
+            let lost = self.rng.chance(self.faults.lost, 1_000) || self.cut.contains(&(node, to));
             if !lost {
-                let delay = self.rng.between(1, self.weather.delay_ms_max);
+                let delay = self.rng.between(1, self.faults.delay_ms_max);
                 self.schedule(delay, Event::Frame { to, from, shard, frame });
             }
         }
@@ -369,9 +370,9 @@ impl World {
 
     fn sync(&mut self, node: usize, jobs: usize) {
         for _ in 0..jobs {
-            let stall = if self.rng.chance(self.weather.stalls, 1_000) { 1_000 } else { 0 };
-            let takes = stall + self.rng.between(1, self.weather.sync_ms_max);
-            let life = self.lives[node];
+            let stall = if self.rng.chance(self.faults.stalls, 1_000) { 1_000 } else { 0 };
+            let takes = stall + self.rng.between(1, self.faults.sync_ms_max);
+            let life = self.boot_epochs[node];
             self.schedule(takes, Event::Synced { node, life });
         }
     }
@@ -381,15 +382,15 @@ impl World {
     /// acknowledged command.
     fn is_settled(&self, first: u64) -> bool {
         (0..GROUPS).map(ShardId).all(|shard| {
-            let held = &self.assignments[&shard];
+            let assignment = &self.assignments[&shard];
             let states: Vec<_> =
-                held.replicas.iter().map(|node| self.nodes[index(*node)].applied(shard)).collect();
-            let others = self.nodes.iter().filter(|node| !held.replicas.contains(&node.id));
-            if !held.settled || others.into_iter().any(|node| node.applied(shard).is_some()) {
+                assignment.replicas.iter().map(|node| self.nodes[index(*node)].applied(shard)).collect();
+            let others = self.nodes.iter().filter(|node| !assignment.replicas.contains(&node.id));
+            if !assignment.settled || others.into_iter().any(|node| node.applied(shard).is_some()) {
                 return false;
             }
             let same = states.windows(2).all(|pair| pair[0].is_some() && pair[0] == pair[1]);
-            same && self.agreement.has_acknowledged_from(shard, first)
+            same && self.checker.has_acknowledged_from(shard, first)
         })
     }
 

@@ -22,9 +22,9 @@ fn an_undecodable_entry_from_a_peer_is_refused_before_it_is_stored() {
     nodes.input(ONE, Input::PeerFrame { peer: TWO, frame: frame.into() });
     assert_eq!(reporters(&nodes, |event| *event == Event::PeerFrameRefused { peer: TWO }), [ONE].into());
 
-    nodes.end(ONE);
+    nodes.kill(ONE);
     nodes.start(ONE);
-    nodes.pass(ELECTIONS);
+    nodes.advance(ELECTIONS);
     nodes.connect(ONE);
     assert!(commits_everywhere(&mut nodes, ONE, 1));
 }
@@ -35,10 +35,10 @@ fn disk_with_snapshot() -> Recovered {
     nodes.snapshot_log_bytes = 1;
     nodes.connect(TWO);
     assert!(commits_everywhere(&mut nodes, TWO, 1));
-    nodes.end(ONE);
+    nodes.kill(ONE);
     nodes.start(ONE);
     nodes.publish_retained(TWO, ShardId(0));
-    nodes.pass(ELECTIONS);
+    nodes.advance(ELECTIONS);
     Recovered { records: Vec::new(), ..nodes.disks[&ONE].clone() }
 }
 
@@ -48,7 +48,7 @@ fn opens(disk: &Recovered) -> bool {
     let mut nodes = Nodes::stopped(3, 1);
     nodes.disks.insert(ONE, disk.clone());
     let opened = nodes.start_as(FeatureLevel::NEWEST, ONE).is_ok();
-    nodes.pass(Duration::from_millis(2_200));
+    nodes.advance(Duration::from_millis(2_200));
     opened
 }
 

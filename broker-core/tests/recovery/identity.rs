@@ -13,10 +13,10 @@ const UNAVAILABLE: u8 = 3;
 
 fn wipe(nodes: &mut Nodes, wiped: &[NodeId]) {
     for node in wiped {
-        nodes.end(*node);
+        nodes.kill(*node);
         nodes.disks.remove(node);
     }
-    nodes.said.clear();
+    nodes.leadership_events.clear();
 }
 
 fn fenced(nodes: &Nodes) -> BTreeSet<NodeId> {
@@ -35,11 +35,11 @@ fn empty_members_beside_a_survivor_neither_vote_nor_serve() {
         let mut nodes = Nodes::stopped(3, 100 * seed);
         nodes.start_as(survivor, ONE).unwrap();
         [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
-        nodes.pass(ELECTIONS);
+        nodes.advance(ELECTIONS);
         wipe(&mut nodes, &[TWO, THREE]);
         [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
-        nodes.pass(ELECTIONS);
-        assert_eq!(nodes.said, [], "seed {seed}");
+        nodes.advance(ELECTIONS);
+        assert_eq!(nodes.leadership_events, [], "seed {seed}");
         assert_eq!(fenced(&nodes), [TWO, THREE].into());
         nodes.connect(TWO);
         assert_eq!(nodes.connacks, [UNAVAILABLE]);
@@ -52,11 +52,11 @@ fn a_fenced_member_stays_fenced_when_it_restarts_without_the_survivor() {
     wipe(&mut nodes, &[TWO, THREE]);
     [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
     nodes.settle();
-    [ONE, TWO, THREE].into_iter().for_each(|node| nodes.end(node));
+    [ONE, TWO, THREE].into_iter().for_each(|node| nodes.kill(node));
     nodes.events.clear();
     [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
-    nodes.pass(ELECTIONS);
-    assert_eq!(nodes.said, []);
+    nodes.advance(ELECTIONS);
+    assert_eq!(nodes.leadership_events, []);
     assert_eq!(fenced(&nodes), [TWO, THREE].into());
 }
 
@@ -69,26 +69,26 @@ fn empty_members_wait_for_a_survivor_whose_links_are_slow() {
             nodes.start(node);
             nodes.unlink(ONE, node);
         }
-        nodes.pass(Duration::from_millis(2_800));
+        nodes.advance(Duration::from_millis(2_800));
         [TWO, THREE].into_iter().for_each(|node| nodes.link(ONE, node));
-        nodes.pass(ELECTIONS);
-        assert_eq!(nodes.said, [], "seed {seed}");
+        nodes.advance(ELECTIONS);
+        assert_eq!(nodes.leadership_events, [], "seed {seed}");
     }
 }
 
 /// Stops node 1, lets nodes 2 and 3 found a new cluster, and starts node 1 again. Both clusters
 /// must report the other one, the new one must keep serving, and node 1 must keep its data.
 fn survivor_returns_late(mut nodes: Nodes) {
-    nodes.end(ONE);
+    nodes.kill(ONE);
     wipe(&mut nodes, &[TWO, THREE]);
     [TWO, THREE].into_iter().for_each(|node| nodes.start(node));
-    nodes.pass(ELECTIONS);
+    nodes.advance(ELECTIONS);
     nodes.connect(TWO);
     assert!(commits_everywhere(&mut nodes, TWO, 5));
 
     let before = nodes.disks[&ONE].records.len();
     nodes.start(ONE);
-    nodes.pass(ELECTIONS);
+    nodes.advance(ELECTIONS);
     assert!(commits_everywhere(&mut nodes, TWO, 1));
     assert_eq!(alerted(&nodes), [ONE, TWO, THREE].into());
     // The second byte of a record is its type. Types 1 to 4 modify a replica.
@@ -106,7 +106,7 @@ fn a_survivor_refuses_a_member_of_the_new_cluster_that_it_has_never_met() {
     for seed in 0..SEEDS {
         let mut nodes = Nodes::stopped(3, 100 * seed);
         [ONE, TWO].into_iter().for_each(|node| nodes.start(node));
-        nodes.pass(ELECTIONS);
+        nodes.advance(ELECTIONS);
         survivor_returns_late(nodes);
     }
 }
@@ -115,11 +115,11 @@ fn a_survivor_refuses_a_member_of_the_new_cluster_that_it_has_never_met() {
 fn a_founder_that_starts_late_joins_the_cluster() {
     let mut nodes = Nodes::stopped(3, 1);
     [ONE, TWO].into_iter().for_each(|node| nodes.start(node));
-    nodes.pass(ELECTIONS);
+    nodes.advance(ELECTIONS);
     nodes.start(THREE);
-    nodes.pass(ELECTIONS);
-    nodes.end(ONE);
-    nodes.pass(ELECTIONS);
+    nodes.advance(ELECTIONS);
+    nodes.kill(ONE);
+    nodes.advance(ELECTIONS);
     nodes.connect(THREE);
     assert!(commits_everywhere(&mut nodes, THREE, 1));
     assert_eq!((alerted(&nodes), fenced(&nodes)), (BTreeSet::new(), BTreeSet::new()));
@@ -133,16 +133,16 @@ fn upgraded_cluster_gets_an_identity() {
             .into_iter()
             .for_each(|node| nodes.start_as(FeatureLevel::OWNED_SESSIONS, node).unwrap());
         for node in [ONE, TWO, THREE] {
-            nodes.pass(ELECTIONS);
-            nodes.end(node);
+            nodes.advance(ELECTIONS);
+            nodes.kill(node);
             nodes.start(node);
         }
-        nodes.pass(ELECTIONS);
+        nodes.advance(ELECTIONS);
         assert_eq!(alerted(&nodes), BTreeSet::new());
         nodes
     };
     let (mut nodes, other) = (upgraded(100), upgraded(200));
-    nodes.end(THREE);
+    nodes.kill(THREE);
     nodes.disks.insert(THREE, other.disks[&THREE].clone());
     nodes.start(THREE);
     nodes.settle();

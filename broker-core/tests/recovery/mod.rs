@@ -21,7 +21,7 @@ const ELECTIONS: Duration = Duration::from_secs(8);
 /// A running cluster of three nodes with a leader in every group.
 fn cluster(seed: u64) -> Nodes {
     let mut nodes = Nodes::new(3, 100 * seed);
-    nodes.pass(ELECTIONS);
+    nodes.advance(ELECTIONS);
     nodes
 }
 
@@ -33,7 +33,7 @@ fn commits_everywhere(nodes: &mut Nodes, gateway: NodeId, rounds: usize) -> bool
         nodes.publish_retained(gateway, ShardId(shard));
         nodes.settle();
     }
-    nodes.pass(Duration::from_secs(1));
+    nodes.advance(Duration::from_secs(1));
     nodes.acknowledged - before == rounds * usize::from(SHARDS)
 }
 

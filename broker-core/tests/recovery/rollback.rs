@@ -21,14 +21,14 @@ fn a_rolled_back_follower_is_repaired_by_its_leaders() {
         nodes.connect(ONE);
         let copy = nodes.disks[&THREE].clone();
         assert!(commits_everywhere(&mut nodes, ONE, 20));
-        nodes.end(THREE);
+        nodes.kill(THREE);
         nodes.disks.insert(THREE, copy);
         nodes.start(THREE);
-        nodes.pass(ELECTIONS);
+        nodes.advance(ELECTIONS);
         assert_eq!(reporters(&nodes, is_complaint), BTreeSet::new(), "seed {seed}");
 
-        nodes.end(TWO);
-        nodes.pass(ELECTIONS);
+        nodes.kill(TWO);
+        nodes.advance(ELECTIONS);
         assert!(commits_everywhere(&mut nodes, ONE, 1), "seed {seed}: node 3 must be part of every quorum");
     }
 }
@@ -41,9 +41,9 @@ fn skewed_copies(seed: u64) -> Nodes {
         assert!(commits_everywhere(&mut nodes, ONE, 20));
         (node, nodes.disks[&node].clone())
     });
-    [ONE, TWO, THREE].into_iter().for_each(|node| nodes.end(node));
+    [ONE, TWO, THREE].into_iter().for_each(|node| nodes.kill(node));
     nodes.disks = copies.into();
-    nodes.said.clear();
+    nodes.leadership_events.clear();
     nodes
 }
 
@@ -52,11 +52,11 @@ fn skewed_copies_that_start_together_continue_with_the_newest_one() {
     for seed in 0..SEEDS {
         let mut nodes = skewed_copies(seed);
         [ONE, TWO, THREE].into_iter().for_each(|node| nodes.start(node));
-        nodes.pass(ELECTIONS);
+        nodes.advance(ELECTIONS);
         assert_eq!(reporters(&nodes, is_complaint), BTreeSet::new(), "seed {seed}");
 
-        nodes.end(THREE);
-        nodes.pass(ELECTIONS);
+        nodes.kill(THREE);
+        nodes.advance(ELECTIONS);
         nodes.connect(ONE);
         assert!(commits_everywhere(&mut nodes, ONE, 1), "seed {seed}");
     }
@@ -67,13 +67,13 @@ fn a_replica_that_is_ahead_of_a_rolled_back_majority_is_quarantined() {
     for (seed, rounds) in (0..SEEDS).zip([1, 60].into_iter().cycle()) {
         let mut nodes = skewed_copies(seed);
         [ONE, TWO].into_iter().for_each(|node| nodes.start(node));
-        nodes.pass(ELECTIONS);
+        nodes.advance(ELECTIONS);
         nodes.connect(ONE);
         // With 1 round, the leaders' logs are shorter than the committed log of node 3; with 60,
         // longer.
         assert!(commits_everywhere(&mut nodes, ONE, rounds));
         nodes.start(THREE);
-        nodes.pass(ELECTIONS);
+        nodes.advance(ELECTIONS);
 
         let diverged = nodes.events.iter().filter_map(|(node, event)| match event {
             Event::ReplicaDiverged { shard, .. } => Some((*node, *shard)),

@@ -1,7 +1,7 @@
 //! The limits of a shard in a multi-shard cluster, and the operations that it sends to other
 //! shards.
 
-use super::shard::{apply, ask, attach, gateway, publish, session, topic_shard};
+use super::shard::{apply, attach, gateway, publish, request, session, topic_shard};
 use broker_core::codec::packet::{QoS, SubscriptionOptions};
 use broker_core::ids::{Epoch, Position, ShardId};
 use broker_core::limits::Limits;
@@ -18,46 +18,48 @@ use std::rc::Rc;
 
 #[test]
 fn touching_nonexistent_shard_is_fenced() {
-    let (mut machine, gateway) = (ShardState::new(ShardId(0), Placement::new(4)), gateway(1, 1, 0));
-    let Verdict::Attached { session, .. } = ask(&mut machine, gateway, attach(OldConnection::Unknown)) else {
-        panic!("it attaches")
+    let (mut state, gateway) = (ShardState::new(ShardId(0), Placement::new(4)), gateway(1, 1, 0));
+    let Verdict::Attached { session, .. } = request(&mut state, gateway, attach(OldConnection::Unknown))
+    else {
+        panic!("the attach was refused")
     };
-    let mut touch = |shard| ask(&mut machine, gateway, Op::Touch { session, shard: ShardId(shard) });
+    let mut touch = |shard| request(&mut state, gateway, Op::Touch { session, shard: ShardId(shard) });
     assert_eq!((touch(3), touch(4)), (Verdict::Touched, Verdict::Fenced));
 }
 
 #[test]
 fn shard_reports_sessions_and_counts() {
-    let (mut machine, gateway) = (ShardState::new(ShardId(0), Placement::new(1)), gateway(1, 1, 0));
-    assert_eq!((machine.counts(), machine.last_attachment("a")), ((0, 0), None));
-    let Verdict::Attached { session, .. } = ask(&mut machine, gateway, attach(OldConnection::Unknown)) else {
-        panic!("it attaches")
+    let (mut state, gateway) = (ShardState::new(ShardId(0), Placement::new(1)), gateway(1, 1, 0));
+    assert_eq!((state.counts(), state.last_attachment("a")), ((0, 0), None));
+    let Verdict::Attached { session, .. } = request(&mut state, gateway, attach(OldConnection::Unknown))
+    else {
+        panic!("the attach was refused")
     };
-    ask(&mut machine, gateway, publish(1, None, "retained"));
-    assert_eq!((machine.counts(), machine.last_attachment("a")), ((1, 1), Some(session)));
-    assert!(machine.sessions().map(|record| &record.client_id).eq(["a"]));
+    request(&mut state, gateway, publish(1, None, "retained"));
+    assert_eq!((state.counts(), state.last_attachment("a")), ((1, 1), Some(session)));
+    assert!(state.sessions().map(|record| &record.client_id).eq(["a"]));
 }
 
 #[test]
 fn current_leaders_limits_apply() {
-    let (mut machine, gateway) = (topic_shard(), gateway(1, 1, 0));
-    assert_eq!(ask(&mut machine, gateway, publish(1, None, "one")), Verdict::Accepted { matched: false });
+    let (mut state, gateway) = (topic_shard(), gateway(1, 1, 0));
+    assert_eq!(request(&mut state, gateway, publish(1, None, "one")), Verdict::Accepted { matched: false });
     let limits = Limits { retained_messages_max: 0, ..Limits::default() };
-    apply(&mut machine, None, Op::Lead(QueueLimits::from(&limits)));
-    assert_eq!(ask(&mut machine, gateway, publish(1, None, "another")), Verdict::RetainedFull);
+    apply(&mut state, None, Op::Lead(QueueLimits::from(&limits)));
+    assert_eq!(request(&mut state, gateway, publish(1, None, "another")), Verdict::RetainedFull);
 }
 
 #[test]
 fn shard_wants_topic_only_if_message_would_be_queued() {
     let topic = TopicName::parse(ByteString::from("t")).expect("valid");
     let wants = |filter: &str, qos| {
-        let (mut machine, gateway) = (ShardState::new(ShardId(0), Placement::new(1)), gateway(1, 1, 0));
-        let attached = ask(&mut machine, gateway, attach(OldConnection::Unknown));
-        let Verdict::Attached { session, .. } = attached else { panic!("it attaches") };
+        let (mut state, gateway) = (ShardState::new(ShardId(0), Placement::new(1)), gateway(1, 1, 0));
+        let attached = request(&mut state, gateway, attach(OldConnection::Unknown));
+        let Verdict::Attached { session, .. } = attached else { panic!("the attach was refused") };
         let filter = TopicFilter::parse(&ByteString::from(filter)).expect("valid");
         let filters = vec![(filter, SubscriptionOptions { qos, ..SubscriptionOptions::default() })];
-        ask(&mut machine, gateway, Op::Subscribe { session, subscription_id: None, filters });
-        machine.has_queueing_subscriber(&topic)
+        request(&mut state, gateway, Op::Subscribe { session, subscription_id: None, filters });
+        state.has_queueing_subscriber(&topic)
     };
     assert!(wants("+", QoS::AtLeastOnce) && wants("$share/g/+", QoS::AtMostOnce));
     assert!(!wants("+", QoS::AtMostOnce) && !wants("u", QoS::AtLeastOnce));
@@ -65,19 +67,19 @@ fn shard_wants_topic_only_if_message_would_be_queued() {
 
 /// Asserts that publishes grow a queue only within its limits. `backlog` returns the queue's
 /// message count and bytes.
-fn assert_queue_limits(machine: &mut ShardState, backlog: impl Fn(&ShardState) -> (u64, u64)) {
+fn assert_queue_limits(state: &mut ShardState, backlog: impl Fn(&ShardState) -> (u64, u64)) {
     let gateway = gateway(1, 1, 0);
     let mut backlog_after = |limits: Limits| {
-        apply(machine, None, Op::Lead(QueueLimits::from(&limits)));
-        ask(machine, gateway, publish(1, None, "payload"));
-        backlog(machine)
+        apply(state, None, Op::Lead(QueueLimits::from(&limits)));
+        request(state, gateway, publish(1, None, "payload"));
+        backlog(state)
     };
     let (one, size) = backlog_after(Limits::default());
     assert_eq!(one, 1);
     let bytes = |queue_bytes_max| Limits { queue_bytes_max, ..Limits::default() };
-    assert_eq!(backlog_after(bytes(2 * size - 1)), (1, size), "there is no room for it");
+    assert_eq!(backlog_after(bytes(2 * size - 1)), (1, size), "the message does not fit");
     assert_eq!(backlog_after(bytes(2 * size)), (2, 2 * size));
-    assert_eq!(backlog_after(bytes(2 * size)), (2, 2 * size), "there is no room at all");
+    assert_eq!(backlog_after(bytes(2 * size)), (2, 2 * size), "the queue is full");
     let messages = |queue_messages_max| Limits { queue_messages_max, ..Limits::default() };
     assert_eq!(backlog_after(messages(2)), (2, 2 * size));
     assert_eq!(backlog_after(messages(3)), (3, 3 * size));
@@ -85,78 +87,85 @@ fn assert_queue_limits(machine: &mut ShardState, backlog: impl Fn(&ShardState) -
 
 #[test]
 fn gateway_queue_has_same_limits_as_session_queue() {
-    let (mut machine, gateway) = (topic_shard(), gateway(1, 1, 0));
+    let (mut state, gateway) = (topic_shard(), gateway(1, 1, 0));
     let filter = TopicFilter::parse(&ByteString::from("t")).expect("valid");
-    ask(&mut machine, gateway, Op::Hear { filter: filter.clone(), retained: false, tag: 1 });
-    let backlog = |machine: &ShardState| machine.hub(gateway).expect("it hears something").backlog();
-    assert_queue_limits(&mut machine, backlog);
-    let before = backlog(&machine);
-    let Op::Publish(mut live) = publish(1, None, "x") else { unreachable!("it is one") };
+    request(&mut state, gateway, Op::Hear { filter: filter.clone(), retained: false, tag: 1 });
+    let backlog = |state: &ShardState| state.hub(gateway).expect("the gateway has a hub queue").backlog();
+    assert_queue_limits(&mut state, backlog);
+    let before = backlog(&state);
+    let Op::Publish(mut live) = publish(1, None, "x") else {
+        unreachable!("the helper builds this operation")
+    };
     live.message = Rc::new(Message { qos: QoS::AtMostOnce, ..(*live.message).clone() });
-    let (_, effects) = apply(&mut machine, Some(Producer::Gateway(gateway)), Op::Publish(live.clone()));
+    let (_, effects) = apply(&mut state, Some(Producer::Gateway(gateway)), Op::Publish(live.clone()));
     assert_eq!(effects, [Effect::Live { message: live.message, hearers: vec![gateway] }]);
-    assert_eq!(backlog(&machine), before, "QoS 0 is not kept");
+    assert_eq!(backlog(&state), before, "QoS 0 is not kept");
 
-    let mut machine = ShardState::new(ShardId(0), Placement::new(1));
-    let Verdict::Attached { session, .. } = ask(&mut machine, gateway, attach(OldConnection::Unknown)) else {
-        panic!("it attaches")
+    let mut state = ShardState::new(ShardId(0), Placement::new(1));
+    let Verdict::Attached { session, .. } = request(&mut state, gateway, attach(OldConnection::Unknown))
+    else {
+        panic!("the attach was refused")
     };
     let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
     let filters = vec![(filter, options)];
-    ask(&mut machine, gateway, Op::Subscribe { session, subscription_id: None, filters });
-    assert_queue_limits(&mut machine, |machine| {
-        let held = machine.participant(session.incarnation).expect("it is subscribed");
-        let (messages, bytes) = held.queue.backlog();
+    request(&mut state, gateway, Op::Subscribe { session, subscription_id: None, filters });
+    assert_queue_limits(&mut state, |state| {
+        let participant = state.participant(session.incarnation).expect("the session is subscribed");
+        let (messages, bytes) = participant.queue.backlog();
         (messages.into(), bytes)
     });
 }
 
 #[test]
 fn unbind_carries_sent_position_only_for_current_epoch() {
-    for (epochs_ago, told) in [(0, Sent::Below(Position(5))), (1, Sent::Unknown)] {
-        let (mut machine, gateway) = (ShardState::new(ShardId(0), Placement::new(4)), gateway(1, 1, 0));
+    for (epochs_ago, expected) in [(0, Sent::Below(Position(5))), (1, Sent::Unknown)] {
+        let (mut state, gateway) = (ShardState::new(ShardId(0), Placement::new(4)), gateway(1, 1, 0));
         let attached = |verdict| match verdict {
             Verdict::Attached { session, .. } => session,
-            other => panic!("it attaches: {other:?}"),
+            other => panic!("the attach was refused: {other:?}"),
         };
-        ask(&mut machine, gateway, attach(OldConnection::Unknown));
-        let session = attached(ask(&mut machine, gateway, attach(OldConnection::Unknown)));
-        ask(&mut machine, gateway, Op::Touch { session, shard: ShardId(3) });
+        request(&mut state, gateway, attach(OldConnection::Unknown));
+        let session = attached(request(&mut state, gateway, attach(OldConnection::Unknown)));
+        request(&mut state, gateway, Op::Touch { session, shard: ShardId(3) });
         let by = Attachment { epoch: Epoch(session.epoch.0 - epochs_ago), ..session };
         let old = OldConnection::Sent(by, vec![(ShardId(3), Position(5))]);
-        ask(&mut machine, gateway, attach(old));
-        let unbinds: Vec<&PeerOp> = machine.outbox(ShardId(3), 1).map(|(_, op)| op).collect();
-        assert!(unbinds.contains(&&PeerOp::Unbind { attachment: session, sent: told }), "{unbinds:?}");
-        assert!(machine.outbox_shards().eq([ShardId(3)]) && machine.gateways().eq([gateway]));
+        request(&mut state, gateway, attach(old));
+        let unbinds: Vec<&PeerOp> = state.outbox(ShardId(3), 1).map(|(_, op)| op).collect();
+        assert!(unbinds.contains(&&PeerOp::Unbind { attachment: session, sent: expected }), "{unbinds:?}");
+        assert!(state.outbox_shards().eq([ShardId(3)]) && state.gateways().eq([gateway]));
     }
 }
 
 #[test]
 fn attach_response_waits_for_will_publication() {
     let placement = Placement::new(4);
-    let (mut machine, gateway) = (ShardState::new(ShardId(0), placement), gateway(1, 1, 0));
-    let Op::Publish(publish) = publish(1, None, "gone") else { unreachable!("it is one") };
+    let (mut state, gateway) = (ShardState::new(ShardId(0), placement), gateway(1, 1, 0));
+    let Op::Publish(publish) = publish(1, None, "gone") else {
+        unreachable!("the helper builds this operation")
+    };
     let topics = ["u", "v", "w", "x"].map(|name| TopicName::parse(ByteString::from(name)).expect("valid"));
     let topic = topics.into_iter().find(|topic| placement.topic_shard(topic) != ShardId(0));
-    let topic = topic.expect("one of them is elsewhere");
+    let topic = topic.expect("some topic belongs to another shard");
     let topic_shard = placement.topic_shard(&topic);
-    let Op::Attach(mut with_will) = attach(OldConnection::Unknown) else { unreachable!("it is one") };
+    let Op::Attach(mut with_will) = attach(OldConnection::Unknown) else {
+        unreachable!("the helper builds this operation")
+    };
     with_will.will =
         Some(Will { delay_s: 0, expiry_s: None, message: Message { topic, ..(*publish.message).clone() } });
-    ask(&mut machine, gateway, Op::Attach(with_will));
-    ask(&mut machine, gateway, attach(OldConnection::Unknown));
-    let answer = machine.cached_response(Producer::Gateway(gateway), 2).expect("it was not given yet");
+    request(&mut state, gateway, Op::Attach(with_will));
+    request(&mut state, gateway, attach(OldConnection::Unknown));
+    let answer = state.cached_response(Producer::Gateway(gateway), 2).expect("the response is still cached");
     assert_eq!(answer.awaits, [(topic_shard, 1)]);
 }
 
 #[test]
 fn superseded_connection_is_unbound_once() {
-    let mut machine = topic_shard();
+    let mut state = topic_shard();
     let (old, new) = (gateway(1, 1, 0), gateway(2, 1, 0));
     let mut unbound = |epoch, gateway| {
         let (attachment, client_id) = (session(epoch), ByteString::from("a"));
         let bind = PeerOp::Bind { attachment, client_id, window: 4, gateway: Some(gateway) };
-        let (_, mut effects) = apply(&mut machine, Some(Producer::Shard(ShardId(0))), Op::Peer(bind));
+        let (_, mut effects) = apply(&mut state, Some(Producer::Shard(ShardId(0))), Op::Peer(bind));
         effects.retain(|effect| matches!(effect, Effect::Unbound { .. }));
         effects
     };
@@ -168,7 +177,9 @@ fn superseded_connection_is_unbound_once() {
 #[test]
 fn retained_limits_account_for_replaced_messages() {
     let gateway = gateway(1, 1, 0);
-    let Op::Publish(one) = publish(1, None, "payload") else { unreachable!("it is one") };
+    let Op::Publish(one) = publish(1, None, "payload") else {
+        unreachable!("the helper builds this operation")
+    };
     let size = one.message.size();
     let on = |topic: &'static str, payload: &'static str| {
         let topic = TopicName::parse(ByteString::from(topic)).expect("valid");
@@ -176,13 +187,13 @@ fn retained_limits_account_for_replaced_messages() {
         Op::Publish(Publish { message: Rc::new(message), ..one.clone() })
     };
     let fits = |limits: Limits, earlier: &[Op], op: Op| {
-        let mut machine = ShardState::new(ShardId(0), Placement::new(1));
-        apply(&mut machine, None, Op::Lead(QueueLimits::from(&limits)));
-        ask(&mut machine, gateway, attach(OldConnection::Unknown));
+        let mut state = ShardState::new(ShardId(0), Placement::new(1));
+        apply(&mut state, None, Op::Lead(QueueLimits::from(&limits)));
+        request(&mut state, gateway, attach(OldConnection::Unknown));
         for op in earlier {
-            assert_eq!(ask(&mut machine, gateway, op.clone()), Verdict::Accepted { matched: false });
+            assert_eq!(request(&mut state, gateway, op.clone()), Verdict::Accepted { matched: false });
         }
-        ask(&mut machine, gateway, op) != Verdict::RetainedFull
+        request(&mut state, gateway, op) != Verdict::RetainedFull
     };
     let bytes = |retained_bytes_max| Limits { retained_bytes_max, ..Limits::default() };
     let messages = |retained_messages_max| Limits { retained_messages_max, ..Limits::default() };
@@ -192,16 +203,19 @@ fn retained_limits_account_for_replaced_messages() {
         [(bytes(2 * size), true), (bytes(2 * size - 1), false), (messages(2), true), (messages(1), false)]
     {
         assert_eq!(fits(limit.clone(), &earlier, on("u", "payload")), both);
-        assert!(fits(limit, &earlier, on("t", "another")), "it takes the place of the other one");
+        assert!(
+            fits(limit, &earlier, on("t", "another")),
+            "a replacement reuses the space of the old message"
+        );
     }
     assert!(!fits(
         bytes(2 * size - 1),
         &earlier,
         on("t", "a payload that needs much more room than the last")
     ));
-    assert!(fits(bytes(0), &[], on("t", "")), "that deletes one");
+    assert!(fits(bytes(0), &[], on("t", "")), "an empty payload is a deletion");
     let deleted = [on("t", "payload"), on("t", ""), on("u", "payload"), on("u", "another")];
-    assert!(fits(bytes(2 * size), &deleted, on("v", "payload")), "what is gone needs no room");
+    assert!(fits(bytes(2 * size), &deleted, on("v", "payload")), "deleted messages use no space");
 }
 
 #[test]

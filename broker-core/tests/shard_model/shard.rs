@@ -27,23 +27,23 @@ pub(crate) fn gateway(node: u32, life: u64, generation: u32) -> GatewayId {
     GatewayId { node: NodeId(node), life, generation }
 }
 
-pub(crate) fn apply(machine: &mut ShardState, producer: Option<Producer>, op: Op) -> (Verdict, Vec<Effect>) {
+pub(crate) fn apply(state: &mut ShardState, producer: Option<Producer>, op: Op) -> (Verdict, Vec<Effect>) {
     let stamp = producer.map(|producer| {
-        let sequence = machine.last_sequence(producer) + 1;
+        let sequence = state.last_sequence(producer) + 1;
         Stamp { producer, sequence, answered: sequence }
     });
     let mut effects = Vec::new();
-    let verdict = machine.apply(&Entry { at: WallTime::from_millis(1), stamp, op }, &mut effects);
-    machine.check();
+    let verdict = state.apply(&Entry { at: WallTime::from_millis(1), stamp, op }, &mut effects);
+    state.check();
     (verdict, effects)
 }
 
-pub(crate) fn ask(machine: &mut ShardState, gateway: GatewayId, op: Op) -> Verdict {
-    apply(machine, Some(Producer::Gateway(gateway)), op).0
+pub(crate) fn request(state: &mut ShardState, gateway: GatewayId, op: Op) -> Verdict {
+    apply(state, Some(Producer::Gateway(gateway)), op).0
 }
 
-pub(crate) fn tell(machine: &mut ShardState, op: PeerOp) {
-    assert_eq!(apply(machine, Some(Producer::Shard(ShardId(0))), Op::Peer(op)).0, Verdict::Applied);
+pub(crate) fn apply_peer_op(state: &mut ShardState, op: PeerOp) {
+    assert_eq!(apply(state, Some(Producer::Shard(ShardId(0))), Op::Peer(op)).0, Verdict::Applied);
 }
 
 pub(crate) fn publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -> Op {
@@ -72,9 +72,9 @@ pub(crate) fn attach(old: OldConnection) -> Op {
     }))
 }
 
-pub(crate) fn retained(machine: &ShardState) -> Option<Bytes> {
+pub(crate) fn retained(state: &ShardState) -> Option<Bytes> {
     let mut kept = None;
     let all = TopicFilter::parse(&ByteString::from("t")).expect("valid");
-    machine.retained(&all, WallTime::from_millis(1), |message| kept = Some(message.payload.clone()));
+    state.retained(&all, WallTime::from_millis(1), |message| kept = Some(message.payload.clone()));
     kept
 }

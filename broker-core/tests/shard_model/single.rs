@@ -25,7 +25,7 @@ const FILTERS: [&str; 7] = ["t", "t/#", "#", "+/1", "$share/g/t/#", "$share/h/#"
 
 /// A random action. Its numbers are resolved against the shard's state when it runs.
 #[derive(Clone, Debug)]
-enum Act {
+enum Action {
     Attach {
         client: usize,
         clean_start: bool,
@@ -94,11 +94,11 @@ fn expiry() -> impl Strategy<Value = u32> {
     prop_oneof![Just(0), 1..30_u32, Just(u32::MAX)]
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = Action> {
     let client = 0..CLIENTS.len();
     let will = proptest::option::of((0..20_u32, any::<bool>()));
     let attach = (client.clone(), any::<bool>(), expiry(), 1..6_u16, will, 0..3_u8).prop_map(
-        |(client, clean_start, expiry_s, window, will, old)| Act::Attach {
+        |(client, clean_start, expiry_s, window, will, old)| Action::Attach {
             client,
             clean_start: clean_start && window == 1,
             expiry_s,
@@ -109,7 +109,7 @@ fn act() -> impl Strategy<Value = Act> {
     );
     let grace_ms = prop_oneof![Just(0_u32), 1..9_000_u32];
     let detach = (client.clone(), proptest::option::of(expiry()), any::<bool>(), 0..9_u64, grace_ms)
-        .prop_map(|(client, expiry_s, discard_will, sent, grace_ms)| Act::Detach {
+        .prop_map(|(client, expiry_s, discard_will, sent, grace_ms)| Action::Detach {
             client,
             expiry_s,
             discard_will,
@@ -126,7 +126,7 @@ fn act() -> impl Strategy<Value = Act> {
         proptest::option::of(1..20_u32),
         0..5_u16,
     )
-        .prop_map(|(client, topic, qos, retain, bytes, expiry_s, id)| Act::Publish {
+        .prop_map(|(client, topic, qos, retain, bytes, expiry_s, id)| Action::Publish {
             client,
             topic,
             qos,
@@ -135,14 +135,14 @@ fn act() -> impl Strategy<Value = Act> {
             expiry_s,
             id,
         });
-    let release = (client.clone(), 1..5_u16).prop_map(|(client, id)| Act::Release { client, id });
+    let release = (client.clone(), 1..5_u16).prop_map(|(client, id)| Action::Release { client, id });
     let filters = proptest::collection::vec((0..FILTERS.len(), options()), 1..4);
     let subscribe = (client.clone(), filters, proptest::option::of(1..9_u32))
-        .prop_map(|(client, filters, id)| Act::Subscribe { client, filters, id });
-    let unsubscribe =
-        (client.clone(), 0..FILTERS.len()).prop_map(|(client, filter)| Act::Unsubscribe { client, filter });
+        .prop_map(|(client, filters, id)| Action::Subscribe { client, filters, id });
+    let unsubscribe = (client.clone(), 0..FILTERS.len())
+        .prop_map(|(client, filter)| Action::Unsubscribe { client, filter });
     let steps = proptest::collection::vec((0..9_u64, any::<bool>()), 1..5);
-    let progress = (client, steps).prop_map(|(client, steps)| Act::Progress { client, steps });
+    let progress = (client, steps).prop_map(|(client, steps)| Action::Progress { client, steps });
     prop_oneof![
         4 => attach,
         2 => detach,
@@ -151,14 +151,14 @@ fn act() -> impl Strategy<Value = Act> {
         4 => subscribe,
         1 => unsubscribe,
         5 => progress,
-        1 => (1..6_u32).prop_map(|queue_messages_max| Act::Boot { queue_messages_max }),
-        1 => Just(Act::Tick),
+        1 => (1..6_u32).prop_map(|queue_messages_max| Action::Boot { queue_messages_max }),
+        1 => Just(Action::Tick),
     ]
 }
 
 /// Generates the actions and the step at which to snapshot. Each action has a delay in
 /// milliseconds, and a flag for whether it comes from a stale connection.
-fn run() -> impl Strategy<Value = (Vec<(Act, u64, bool)>, usize)> {
+fn run() -> impl Strategy<Value = (Vec<(Action, u64, bool)>, usize)> {
     let acts = proptest::collection::vec((act(), 0..4_000_u64, proptest::bool::weighted(0.05)), 1..80);
     (acts, 0..80_usize)
 }
@@ -171,33 +171,33 @@ fn filter(text: &'static str) -> TopicFilter {
     TopicFilter::parse(&ByteString::from_static(text)).expect("valid")
 }
 
-fn attachment(machine: &ShardState, client: usize, stale: bool) -> Option<Attachment> {
-    let mut attachment = machine.session_of(CLIENTS[client])?.attachment();
+fn attachment(state: &ShardState, client: usize, stale: bool) -> Option<Attachment> {
+    let mut attachment = state.session_of(CLIENTS[client])?.attachment();
     if stale {
         attachment.epoch = Epoch(attachment.epoch.0.checked_sub(1)?);
     }
     Some(attachment)
 }
 
-fn position(machine: &ShardState, client: usize, ahead: u64) -> Option<Position> {
-    let session = machine.session_of(CLIENTS[client])?.incarnation;
-    let base = machine.participant(session).map(|held| held.queue.base()).unwrap_or_default();
+fn position(state: &ShardState, client: usize, ahead: u64) -> Option<Position> {
+    let session = state.session_of(CLIENTS[client])?.incarnation;
+    let base = state.participant(session).map(|participant| participant.queue.base()).unwrap_or_default();
     Some(Position(base.0 + ahead))
 }
 
 /// The operation for `act` in the current state, or `None` if no gateway could propose it.
-fn op(machine: &ShardState, act: &Act, stale: bool) -> Option<Op> {
+fn op(state: &ShardState, act: &Action, stale: bool) -> Option<Op> {
     Some(match *act {
-        Act::Attach { client, clean_start, expiry_s, window, will, old } => {
-            let held = attachment(machine, client, false);
+        Action::Attach { client, clean_start, expiry_s, window, will, old } => {
+            let participant = attachment(state, client, false);
             let will = will.map(|(delay_s, retain)| Will {
                 delay_s,
                 expiry_s: None,
                 message: message(client, 0, QoS::AtLeastOnce, retain, 5, None),
             });
-            let old = match (old, held) {
-                (0, Some(held)) => {
-                    OldConnection::Sent(held, vec![(ShardId(0), position(machine, client, 2)?)])
+            let old = match (old, participant) {
+                (0, Some(participant)) => {
+                    OldConnection::Sent(participant, vec![(ShardId(0), position(state, client, 2)?)])
                 }
                 (1, _) => OldConnection::Silent,
                 _ => OldConnection::Unknown,
@@ -213,24 +213,24 @@ fn op(machine: &ShardState, act: &Act, stale: bool) -> Option<Op> {
                 expected: Expected::Anything,
             }))
         }
-        Act::Detach { client, expiry_s, discard_will, sent, grace_ms } => {
-            let session = attachment(machine, client, stale)?;
-            // The session layer rejects a DISCONNECT that sets an expiry if CONNECT had none.
+        Action::Detach { client, expiry_s, discard_will, sent, grace_ms } => {
+            let session = attachment(state, client, stale)?;
+            // The gateway rejects a DISCONNECT that sets an expiry if CONNECT had none.
             // [MQTT-3.14.2-2]
             let expiry_s =
-                expiry_s.filter(|_| machine.session_of(CLIENTS[client]).is_some_and(|s| s.expiry_s > 0));
+                expiry_s.filter(|_| state.session_of(CLIENTS[client]).is_some_and(|s| s.expiry_s > 0));
             Op::Detach(Detach {
                 session,
                 expiry_s,
                 discard_will,
-                sent: vec![(ShardId(0), position(machine, client, sent)?)],
+                sent: vec![(ShardId(0), position(state, client, sent)?)],
                 grace_ms,
             })
         }
-        Act::Publish { client, topic, qos, retain, bytes, expiry_s, id } => {
-            let session = attachment(machine, client, stale)?;
-            let durable = machine.session_of(CLIENTS[client])?.durable;
-            let at = machine.time();
+        Action::Publish { client, topic, qos, retain, bytes, expiry_s, id } => {
+            let session = attachment(state, client, stale)?;
+            let durable = state.session_of(CLIENTS[client])?.durable;
+            let at = state.time();
             let expires_at = expiry_s.map(|seconds| at + Duration::from_secs(u64::from(seconds)));
             Op::Publish(Publish {
                 session,
@@ -238,33 +238,33 @@ fn op(machine: &ShardState, act: &Act, stale: bool) -> Option<Op> {
                 message: Rc::new(message(client, topic, qos, retain, bytes, expires_at)),
             })
         }
-        Act::Release { client, id } => {
-            Op::Release { session: attachment(machine, client, stale)?, id: PacketId::new(id)? }
+        Action::Release { client, id } => {
+            Op::Release { session: attachment(state, client, stale)?, id: PacketId::new(id)? }
         }
-        Act::Subscribe { client, ref filters, id } => {
-            let session = attachment(machine, client, stale)?;
-            let durable = machine.session_of(CLIENTS[client])?.durable;
+        Action::Subscribe { client, ref filters, id } => {
+            let session = attachment(state, client, stale)?;
+            let durable = state.session_of(CLIENTS[client])?.durable;
             let asked = filters.iter().map(|(at, options)| (filter(FILTERS[*at]), *options));
             let filters = asked.filter(|(filter, _)| durable || filter.share().is_some()).collect();
             Op::Subscribe { session, subscription_id: id, filters }
         }
-        Act::Unsubscribe { client, filter: at } => {
-            let session = attachment(machine, client, stale)?;
+        Action::Unsubscribe { client, filter: at } => {
+            let session = attachment(state, client, stale)?;
             Op::Unsubscribe { session, filters: vec![filter(FILTERS[at])] }
         }
-        Act::Progress { client, ref steps } => {
-            let base = position(machine, client, 0)?;
+        Action::Progress { client, ref steps } => {
+            let base = position(state, client, 0)?;
             let step = |(ahead, received): &(u64, bool)| {
                 (
                     Position(base.0 + ahead),
                     if *received { DeliveryStep::Received } else { DeliveryStep::Done },
                 )
             };
-            let session = attachment(machine, client, stale)?;
+            let session = attachment(state, client, stale)?;
             Op::Progress { session, steps: steps.iter().map(step).collect() }
         }
-        Act::Boot { queue_messages_max } => Op::Boot(limits(queue_messages_max)),
-        Act::Tick => Op::Tick,
+        Action::Boot { queue_messages_max } => Op::Boot(limits(queue_messages_max)),
+        Action::Tick => Op::Tick,
     })
 }
 
@@ -302,22 +302,22 @@ fn message(
 fn wal_round_trip(group: &mut LocalGroup<()>, entry: &Entry) -> Entry {
     group.propose(entry.clone(), (), true);
     let write = group.take_write(Instant::ZERO).expect("a record");
-    let read = decode(&write.records[0]).expect("what was written can be read");
+    let read = decode(&write.records[0]).expect("the written record is readable");
     assert_eq!(read, *entry);
     read
 }
 
 /// The tail position of each durable session's queue.
-fn tails(machine: &ShardState) -> BTreeMap<ByteString, u64> {
-    let durable = machine.sessions().filter(|record| record.durable);
-    let tail = |session| machine.participant(session).map_or(0, |held| held.queue.tail().0);
+fn tails(state: &ShardState) -> BTreeMap<ByteString, u64> {
+    let durable = state.sessions().filter(|record| record.durable);
+    let tail = |session| state.participant(session).map_or(0, |participant| participant.queue.tail().0);
     durable.map(|record| (record.client_id.clone(), tail(record.incarnation))).collect()
 }
 
 /// The sessions that must receive `publish` with QoS 1 or 2 through a non-shared subscription.
-fn wanted_by(machine: &ShardState, publish: &Publish) -> Vec<ByteString> {
+fn wanted_by(state: &ShardState, publish: &Publish) -> Vec<ByteString> {
     let message = &publish.message;
-    let hears = |record: &&broker_core::shard::session::SessionRecord| {
+    let is_subscribed = |record: &&broker_core::shard::session::SessionRecord| {
         record.subscriptions.iter().any(|(filter, subscription)| {
             let own = subscription.options.no_local && record.client_id == message.publisher;
             filter.share().is_none()
@@ -326,7 +326,7 @@ fn wanted_by(machine: &ShardState, publish: &Publish) -> Vec<ByteString> {
                 && subscription.options.qos.min(message.qos) > QoS::AtMostOnce
         })
     };
-    machine.sessions().filter(hears).map(|record| record.client_id.clone()).collect()
+    state.sessions().filter(is_subscribed).map(|record| record.client_id.clone()).collect()
 }
 
 proptest! {
@@ -339,7 +339,7 @@ proptest! {
         let mut restored: Option<ShardState> = None;
         let mut frozen = None;
         let mut wall = WallTime::from_millis(1_000);
-        let first = (Act::Boot { queue_messages_max: 3 }, 0, false);
+        let first = (Action::Boot { queue_messages_max: 3 }, 0, false);
         for (at, (act, pause_ms, stale)) in std::iter::once(&first).chain(&acts).enumerate() {
             wall = wall + Duration::from_millis(*pause_ms);
             let Some(op) = op(&live, act, *stale) else { continue };
@@ -359,11 +359,11 @@ proptest! {
                     let dropped = effects.iter().any(|effect| {
                         matches!(effect, Effect::Dropped { client_id: Some(id), .. } if id == client)
                     });
-                    prop_assert!(queued || dropped, "{client} has no message and no reason");
+                    prop_assert!(queued || dropped, "the message for {client} was neither queued nor reported as dropped");
                 }
             }
             if matches!(verdict, Verdict::Fenced) && quiet {
-                prop_assert!(effects.is_empty(), "what is fenced changes nothing");
+                prop_assert!(effects.is_empty(), "a fenced request changes nothing");
                 prop_assert_eq!(&before, &tails(&live));
             }
             if let Some((frozen, _)) = &mut frozen {
@@ -384,7 +384,7 @@ proptest! {
             entries.push(entry);
         }
         if let Some((frozen, then)) = frozen {
-            prop_assert_eq!(frozen.into_chunks(), then, "what is encoded later is what was");
+            prop_assert_eq!(frozen.into_chunks(), then, "a frozen copy encodes the state at the time of freezing");
         }
         let mut replayed = ShardState::standalone();
         for entry in &entries {

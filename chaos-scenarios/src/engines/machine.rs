@@ -145,7 +145,7 @@ impl Machine {
         let seed = self.host.borrow_mut().dice.next_u64();
         let broker = broker_core::broker::open(self.setup(stage, seed), recovered, clock.now())
             .map_err(|error| Fate::Refused(error.to_string()))?;
-        let wal = found.settle().map_err(Fate::from)?;
+        let wal = found.repair().map_err(Fate::from)?;
         self.tell_what_was_read(stage, records, wal.report());
         let life = broker.life();
         let bounds = DiskQueueLimits {

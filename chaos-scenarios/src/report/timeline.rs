@@ -335,10 +335,10 @@ fn when_whole(events: &[TraceEvent], kind: &str) -> BTreeMap<ConnId, VecDeque<(I
 /// Describes what nodes say to each other in a frame. Returns `None` for what they say all the
 /// time.
 fn told(frame: &[u8]) -> Option<String> {
-    if let Some(what) = ownership::told(frame) {
+    if let Some(what) = ownership::describe_frame(frame) {
         return Some(what);
     }
-    let (what, packets) = federated::told(frame)?;
+    let (what, packets) = federated::describe_frame(frame)?;
     let names = Framing::default().push(packets);
     Some(if names.is_empty() { what } else { names.join(", ") })
 }

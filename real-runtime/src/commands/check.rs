@@ -161,7 +161,7 @@ mod tests {
             (1, 3, "the cluster tolerates 0 node failures (1 replica of each shard)"),
         ] {
             let members = (1..=members).map(NodeId).map(|node| (node, Member::plain(node, "a:1")));
-            let directory = Directory::found(4, replicas, members.collect());
+            let directory = Directory::bootstrap(4, replicas, members.collect());
             assert_eq!(fault_tolerance(&cluster, Some(&directory)), expected);
         }
     }

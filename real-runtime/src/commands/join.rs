@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn interrupted_join_resumes_with_the_same_node_id() {
         let member = |node: u32| (NodeId(node), Member::plain(NodeId(node), format!("192.0.2.{node}:7001")));
-        let directory = Directory::found(16, 3, (1..=4).map(member).collect());
+        let directory = Directory::bootstrap(16, 3, (1..=4).map(member).collect());
         let node_id =
             |address: &str, pending: Option<u32>| choose_node_id(address, pending.map(NodeId), &directory).0;
         assert_eq!(node_id("192.0.2.8:7001", None), 5);
@@ -340,7 +340,7 @@ mod tests {
                 Member { standing, ..Member::plain(NodeId(node), format!("Node-{node}.lab:7001")) },
             )
         };
-        let directory = Directory::found(16, 3, (1..=4).map(member).collect());
+        let directory = Directory::bootstrap(16, 3, (1..=4).map(member).collect());
         let address = |node: u32| format!("node-{node}.lab:7001").parse().expect("an address");
         let moved = [(NodeId(1), address(9))].into();
         let at = |node: u32| members_at(&address(node), &directory, &moved).map(|node| node.0).next();

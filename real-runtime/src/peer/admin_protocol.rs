@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn messages_round_trip_and_other_versions_are_rejected() {
         let member = Member::plain(NodeId(1), "127.0.0.1:7001");
-        let directory = Directory::found(16, 3, BTreeMap::from([(NodeId(1), member)]));
+        let directory = Directory::bootstrap(16, 3, BTreeMap::from([(NodeId(1), member)]));
         for answer in [
             AdminResponse::Members(Box::new(directory)),
             AdminResponse::Changed(Ok(7)),

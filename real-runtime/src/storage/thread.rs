@@ -109,7 +109,7 @@ impl DiskThread {
             urgent: false,
             due: None,
             bytes: 0,
-            room: wal.room(),
+            room: wal.disk_space(),
             given_up: None,
             full: false,
             closing: false,
@@ -368,10 +368,10 @@ impl<D: Disk> Writer<'_, D> {
         let took = began.elapsed();
         if self.looked_at.elapsed() >= DISK_SPACE_CHECK_INTERVAL {
             self.looked_at = Instant::now();
-            self.wal.look();
+            self.wal.refresh_free_space();
         }
-        self.shared.written(last, bytes - self.waiting.bytes(), self.wal.room(), took);
-        if self.wal.is_cramped() || !self.waiting.is_empty() {
+        self.shared.written(last, bytes - self.waiting.bytes(), self.wal.disk_space(), took);
+        if self.wal.is_low_on_space() || !self.waiting.is_empty() {
             self.look_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
         }
         Ok(())
@@ -399,7 +399,7 @@ impl<D: Disk> Writer<'_, D> {
             Ok(true) => {
                 let mut state = self.shared.lock();
                 state.reports.snapshots.push(upto);
-                state.room = self.wal.room();
+                state.room = self.wal.disk_space();
                 wake(state);
             }
             Err(error) if error.is_refusal() => self.give_up(upto),

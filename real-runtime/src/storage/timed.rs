@@ -179,7 +179,7 @@ impl<D: Disk> TimedStorage<D> {
     }
 
     fn schedule_disk_space_check(&mut self) {
-        if self.wal.is_cramped() || !self.backlog.is_empty() {
+        if self.wal.is_low_on_space() || !self.backlog.is_empty() {
             self.look_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
         }
     }
@@ -230,7 +230,7 @@ impl<D: Disk> Storage for TimedStorage<D> {
     }
 
     fn room(&self) -> DiskSpace {
-        self.wal.room().less(self.backlog.bytes())
+        self.wal.disk_space().less(self.backlog.bytes())
     }
 
     fn take_given_up(&mut self) -> Option<Lsn> {

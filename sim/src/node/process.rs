@@ -95,7 +95,7 @@ impl Process {
             None => opener.open_as(program, setup, recovered, now),
         });
         let broker = broker?.map_err(Failure::Open)?;
-        let wal = found.settle().map_err(Failure::Wal)?;
+        let wal = found.repair().map_err(Failure::Wal)?;
         node.host.dice = dice;
         let report = wal.report();
         stage.record(What::LogRead {
@@ -290,7 +290,7 @@ impl Process {
             let patience = Duration::from_millis(node.spec.lazy_sync_ms);
             self.flush.appended(stage.now(), write, urgent, patience);
         }
-        let is_short = self.wal.is_cramped() || !self.backlog.is_empty();
+        let is_short = self.wal.is_low_on_space() || !self.backlog.is_empty();
         if is_short && !std::mem::replace(&mut self.looks, true) {
             stage.after(ROOM_AGAIN, Happening::LookForRoom(node.ix, self.life));
         }
@@ -304,8 +304,8 @@ impl Process {
 
     /// Tells the core how much room the log has left.
     fn tell_room(&mut self, now: Instant) -> Result<(), Failure> {
-        self.wal.look();
-        let room = self.wal.room().less(self.backlog.bytes());
+        self.wal.refresh_free_space();
+        let room = self.wal.disk_space().less(self.backlog.bytes());
         if std::mem::replace(&mut self.room, room) != room {
             let broker = &mut self.broker;
             guarded(|| broker.set_room(now, room))?;

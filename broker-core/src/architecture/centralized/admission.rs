@@ -27,7 +27,7 @@ pub(in crate::architecture) struct PublishRefusal {
 }
 
 /// The refusal for lack of disk space.
-pub(super) const NO_ROOM: PublishRefusal = PublishRefusal {
+pub(super) const DISK_FULL: PublishRefusal = PublishRefusal {
     reason: ReasonCode::QuotaExceeded,
     dropped: DropReason::NoRoom,
     text: "the disk has no room",
@@ -35,13 +35,13 @@ pub(super) const NO_ROOM: PublishRefusal = PublishRefusal {
 
 impl Centralized {
     /// Updates the free disk space for the WAL.
-    pub fn set_room(&mut self, room: DiskSpace, gateway: &mut Gateway) {
-        self.allowance.set(room).into_iter().for_each(|event| gateway.event(event));
+    pub fn set_disk_space(&mut self, space: DiskSpace, gateway: &mut Gateway) {
+        self.disk_quota.set(space).into_iter().for_each(|event| gateway.event(event));
     }
 
     /// Makes clients leave space for the messages that other nodes forward.
     pub(in crate::architecture) fn keep_forwarding_headroom(&mut self) {
-        self.allowance.keep_headroom();
+        self.disk_quota.keep_headroom();
     }
 
     /// Whether a publish that arrived on `conn` may be stored.
@@ -53,15 +53,15 @@ impl Centralized {
     ) -> bool {
         let (bytes, pending) = (message.size() + ENTRY_BYTES, self.group.unwritten_bytes());
         if deletes_retained(message) {
-            return self.allowance.for_clients(pending) >= bytes;
+            return self.disk_quota.for_clients(pending) >= bytes;
         }
-        (self.allowance.admits_forwarded(bytes, pending) && gateway.is_peer(conn))
-            || self.has_room_for(message.size(), gateway)
+        (self.disk_quota.admits_forwarded(bytes, pending) && gateway.is_peer(conn))
+            || self.has_space_for(message.size(), gateway)
     }
 
     /// Whether there is disk space for a client's entry with `bytes` of data.
-    fn has_room_for(&mut self, bytes: u64, gateway: &mut Gateway) -> bool {
-        let admitted = self.allowance.admit(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
+    fn has_space_for(&mut self, bytes: u64, gateway: &mut Gateway) -> bool {
+        let admitted = self.disk_quota.admit(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
         match admitted {
             Ok(()) => true,
             Err(event) => {
@@ -72,15 +72,15 @@ impl Centralized {
     }
 
     /// Whether there is disk space for work that is already in progress.
-    pub(in crate::architecture) fn may_go_on(&self) -> bool {
-        self.allowance.may_go_on(2 * ENTRY_BYTES, self.group.unwritten_bytes())
+    pub(in crate::architecture) fn has_space_to_continue(&self) -> bool {
+        self.disk_quota.has_space_to_continue(2 * ENTRY_BYTES, self.group.unwritten_bytes())
     }
 
     /// Whether there is disk space for a client's attach, including its will and its later detach.
     pub(super) fn may_attach(&self, attach: &Attach) -> bool {
         let will = attach.will.as_ref().map_or(0, |will| will.message.size());
         let (bytes, pending) = (will + 2 * ENTRY_BYTES, self.group.unwritten_bytes());
-        self.allowance.may_connect(&self.machine, &attach.client_id, bytes, pending)
+        self.disk_quota.may_connect(&self.state, &attach.client_id, bytes, pending)
     }
 
     /// Refuses a publish. If the acknowledgement cannot carry an error, the connection is closed
@@ -100,11 +100,11 @@ impl Centralized {
         let Some(receipt) = receipt else {
             return gateway.event(drop_event(None, message, why.dropped));
         };
-        if gateway.can_be_told(conn) {
+        if gateway.can_refuse_in_ack(conn) {
             gateway.note_refusal(&receipt, &message.topic);
-            self.answer_in_turn(receipt, why.reason, taken, gateway);
-        } else if self.has_taken(taken) {
-            self.answer_in_turn(receipt, ReasonCode::Success, None, gateway);
+            self.answer_in_order(receipt, why.reason, taken, gateway);
+        } else if self.is_unreleased(taken) {
+            self.answer_in_order(receipt, ReasonCode::Success, None, gateway);
         } else {
             self.cut_off = Some(conn);
             gateway.close_after_answers(conn, why.reason, why.text);
@@ -116,22 +116,22 @@ impl Centralized {
     pub(super) fn refuse_filters(
         &mut self,
         session: Attachment,
-        for_machine: &mut Vec<(TopicFilter, SubscriptionOptions)>,
-        asked: &mut [SubscribeTarget],
+        for_shard: &mut Vec<(TopicFilter, SubscriptionOptions)>,
+        targets: &mut [SubscribeTarget],
         gateway: &mut Gateway,
     ) {
-        let bytes = for_machine.iter().map(|(filter, _)| filter.as_str().len() as u64).sum();
-        let record = self.machine.session(session.incarnation);
+        let bytes = for_shard.iter().map(|(filter, _)| filter.as_str().len() as u64).sum();
+        let record = self.state.session(session.incarnation);
         let is_held = |filter| record.is_some_and(|record| record.subscriptions.contains_key(filter));
-        let is_repeated = for_machine.iter().all(|(filter, _)| is_held(filter))
-            && self.allowance.may_go_on(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
+        let is_repeated = for_shard.iter().all(|(filter, _)| is_held(filter))
+            && self.disk_quota.has_space_to_continue(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
         // Never refuse a peer node: it does not retry, so its clients would keep missing messages.
         let is_route = record.is_some_and(|record| is_node(&record.client_id));
-        if for_machine.is_empty() || is_repeated || is_route || self.has_room_for(bytes, gateway) {
+        if for_shard.is_empty() || is_repeated || is_route || self.has_space_for(bytes, gateway) {
             return;
         }
-        for_machine.clear();
-        for filter in asked.iter_mut().filter(|filter| matches!(filter, SubscribeTarget::Machine)) {
+        for_shard.clear();
+        for filter in targets.iter_mut().filter(|filter| matches!(filter, SubscribeTarget::Shard)) {
             *filter = SubscribeTarget::Refused(ReasonCode::QuotaExceeded);
         }
     }
@@ -146,12 +146,12 @@ impl Centralized {
         unless_taken: Option<(Incarnation, PacketId)>,
         gateway: &mut Gateway,
     ) {
-        let reason = if self.has_taken(unless_taken) { ReasonCode::Success } else { reason };
+        let reason = if self.is_unreleased(unless_taken) { ReasonCode::Success } else { reason };
         gateway.confirm(receipt, committed, Answer::Reason(reason));
     }
 
     /// Sends a response that needs no log entry, in order with the connection's other responses.
-    pub(super) fn answer_in_turn(
+    pub(super) fn answer_in_order(
         &mut self,
         receipt: Receipt,
         reason: ReasonCode,
@@ -159,18 +159,18 @@ impl Centralized {
         gateway: &mut Gateway,
     ) {
         let conn = receipt.conn();
-        if gateway.must_wait(conn) {
-            gateway.wait_for_log(conn);
-            self.group.follow(Ticket::Answer { receipt, reason, unless_taken });
+        if gateway.has_uncommitted(conn) {
+            gateway.add_uncommitted(conn);
+            self.group.propose_barrier(Ticket::Answer { receipt, reason, unless_taken });
         } else {
             self.answer(receipt, self.group.at_once(), reason, unless_taken, gateway);
         }
     }
 
     /// Whether a QoS 2 publish with this packet identifier was accepted and still awaits PUBREL.
-    pub(super) fn has_taken(&self, id: Option<(Incarnation, PacketId)>) -> bool {
+    pub(super) fn is_unreleased(&self, id: Option<(Incarnation, PacketId)>) -> bool {
         id.is_some_and(|(session, id)| {
-            self.machine.participant(session).is_some_and(|held| held.inbound.contains(&id))
+            self.state.participant(session).is_some_and(|participant| participant.inbound.contains(&id))
         })
     }
 }

@@ -11,7 +11,7 @@ use crate::shard::ShardState;
 
 impl Architecture for Centralized {
     fn machines(&self) -> Vec<&ShardState> {
-        vec![self.machine()]
+        vec![self.shard_state()]
     }
 
     fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
@@ -23,7 +23,7 @@ impl Architecture for Centralized {
     }
 
     fn on_snapshot(&mut self, is_stored: bool) {
-        if is_stored { self.on_snapshot_stored() } else { self.on_snapshot_given_up() }
+        if is_stored { self.on_snapshot_stored() } else { self.on_snapshot_discarded() }
     }
 
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
@@ -34,13 +34,13 @@ impl Architecture for Centralized {
         Centralized::set_wall(self, wall, gateway);
     }
 
-    fn set_room(&mut self, _: Instant, room: DiskSpace, gateway: &mut Gateway) {
-        Centralized::set_room(self, room, gateway);
+    fn set_room(&mut self, _: Instant, space: DiskSpace, gateway: &mut Gateway) {
+        Centralized::set_disk_space(self, space, gateway);
     }
 
     fn advance(&mut self, gateway: &mut Gateway) {
         Centralized::advance(self, gateway);
-        gateway.pump(self.machine());
+        gateway.pump(self.shard_state());
     }
 
     fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
@@ -48,7 +48,7 @@ impl Architecture for Centralized {
     }
 
     fn led(&self) -> LeaderTotals {
-        Centralized::led(self)
+        Centralized::leader_totals(self)
     }
 
     fn is_reporting(&self) -> bool {

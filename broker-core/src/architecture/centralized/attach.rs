@@ -48,7 +48,7 @@ impl Centralized {
             self.pending_wills.clients.insert(conn, attach.client_id.clone());
             self.pending_wills.deferred.insert(attach.client_id.clone(), Vec::new());
         }
-        let op = if self.program < FeatureLevel::OWNED_SESSIONS {
+        let op = if self.max_level < FeatureLevel::OWNED_SESSIONS {
             Op::Attach(attach)
         } else {
             Op::AttachAs { claim, attach }
@@ -83,15 +83,17 @@ impl Centralized {
         self.pending_wills.committed.extend(self.pending_wills.clients.remove(&receipt.conn()));
         let (session, present, durable) = match verdict {
             Some(&Verdict::Attached { session, present, durable, .. }) => (session, present, durable),
-            Some(Verdict::NotOwner { owner }) => return gateway.refuse_stranger(receipt, committed, owner),
+            Some(Verdict::NotOwner { owner }) => return gateway.refuse_non_owner(receipt, committed, owner),
             _ => {
                 gateway.limit_reached("sessions_max", receipt.conn());
                 gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::QuotaExceeded));
                 return;
             }
         };
-        let held = self.machine.participant(session.incarnation);
-        let (base, sent) = held.map(|held| (held.queue.base(), held.queue.sent())).unwrap_or_default();
+        let participant = self.state.participant(session.incarnation);
+        let (base, sent) = participant
+            .map(|participant| (participant.queue.base(), participant.queue.sent()))
+            .unwrap_or_default();
         let from = ResumeFrom { shard: SHARD, base, sent };
         let from = if durable { &[from][..] } else { &[] };
         let attached = Attached { session, present, durable, from };

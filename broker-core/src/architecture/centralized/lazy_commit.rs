@@ -11,9 +11,9 @@ impl Centralized {
     /// Proposes an attach or detach. If it leaves no durable state and no earlier entry is waiting
     /// for the disk, it is applied immediately and written with a later batch.
     pub(super) fn propose_connection(&mut self, gateway: &Gateway, op: Op, ticket: Ticket, urgent: bool) {
-        if self.group.is_settled() && self.machine.allows_lazy_commit(&op, gateway.wall()) {
+        if self.group.is_settled() && self.state.allows_lazy_commit(&op, gateway.wall()) {
             self.last_entry_at = gateway.now();
-            self.group.propose_passing(Entry { at: gateway.wall(), stamp: None, op }, ticket);
+            self.group.propose_lazy(Entry { at: gateway.wall(), stamp: None, op }, ticket);
         } else {
             self.propose(gateway, op, ticket, urgent);
         }
@@ -24,7 +24,7 @@ impl Centralized {
     /// responses to earlier packets. Otherwise the entry is written lazily; if it is lost, recovery
     /// treats the session as connected until the crash.
     pub(super) fn end_connection(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &mut Gateway) {
-        let session = self.machine.session(detach.session.incarnation);
+        let session = self.state.session(detach.session.incarnation);
         let changes = detach.expiry_s.is_some() || session.is_none_or(|session| session.will.is_some());
         match receipt {
             Some(receipt) if !changes && self.group.is_settled() => {

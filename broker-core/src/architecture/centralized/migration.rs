@@ -13,8 +13,8 @@ use crate::topic::TopicFilter;
 use bytestring::ByteString;
 
 /// The maximum number of queue positions in one migration chunk.
-const PIECE_MESSAGES: usize = 512;
-const PIECE_BYTES: u64 = 1 << 20;
+const CHUNK_MESSAGES: usize = 512;
+const CHUNK_BYTES: u64 = 1 << 20;
 
 impl Centralized {
     /// Imports a chunk of a migrating session, and creates the session if it does not exist.
@@ -23,43 +23,43 @@ impl Centralized {
         client_id: ByteString,
         user: Owner,
         expiry_s: u32,
-        moved: MigrationChunk,
+        chunk: MigrationChunk,
         gateway: &Gateway,
     ) {
-        let op = Op::Adopt { client_id, user, expiry_s, moved: Box::new(moved) };
+        let op = Op::Adopt { client_id, user, expiry_s, moved: Box::new(chunk) };
         self.propose(gateway, op, Ticket::Silent, true);
     }
 
     /// Builds the next migration chunk of a session, and returns whether it is the last. Messages
-    /// for which `has` returns true are omitted. If `asked` is set, the chunk includes the
+    /// for which `has` returns true are omitted. If `is_initial` is set, the chunk includes the
     /// unreleased QoS 2 identifiers, and the last chunk also the subscriptions.
     pub(in crate::architecture) fn next_migration_chunk(
         &self,
         session: &SessionRecord,
-        asked: bool,
+        is_initial: bool,
         has: impl Fn(Position, &Message) -> bool,
     ) -> (MigrationChunk, bool) {
-        let mut moved = MigrationChunk::default();
+        let mut chunk = MigrationChunk::default();
         let mut is_last = true;
-        if let Some(held) = self.machine.participant(session.incarnation) {
-            (moved.base, moved.sent) = (held.queue.base(), held.queue.sent());
-            if asked {
-                moved.inbound = held.inbound.iter().copied().collect();
+        if let Some(participant) = self.state.participant(session.incarnation) {
+            (chunk.base, chunk.sent) = (participant.queue.base(), participant.queue.sent());
+            if is_initial {
+                chunk.inbound = participant.inbound.iter().copied().collect();
             }
             let mut bytes = 0;
-            for (position, slot) in held.queue.iter() {
-                if moved.slots.len() == PIECE_MESSAGES || bytes >= PIECE_BYTES {
+            for (position, slot) in participant.queue.iter() {
+                if chunk.slots.len() == CHUNK_MESSAGES || bytes >= CHUNK_BYTES {
                     is_last = false;
                     break;
                 }
-                moved.slots.push(match slot {
-                    Slot::Waiting(queued) if has(position, self.machine.message(queued.offset)) => Slot::Done,
+                chunk.slots.push(match slot {
+                    Slot::Waiting(queued) if has(position, self.state.message(queued.offset)) => Slot::Done,
                     Slot::Waiting(queued) => {
-                        let message = self.machine.message(queued.offset).clone();
+                        let message = self.state.message(queued.offset).clone();
                         bytes += message.size();
-                        moved.messages.push(message);
+                        chunk.messages.push(message);
                         Slot::Waiting(Queued {
-                            offset: Offset(moved.messages.len() as u64 - 1),
+                            offset: Offset(chunk.messages.len() as u64 - 1),
                             ..queued.clone()
                         })
                     }
@@ -67,16 +67,22 @@ impl Centralized {
                 });
             }
         }
-        if is_last && asked {
+        if is_last && is_initial {
             // The client already received the retained messages when it subscribed.
-            let again = |held: &Subscription| Subscription {
-                options: SubscriptionOptions { retain_handling: RetainHandling::Never, ..held.options },
-                ..*held
+            let without_retained = |subscription: &Subscription| Subscription {
+                options: SubscriptionOptions {
+                    retain_handling: RetainHandling::Never,
+                    ..subscription.options
+                },
+                ..*subscription
             };
-            moved.subscriptions =
-                session.subscriptions.iter().map(|(filter, held)| (filter.clone(), again(held))).collect();
+            chunk.subscriptions = session
+                .subscriptions
+                .iter()
+                .map(|(filter, subscription)| (filter.clone(), without_retained(subscription)))
+                .collect();
         }
-        (moved, is_last)
+        (chunk, is_last)
     }
 
     /// Deletes a session's queue below `upto` and its unreleased QoS 2 identifiers, after another
@@ -87,10 +93,11 @@ impl Centralized {
         upto: Position,
         gateway: &Gateway,
     ) {
-        let Some(session) = self.machine.session_of(client_id).map(SessionRecord::attachment) else { return };
-        let held = self.machine.participant(session.incarnation);
-        let base = held.map_or(upto, |held| held.queue.base());
-        let inbound: Vec<PacketId> = held.into_iter().flat_map(|held| held.inbound.iter().copied()).collect();
+        let Some(session) = self.state.session_of(client_id).map(SessionRecord::attachment) else { return };
+        let participant = self.state.participant(session.incarnation);
+        let base = participant.map_or(upto, |participant| participant.queue.base());
+        let inbound: Vec<PacketId> =
+            participant.into_iter().flat_map(|participant| participant.inbound.iter().copied()).collect();
         for id in inbound {
             self.propose(gateway, Op::Release { session, id }, Ticket::Silent, true);
         }
@@ -100,9 +107,9 @@ impl Centralized {
 
     /// Returns the current tail position of a session's queue.
     pub(in crate::architecture) fn queue_end(&self, client_id: &str) -> Position {
-        let session = self.machine.session_of(client_id);
-        let held = session.and_then(|session| self.machine.participant(session.incarnation));
-        held.map(|held| held.queue.tail()).unwrap_or_default()
+        let session = self.state.session_of(client_id);
+        let participant = session.and_then(|session| self.state.participant(session.incarnation));
+        participant.map(|participant| participant.queue.tail()).unwrap_or_default()
     }
 
     /// Returns the sequence number of the last proposed WAL record.
@@ -117,9 +124,9 @@ impl Centralized {
 
     /// Removes all subscriptions of a session.
     pub(in crate::architecture) fn unsubscribe_for(&mut self, session: Attachment, gateway: &Gateway) {
-        let held = self.machine.session(session.incarnation);
+        let record = self.state.session(session.incarnation);
         let filters: Vec<TopicFilter> =
-            held.into_iter().flat_map(|held| held.subscriptions.keys().cloned()).collect();
+            record.into_iter().flat_map(|record| record.subscriptions.keys().cloned()).collect();
         if !filters.is_empty() {
             self.propose(gateway, Op::Unsubscribe { session, filters }, Ticket::Silent, true);
         }

@@ -32,7 +32,7 @@ use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
 };
 use crate::topic::TopicFilter;
-use admission::NO_ROOM;
+use admission::DISK_FULL;
 use attach::PendingWills;
 use std::rc::Rc;
 
@@ -53,14 +53,14 @@ pub struct StandaloneState {
     pub snapshot_bytes: u64,
 }
 
-/// The routing layer of a standalone node.
+/// The [`Architecture`](super::Architecture) of a standalone node.
 pub struct Centralized {
     /// The highest feature level that this build supports.
-    program: FeatureLevel,
+    max_level: FeatureLevel,
     group: LocalGroup<Ticket>,
     /// The last WAL record found on disk at startup.
     opened_at: Lsn,
-    machine: ShardState,
+    state: ShardState,
     effects: Vec<Effect>,
     /// The wall-clock offset most recently proposed to the log.
     clock: ClockOffset,
@@ -77,7 +77,7 @@ pub struct Centralized {
     snapshot_upto: Lsn,
     /// The snapshot that is being encoded, if any.
     encoding: Option<SnapshotEncoder>,
-    allowance: DiskQuota,
+    disk_quota: DiskQuota,
     /// The last connection that was closed because a publish had to be refused. Its later publishes
     /// are ignored too.
     cut_off: Option<ConnId>,
@@ -85,7 +85,7 @@ pub struct Centralized {
 }
 
 impl Centralized {
-    /// Creates the routing layer from the recovered state.
+    /// Creates the node from the recovered state.
     pub fn new(
         opened: StandaloneState,
         durability: Durability,
@@ -95,20 +95,20 @@ impl Centralized {
         Centralized::new_as(FeatureLevel::NEWEST, opened, durability, snapshot_log_bytes, now)
     }
 
-    /// Like `new`, but behaves like a build whose highest feature level is `program`.
+    /// Like `new`, but behaves like a build whose highest feature level is `max_level`.
     pub fn new_as(
-        program: FeatureLevel,
+        max_level: FeatureLevel,
         opened: StandaloneState,
         durability: Durability,
         snapshot_log_bytes: u64,
         now: Instant,
     ) -> Self {
         Centralized {
-            program,
+            max_level,
             group: LocalGroup::new(durability, opened.last, opened.log_bytes, now),
             opened_at: opened.last,
             clock: opened.machine.clock(),
-            machine: opened.machine,
+            state: opened.machine,
             effects: Vec::new(),
             rotation: 0,
             last_entry_at: now,
@@ -118,7 +118,7 @@ impl Centralized {
             snapshots: SnapshotPolicy::new(snapshot_log_bytes, opened.snapshot_bytes),
             snapshot_upto: Lsn(0),
             encoding: None,
-            allowance: DiskQuota::default(),
+            disk_quota: DiskQuota::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
         }
@@ -129,31 +129,31 @@ impl Centralized {
     /// stay compatible with.
     pub fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
         self.propose(gateway, Op::Boot(limits), Ticket::Silent, true);
-        if self.machine.level() < self.program {
-            self.propose(gateway, Op::Level(self.program), Ticket::Silent, true);
+        if self.state.level() < self.max_level {
+            self.propose(gateway, Op::Level(self.max_level), Ticket::Silent, true);
         }
-        if self.program >= FeatureLevel::OWNED_SESSIONS {
-            gateway.own_sessions();
+        if self.max_level >= FeatureLevel::OWNED_SESSIONS {
+            gateway.enable_session_ownership();
         }
     }
 
     /// Compares the wall clock with shard time, and logs a clock step if there is one.
     pub fn set_wall(&mut self, wall: WallTime, gateway: &Gateway) {
         let offset = ClockOffset::between(wall, gateway.wall());
-        if self.program >= FeatureLevel::OWNED_SESSIONS && offset.is_step_from(self.clock) {
+        if self.max_level >= FeatureLevel::OWNED_SESSIONS && offset.is_step_from(self.clock) {
             self.clock = offset;
             self.propose(gateway, Op::Clock(offset), Ticket::Silent, true);
         }
     }
 
     /// Returns the shard state, with all committed entries applied.
-    pub fn machine(&self) -> &ShardState {
-        &self.machine
+    pub fn shard_state(&self) -> &ShardState {
+        &self.state
     }
 
     /// Returns the storage totals for the `$SYS` statistics.
-    pub fn led(&self) -> LeaderTotals {
-        LeaderTotals::of(&self.machine)
+    pub fn leader_totals(&self) -> LeaderTotals {
+        LeaderTotals::of(&self.state)
     }
 
     /// Whether the previous `$SYS` report is still uncommitted.
@@ -163,7 +163,7 @@ impl Centralized {
 
     /// Publishes broker-generated messages, such as `$SYS` statistics, unless disk space is low.
     pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        if self.allowance.is_short() {
+        if self.disk_quota.is_short() {
             return;
         }
         for message in messages {
@@ -180,15 +180,15 @@ impl Centralized {
                 self.on_publish(conn, session, receipt, inbound, message, gateway);
             }
             Intent::Answer { receipt, reason, unless_taken } => {
-                self.answer_in_turn(receipt, reason, unless_taken, gateway);
+                self.answer_in_order(receipt, reason, unless_taken, gateway);
             }
             Intent::Attach { receipt, attach, .. } if !self.may_attach(&attach) => {
-                gateway.refuse_for_room(receipt.conn());
+                gateway.refuse_for_disk_space(receipt.conn());
                 gateway.abandon_attach(&attach.client_id);
             }
             Intent::Attach { receipt, claim, attach } => self.on_attach(receipt, claim, attach, gateway),
             Intent::Release { session, receipt, id } => {
-                gateway.wait_for_log(receipt.conn());
+                gateway.add_uncommitted(receipt.conn());
                 self.propose(gateway, Op::Release { session, id }, Ticket::Release { receipt }, true);
             }
             Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {
@@ -198,7 +198,7 @@ impl Centralized {
                 self.on_unsubscribe(session, durable, receipt, filters, gateway);
             }
             Intent::Progress { session, receipt, steps, .. } => {
-                let (urgent, steps) = (receipt.is_some(), DeliveryStep::at_level(self.program, steps));
+                let (urgent, steps) = (receipt.is_some(), DeliveryStep::at_level(self.max_level, steps));
                 let ticket = Ticket::Progress { session: session.incarnation, receipt };
                 self.propose(gateway, Op::Progress { session, steps }, ticket, urgent);
             }
@@ -206,8 +206,8 @@ impl Centralized {
                 self.end_connection(receipt, detach, gateway);
             }
             Intent::ReadRules { session, permissions, is_joining, .. } => {
-                let is_member = || is_joining || self.machine.is_group_member(session.incarnation);
-                if self.program >= FeatureLevel::THIRD && is_member() {
+                let is_member = || is_joining || self.state.is_group_member(session.incarnation);
+                if self.max_level >= FeatureLevel::THIRD && is_member() {
                     let op = Op::SetReadRules { session, rules: ReadRules::of(&permissions), is_joining };
                     self.propose(gateway, op, Ticket::Silent, true);
                 }
@@ -224,11 +224,11 @@ impl Centralized {
     /// Proposes a tick entry if an expiry is due or a heartbeat entry is needed, and closes
     /// connections if the disk has stalled.
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
-        let due = self.machine.next_deadline().is_some_and(|at| at <= gateway.wall());
+        let due = self.state.next_deadline().is_some_and(|at| at <= gateway.wall());
         let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
-        let timed = self.machine.timed_sessions().len() > 0;
+        let timed = self.state.timed_sessions().len() > 0;
         if self.stall_ends().is_some_and(|end| end <= now) {
-            gateway.close_sessions(self.machine.timed_sessions());
+            gateway.close_sessions(self.state.timed_sessions());
         }
         if !self.tick_proposed && (due || (silent && timed)) {
             self.tick_proposed = true;
@@ -242,7 +242,7 @@ impl Centralized {
     /// expiry or will delay. Crash recovery would treat them as closed at that time, so they must
     /// not stay open longer.
     fn stall_ends(&self) -> Option<Instant> {
-        let stalled = self.group.stalled_since().filter(|_| self.machine.timed_sessions().len() > 0)?;
+        let stalled = self.group.stalled_since().filter(|_| self.state.timed_sessions().len() > 0)?;
         Some(stalled + ALIVE_INTERVAL)
     }
 
@@ -250,7 +250,7 @@ impl Centralized {
     pub fn advance(&mut self, gateway: &mut Gateway) {
         while let Some(commit) = self.group.next_commit() {
             let mut effects = std::mem::take(&mut self.effects);
-            let verdict = commit.entry.map(|entry| self.machine.apply(&entry, &mut effects));
+            let verdict = commit.entry.map(|entry| self.state.apply(&entry, &mut effects));
             self.on_commit(commit.ticket, verdict, commit.committed, &mut effects, gateway);
             self.effects = effects;
         }
@@ -264,23 +264,23 @@ impl Centralized {
     /// grown enough, and sets the next deadline.
     pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         let alive = self.last_entry_at + ALIVE_PERIOD;
-        let due = self.machine.next_deadline().filter(|_| !self.tick_proposed);
+        let due = self.state.next_deadline().filter(|_| !self.tick_proposed);
         let due = due.map(|at| now + at.saturating_since(gateway.wall()));
         let log_bytes = self.new_log_bytes();
-        if self.group.is_to_be_hurried() || self.snapshots.needs_record(log_bytes, &self.allowance, now) {
+        if self.group.needs_urgent_sync() || self.snapshots.needs_record(log_bytes, &self.disk_quota, now) {
             self.propose(gateway, Op::Tick, Ticket::Silent, true);
         }
         if let Some(write) = self.group.take_write(now) {
             gateway.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
         }
         let stall_ends = self.stall_ends().filter(|end| *end > now);
-        if self.snapshots.is_due(self.new_log_bytes(), || self.machine.size(), &self.allowance, now) {
+        if self.snapshots.is_due(self.new_log_bytes(), || self.state.size(), &self.disk_quota, now) {
             self.begin_snapshot(now, gateway);
         }
         self.continue_snapshot(now, gateway);
-        let look = self.snapshots.next_check_at(&self.allowance, now);
+        let next_check = self.snapshots.next_check_at(&self.disk_quota, now);
         let piece = self.encoding.as_ref().map(SnapshotEncoder::next_at);
-        let next = [Some(alive), due, stall_ends, look, piece].into_iter().flatten().min();
+        let next = [Some(alive), due, stall_ends, next_check, piece].into_iter().flatten().min();
         gateway.timers().set(TimerKind::Expiry, next.unwrap_or(alive));
     }
 
@@ -300,8 +300,8 @@ impl Centralized {
     ) {
         // An uncommitted subscription may match, so log the message: a subscriber must receive
         // every publish that is acknowledged after its SUBACK.
-        let wanted = message.qos > QoS::AtMostOnce
-            && (self.pending_subscribes > 0 || self.machine.must_queue(&message));
+        let wanted =
+            message.qos > QoS::AtMostOnce && (self.pending_subscribes > 0 || self.state.must_queue(&message));
         if self.cut_off == Some(conn) {
             return;
         }
@@ -312,22 +312,22 @@ impl Centralized {
                     receipt,
                     inbound.map(|id| (session.incarnation, id)),
                     &message,
-                    &NO_ROOM,
+                    &DISK_FULL,
                     gateway,
                 );
             }
             if !gateway.keeps_order(conn, &message) {
                 return;
             }
-            gateway.wait_for_log(conn);
+            gateway.add_uncommitted(conn);
             let message = Rc::new(Rc::unwrap_or_clone(message).owned());
             let op = Op::Publish(Publish { session, inbound, message });
             self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
         } else if !gateway.keeps_order(conn, &message) {
             // The client sends the message again on its next connection.
-        } else if gateway.must_wait(conn) {
-            gateway.wait_for_log(conn);
-            self.group.follow(Ticket::Volatile { conn, receipt, message });
+        } else if gateway.has_uncommitted(conn) {
+            gateway.add_uncommitted(conn);
+            self.group.propose_barrier(Ticket::Volatile { conn, receipt, message });
         } else {
             self.publish_volatile(receipt, self.group.at_once(), &message, gateway);
         }
@@ -344,7 +344,7 @@ impl Centralized {
     ) {
         self.rotation = self.rotation.wrapping_add(1);
         let live = gateway.deliver_live(message, false);
-        let matched = self.machine.route_volatile(message, self.rotation, |effect| {
+        let matched = self.state.route_volatile(message, self.rotation, |effect| {
             if let Effect::Volatile { session, message, retain, subscription_ids } = effect {
                 gateway.deliver_volatile(session, &message, retain, &subscription_ids);
             }
@@ -363,26 +363,26 @@ impl Centralized {
         filters: Vec<Result<(TopicFilter, SubscriptionOptions), ReasonCode>>,
         gateway: &mut Gateway,
     ) {
-        let mut for_machine = Vec::new();
-        let asked = filters.into_iter().map(|filter| match filter {
+        let mut for_shard = Vec::new();
+        let targets = filters.into_iter().map(|filter| match filter {
             Err(reason) => SubscribeTarget::Refused(reason),
             Ok((filter, options)) if durable || filter.share().is_some() => {
-                for_machine.push((filter, options));
-                SubscribeTarget::Machine
+                for_shard.push((filter, options));
+                SubscribeTarget::Shard
             }
             Ok((filter, options)) => SubscribeTarget::Hub(filter, options),
         });
-        let mut asked: Vec<SubscribeTarget> = asked.collect();
-        self.refuse_filters(session, &mut for_machine, &mut asked, gateway);
-        if for_machine.is_empty() {
+        let mut targets: Vec<SubscribeTarget> = targets.collect();
+        self.refuse_filters(session, &mut for_shard, &mut targets, gateway);
+        if for_shard.is_empty() {
             let committed = self.group.at_once();
-            let asked = effects::Asked { subscription_id, filters: asked };
-            effects::confirm_subscribe(&self.machine, receipt, committed, asked, Vec::new(), gateway);
+            let targets = effects::SubscribeRequest { subscription_id, filters: targets };
+            effects::confirm_subscribe(&self.state, receipt, committed, targets, Vec::new(), gateway);
         } else {
-            let op = Op::Subscribe { session, subscription_id, filters: for_machine };
-            gateway.wait_for_log(receipt.conn());
+            let op = Op::Subscribe { session, subscription_id, filters: for_shard };
+            gateway.add_uncommitted(receipt.conn());
             self.pending_subscribes += 1;
-            let ticket = Ticket::Subscribe { receipt, subscription_id, filters: asked };
+            let ticket = Ticket::Subscribe { receipt, subscription_id, filters: targets };
             self.propose(gateway, op, ticket, true);
         }
     }
@@ -395,22 +395,22 @@ impl Centralized {
         filters: Vec<Result<TopicFilter, ReasonCode>>,
         gateway: &mut Gateway,
     ) {
-        let mut for_machine = Vec::new();
-        let given_up = filters.into_iter().map(|filter| match filter {
+        let mut for_shard = Vec::new();
+        let targets = filters.into_iter().map(|filter| match filter {
             Err(reason) => UnsubscribeTarget::Refused(reason),
             Ok(filter) if durable || filter.share().is_some() => {
-                for_machine.push(filter);
-                UnsubscribeTarget::Machine
+                for_shard.push(filter);
+                UnsubscribeTarget::Shard
             }
             Ok(filter) => UnsubscribeTarget::Hub(filter),
         });
-        let given_up: Vec<UnsubscribeTarget> = given_up.collect();
-        if for_machine.is_empty() {
-            effects::confirm_unsubscribe(receipt, self.group.at_once(), given_up, Vec::new(), gateway);
+        let targets: Vec<UnsubscribeTarget> = targets.collect();
+        if for_shard.is_empty() {
+            effects::confirm_unsubscribe(receipt, self.group.at_once(), targets, Vec::new(), gateway);
         } else {
-            let op = Op::Unsubscribe { session, filters: for_machine };
-            gateway.wait_for_log(receipt.conn());
-            self.propose(gateway, op, Ticket::Unsubscribe { receipt, filters: given_up }, true);
+            let op = Op::Unsubscribe { session, filters: for_shard };
+            gateway.add_uncommitted(receipt.conn());
+            self.propose(gateway, op, Ticket::Unsubscribe { receipt, filters: targets }, true);
         }
     }
 
@@ -431,7 +431,7 @@ impl Centralized {
             }
         }
         if let Some(conn) = ticket.ordered_connection() {
-            gateway.waited_for_log(conn);
+            gateway.remove_uncommitted(conn);
         }
         match (ticket, verdict) {
             (Ticket::Silent, _) => {}
@@ -456,7 +456,7 @@ impl Centralized {
                 self.publish_volatile(receipt, committed, &message, gateway);
             }
             (Ticket::Publish { receipt, .. }, Some(verdict)) => {
-                let live = effects::carry_out(effects, gateway);
+                let live = effects::dispatch_effects(effects, gateway);
                 effects::confirm_publish(receipt, committed, &verdict, live, gateway);
             }
             (Ticket::Attach { receipt }, verdict) => {
@@ -469,8 +469,8 @@ impl Centralized {
             (Ticket::Subscribe { receipt, subscription_id, filters }, verdict) => {
                 self.pending_subscribes -= 1;
                 if let Some(Verdict::Subscribed(answers)) = verdict {
-                    let asked = effects::Asked { subscription_id, filters };
-                    effects::confirm_subscribe(&self.machine, receipt, committed, asked, answers, gateway);
+                    let targets = effects::SubscribeRequest { subscription_id, filters };
+                    effects::confirm_subscribe(&self.state, receipt, committed, targets, answers, gateway);
                 }
             }
             (Ticket::Unsubscribe { receipt, filters }, Some(Verdict::Unsubscribed(existed))) => {
@@ -479,6 +479,6 @@ impl Centralized {
             // The requesting connection has lost its session and was already disconnected.
             (Ticket::Publish { .. } | Ticket::Release { .. } | Ticket::Unsubscribe { .. }, _) => {}
         }
-        effects::carry_out(effects, gateway);
+        effects::dispatch_effects(effects, gateway);
     }
 }

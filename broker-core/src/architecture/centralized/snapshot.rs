@@ -11,9 +11,9 @@ use bytes::Bytes;
 impl Centralized {
     /// Starts a snapshot of the current shard state.
     pub(super) fn begin_snapshot(&mut self, now: Instant, gateway: &mut Gateway) {
-        let state_bytes = self.machine.size();
+        let state_bytes = self.state.size();
         self.snapshots.begin(state_bytes);
-        self.encoding = Some(SnapshotEncoder::new([(SHARD, self.machine.freeze())], state_bytes, now));
+        self.encoding = Some(SnapshotEncoder::new([(SHARD, self.state.freeze())], state_bytes, now));
         self.group.reset_log_bytes();
         self.snapshot_upto = self.group.applied();
         gateway.event(Event::Snapshot { upto: self.snapshot_upto });
@@ -22,7 +22,7 @@ impl Centralized {
     /// Encodes the next slice of the snapshot if one is due, and passes the finished snapshot to
     /// the driver.
     pub(super) fn continue_snapshot(&mut self, now: Instant, gateway: &mut Gateway) {
-        if let Some(encoding) = self.encoding.take_if(|encoding| encoding.go_on(now)) {
+        if let Some(encoding) = self.encoding.take_if(|encoding| encoding.encode_step(now)) {
             let chunks: Vec<Bytes> =
                 encoding.into_encoded().into_iter().flat_map(|(_, chunks)| chunks).collect();
             self.snapshots.note_size(chunks.iter().map(|chunk| chunk.len() as u64).sum());
@@ -36,7 +36,7 @@ impl Centralized {
     }
 
     /// Records that the pending snapshot was discarded for lack of disk space.
-    pub fn on_snapshot_given_up(&mut self) {
+    pub fn on_snapshot_discarded(&mut self) {
         self.snapshots.end(false);
     }
 

@@ -2,7 +2,7 @@
 //! peers.
 
 use super::peer_link::LinkStage;
-use super::{Federated, is_stand_in};
+use super::{Federated, is_internal};
 use crate::api::{Availability, DiskSpace, Forward, Output};
 use crate::architecture::Architecture;
 use crate::base::ids::{NodeId, WriteId};
@@ -15,46 +15,46 @@ use bytes::Bytes;
 
 impl Architecture for Federated {
     fn machines(&self) -> Vec<&ShardState> {
-        self.home.machines()
+        self.local.machines()
     }
 
     fn life(&self) -> u64 {
-        self.life
+        self.boot_epoch
     }
 
     fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
         let Some(intent) = self.apply_partition_policy(intent, gateway) else { return };
         match intent {
             Intent::Attach { receipt, claim, attach }
-                if self.migrates_sessions() && !is_stand_in(receipt.conn()) =>
+                if self.migrates_sessions() && !is_internal(receipt.conn()) =>
             {
-                self.on_arrival(receipt, claim, attach, gateway);
+                self.on_connect(receipt, claim, attach, gateway);
             }
             intent => {
                 self.note_subscriptions(&intent);
-                self.home.on_intent(intent, gateway);
+                self.local.on_intent(intent, gateway);
             }
         }
     }
 
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
-        self.home.on_persisted(write, gateway);
+        self.local.on_persisted(write, gateway);
     }
 
     fn on_snapshot(&mut self, is_stored: bool) {
-        self.home.on_snapshot(is_stored);
+        self.local.on_snapshot(is_stored);
     }
 
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
-        self.home.on_timer(now, gateway);
+        self.local.on_timer(now, gateway);
         self.maintain_links(now, gateway);
     }
 
     fn on_peer_up(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        self.road(peer).is_linked = true;
+        self.link(peer).is_linked = true;
         if !self.is_stopping {
-            self.greet(peer, gateway);
-            self.ask_again(peer, gateway);
+            self.start_handshake(peer, gateway);
+            self.resend_migration_requests(peer, gateway);
         }
     }
 
@@ -65,22 +65,22 @@ impl Architecture for Federated {
     }
 
     fn on_peer_down(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        let road = self.road(peer);
-        road.is_linked = false;
-        road.leave(LinkStage::Apart).into_iter().for_each(|conn| gateway.lost(conn));
+        let link = self.link(peer);
+        link.is_linked = false;
+        link.reset(LinkStage::Down).into_iter().for_each(|conn| gateway.on_connection_lost(conn));
         self.abort_migrations(peer, gateway);
     }
 
     fn set_wall(&mut self, now: Instant, wall: WallTime, gateway: &Gateway) {
-        Architecture::set_wall(&mut self.home, now, wall, gateway);
+        Architecture::set_wall(&mut self.local, now, wall, gateway);
     }
 
-    fn set_room(&mut self, now: Instant, room: DiskSpace, gateway: &mut Gateway) {
-        Architecture::set_room(&mut self.home, now, room, gateway);
+    fn set_room(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway) {
+        Architecture::set_room(&mut self.local, now, space, gateway);
     }
 
     fn advance(&mut self, gateway: &mut Gateway) {
-        Architecture::advance(&mut self.home, gateway);
+        Architecture::advance(&mut self.local, gateway);
         self.close_bootstrap_connections(gateway);
         self.take_packets(gateway);
         self.update_tree(gateway);
@@ -89,9 +89,9 @@ impl Architecture for Federated {
 
     fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         self.report_consumed_bytes(false, gateway);
-        self.home.drain(now, gateway);
-        if let Some(at) = self.looks_at {
-            self.look_at(at, gateway);
+        self.local.drain(now, gateway);
+        if let Some(at) = self.maintenance_at {
+            self.schedule_maintenance(at, gateway);
         }
     }
 
@@ -99,26 +99,28 @@ impl Architecture for Federated {
         self.advertise_filter_changes(out);
         self.send_settled(out);
         self.send_settled_notices(out, gateway);
-        out.retain_mut(|output| !self.has_moved(output) && self.divert(output, gateway));
+        out.retain_mut(|output| {
+            !self.is_migrated_session_end(output) && self.route_internal_output(output, gateway)
+        });
     }
 
     fn led(&self) -> LeaderTotals {
-        let mut led = self.home.led();
+        let mut totals = self.local.leader_totals();
         if self.federation.forward == Forward::Durable {
             // Exclude the sessions of peer nodes from the client statistics.
-            let nodes = self.roads.len();
-            led.sessions = led.sessions.saturating_sub(nodes);
-            led.subscriptions = led.subscriptions.saturating_sub(nodes);
-            led.away =
-                led.away.saturating_sub(self.roads.values().filter(|road| road.conn().is_none()).count());
+            let nodes = self.links.len();
+            totals.sessions = totals.sessions.saturating_sub(nodes);
+            totals.subscriptions = totals.subscriptions.saturating_sub(nodes);
+            totals.away =
+                totals.away.saturating_sub(self.links.values().filter(|link| link.conn().is_none()).count());
         }
-        led
+        totals
     }
 
     fn health(&self, own: NodeId) -> Health {
-        let health = Health::unreplicated(own, self.roads.iter().map(|(peer, road)| (*peer, road.is_linked)));
-        let apart = self.federation.apart;
-        let refuses = [apart.register, apart.publish, apart.subscribe].contains(&Availability::Refuse);
+        let health = Health::unreplicated(own, self.links.iter().map(|(peer, link)| (*peer, link.is_linked)));
+        let policy = self.federation.apart;
+        let refuses = [policy.register, policy.publish, policy.subscribe].contains(&Availability::Refuse);
         let missing = health.unreachable().next().filter(|_| refuses);
         let closed = missing
             .map(|peer| format!("the node is configured to refuse clients while node {peer} is unreachable"));
@@ -126,11 +128,11 @@ impl Architecture for Federated {
     }
 
     fn is_reporting(&self) -> bool {
-        self.home.is_reporting()
+        self.local.is_reporting()
     }
 
     fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        self.home.report(messages, gateway);
+        self.local.report(messages, gateway);
     }
 
     fn stop(&mut self, _: Instant) {

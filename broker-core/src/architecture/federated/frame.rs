@@ -1,7 +1,7 @@
 //! The wire format between federated nodes: a version byte, a postcard-encoded [`Frame`], and for
 //! [`Frame::Packets`] the MQTT bytes that follow.
 
-use super::migration_state::{MigrationRequest, MigrationResponse, Piece};
+use super::migration_state::{MigrationRequest, MigrationResponse, SessionChunk};
 use super::tree::View;
 use crate::api::Output;
 use crate::base::format;
@@ -35,14 +35,14 @@ pub(super) enum Frame {
     /// Responds to migration request `number` without sending session state.
     Answers { number: u64, client_id: ByteString, answer: MigrationResponse },
     /// A chunk of the requested session.
-    Gives { number: u64, client_id: ByteString, piece: Piece },
+    Gives { number: u64, client_id: ByteString, session_chunk: SessionChunk },
     /// Acknowledges that the latest chunk is persisted.
     Has { number: u64 },
     /// Cancels migration request `number`.
     Declines { number: u64 },
-    /// Node `asker` has received the session that it requested from `holder`, and the sender knows
-    /// the updated subscriptions of `asker`.
-    Settled { asker: NodeId, holder: NodeId, number: u64 },
+    /// Node `requester` has received the session that it requested from `holder`, and the sender knows
+    /// the updated subscriptions of `requester`.
+    Settled { requester: NodeId, holder: NodeId, number: u64 },
     /// The migration is complete: the sender holds nothing more of the session.
     Moved { number: u64 },
 }
@@ -89,7 +89,7 @@ impl Frame {
 
 /// Returns a short description of an encoded frame, and the MQTT bytes in it. Returns `None` for
 /// routine frames (topology hashes and flow control) and for malformed ones.
-pub fn told(bytes: &[u8]) -> Option<(String, &[u8])> {
+pub fn describe_frame(bytes: &[u8]) -> Option<(String, &[u8])> {
     let (frame, packets) = Frame::split(bytes)?;
     let text = match &frame {
         Frame::Picture(_) => return None,
@@ -106,13 +106,15 @@ pub fn told(bytes: &[u8]) -> Option<(String, &[u8])> {
 }
 
 /// Sends a frame to a node.
-pub(super) fn tell(peer: NodeId, frame: &Frame, gateway: &mut Gateway) {
+pub(super) fn send_frame(peer: NodeId, frame: &Frame, gateway: &mut Gateway) {
     gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Bytes, Frame, Hello, MigrationRequest, MigrationResponse, NodeId, Piece, View, told};
+    use super::{
+        Bytes, Frame, Hello, MigrationRequest, MigrationResponse, NodeId, SessionChunk, View, describe_frame,
+    };
     use crate::base::time::WallTime;
     use crate::shard::{Claim, MigrationChunk, Owner};
 
@@ -123,9 +125,13 @@ mod tests {
         let view = View { number: 9, links: [NodeId(2)].into() };
         let listens = Frame::Listens { all: true, begun: vec!["a/#".into()], ended: Vec::new() };
         let claim = Claim { user: Owner::Anonymous, takes_anonymous: true };
-        let question = MigrationRequest { number: 1, client_id: "c".into(), claim, clean: false, late: true };
-        let piece =
-            Piece { expiry_s: 2, at: WallTime::default(), moved: MigrationChunk::default(), is_whole: true };
+        let request = MigrationRequest { number: 1, client_id: "c".into(), claim, clean: false, late: true };
+        let session_chunk = SessionChunk {
+            expiry_s: 2,
+            at: WallTime::default(),
+            moved: MigrationChunk::default(),
+            is_transferred: true,
+        };
         let cases: [(Frame, &[u8], &[u8]); 13] = [
             (Frame::Hello(HELLO), b"", &[32, 0, 0xAC, 2, 64, 0x80, 0x80, 0x40, 1]),
             (Frame::Packets { to: 7, taken: 0 }, b"\xC0\x00", &[32, 1, 7, 0, 0xC0, 0]),
@@ -133,25 +139,25 @@ mod tests {
             (listens, b"", &[32, 2, 1, 1, 3, b'a', b'/', b'#', 0]),
             (Frame::Links(vec![(NodeId(1), view)]), b"", &[32, 3, 1, 1, 9, 1, 2]),
             (Frame::Picture(5), b"", &[32, 4, 5]),
-            (Frame::Asks(question), b"", &[32, 5, 1, 1, b'c', 0, 1, 0, 1]),
+            (Frame::Asks(request), b"", &[32, 5, 1, 1, b'c', 0, 1, 0, 1]),
             (
                 Frame::Answers { number: 1, client_id: "c".into(), answer: MigrationResponse::Stays },
                 b"",
                 &[32, 6, 1, 1, b'c', 2],
             ),
             (
-                Frame::Gives { number: 1, client_id: "c".into(), piece },
+                Frame::Gives { number: 1, client_id: "c".into(), session_chunk },
                 b"",
                 &[32, 7, 1, 1, b'c', 2, 0, 0, 0, 0, 0, 0, 0, 1],
             ),
             (Frame::Has { number: 1 }, b"", &[32, 8, 1]),
             (Frame::Declines { number: 1 }, b"", &[32, 9, 1]),
-            (Frame::Settled { asker: NodeId(1), holder: NodeId(2), number: 3 }, b"", &[32, 10, 1, 2, 3]),
+            (Frame::Settled { requester: NodeId(1), holder: NodeId(2), number: 3 }, b"", &[32, 10, 1, 2, 3]),
             (Frame::Moved { number: 3 }, b"", &[32, 11, 3]),
         ];
         for (frame, packets, expected) in cases {
             let bytes = frame.encode(packets);
-            assert_eq!(&bytes[..], expected, "this is the format: a change of it needs another version");
+            assert_eq!(&bytes[..], expected, "changing the wire format requires a new version");
             assert_eq!(Frame::decode(&bytes), Some((frame, Bytes::from_static(packets))));
         }
     }
@@ -159,10 +165,10 @@ mod tests {
     #[test]
     fn frames_are_described_except_routine_ones() {
         let packets = Frame::Packets { to: 7, taken: 0 };
-        assert_eq!(told(&packets.encode(b"\xC0\x00")), Some(("Packets".into(), &b"\xC0\x00"[..])));
-        assert_eq!(told(&packets.encode(b"")), None);
+        assert_eq!(describe_frame(&packets.encode(b"\xC0\x00")), Some(("Packets".into(), &b"\xC0\x00"[..])));
+        assert_eq!(describe_frame(&packets.encode(b"")), None);
         let answer = Frame::Answers { number: 1, client_id: "c".into(), answer: MigrationResponse::Nothing };
-        assert_eq!(told(&answer.encode(b"")), Some(("Answers Nothing".into(), &b""[..])));
+        assert_eq!(describe_frame(&answer.encode(b"")), Some(("Answers Nothing".into(), &b""[..])));
     }
 
     #[test]

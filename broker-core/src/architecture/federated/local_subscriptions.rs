@@ -15,7 +15,7 @@ pub(super) struct LocalSubscriptions {
     /// The number of subscriptions for each filter, with any share name removed.
     counts: BTreeMap<ByteString, usize>,
     /// The filters advertised to peers. `touched` holds those that may have changed since.
-    told: BTreeSet<ByteString>,
+    advertised: BTreeSet<ByteString>,
     touched: BTreeSet<ByteString>,
 }
 
@@ -44,11 +44,11 @@ impl LocalSubscriptions {
         }
     }
 
-    /// Removes the subscriptions of a client's ended sessions, for which `held` returns false.
-    pub(super) fn end_sessions(&mut self, client_id: &str, held: impl Fn(Incarnation) -> bool) {
+    /// Removes the subscriptions of a client's ended sessions, for which `exists` returns false.
+    pub(super) fn end_sessions(&mut self, client_id: &str, exists: impl Fn(Incarnation) -> bool) {
         let Some(sessions) = self.clients.get_mut(client_id) else { return };
-        let ended: Vec<Incarnation> = sessions.iter().copied().filter(|session| !held(*session)).collect();
-        sessions.retain(|session| held(*session));
+        let ended: Vec<Incarnation> = sessions.iter().copied().filter(|session| !exists(*session)).collect();
+        sessions.retain(|session| exists(*session));
         if sessions.is_empty() {
             self.clients.remove(client_id);
         }
@@ -74,8 +74,8 @@ impl LocalSubscriptions {
         let mut changes = Changes { begun: Vec::new(), ended: Vec::new() };
         for filter in std::mem::take(&mut self.touched) {
             match self.counts.contains_key(&filter) {
-                true if self.told.insert(filter.clone()) => changes.begun.push(filter),
-                false if self.told.remove(&filter) => changes.ended.push(filter),
+                true if self.advertised.insert(filter.clone()) => changes.begun.push(filter),
+                false if self.advertised.remove(&filter) => changes.ended.push(filter),
                 _ => {}
             }
         }
@@ -83,8 +83,8 @@ impl LocalSubscriptions {
     }
 
     /// Returns all filters that are currently advertised to peers.
-    pub(super) fn told(&self) -> Vec<ByteString> {
-        self.told.iter().cloned().collect()
+    pub(super) fn advertised(&self) -> Vec<ByteString> {
+        self.advertised.iter().cloned().collect()
     }
 }
 
@@ -103,24 +103,24 @@ mod tests {
 
     #[test]
     fn filter_is_advertised_with_its_first_subscriber_and_withdrawn_with_its_last() {
-        let (mut listened, [one, two]) = (LocalSubscriptions::default(), [1, 2].map(Incarnation));
-        listened.begin(&"a".into(), one, &filter("t/#"));
-        listened.begin(&"b".into(), two, &filter("$share/g/t/#"));
-        assert_eq!(listened.changes(), changes(&["t/#"], &[]));
-        listened.end(one, &filter("t/#"));
-        assert_eq!(listened.changes(), None);
-        listened.end_sessions("b", |_| false);
-        assert_eq!(listened.changes(), changes(&[], &["t/#"]));
-        assert_eq!(listened.told(), Vec::<ByteString>::new());
+        let (mut local_filters, [one, two]) = (LocalSubscriptions::default(), [1, 2].map(Incarnation));
+        local_filters.begin(&"a".into(), one, &filter("t/#"));
+        local_filters.begin(&"b".into(), two, &filter("$share/g/t/#"));
+        assert_eq!(local_filters.changes(), changes(&["t/#"], &[]));
+        local_filters.end(one, &filter("t/#"));
+        assert_eq!(local_filters.changes(), None);
+        local_filters.end_sessions("b", |_| false);
+        assert_eq!(local_filters.changes(), changes(&[], &["t/#"]));
+        assert_eq!(local_filters.advertised(), Vec::<ByteString>::new());
     }
 
     #[test]
     fn the_end_of_a_session_leaves_the_next_one_of_its_client_alone() {
-        let (mut listened, [old, new]) = (LocalSubscriptions::default(), [1, 2].map(Incarnation));
-        listened.begin(&"a".into(), old, &filter("x"));
-        listened.begin(&"a".into(), new, &filter("y"));
-        listened.end_sessions("a", |session| session == new);
-        assert_eq!(listened.changes(), changes(&["y"], &[]));
-        assert_eq!(listened.told(), ["y"]);
+        let (mut local_filters, [old, new]) = (LocalSubscriptions::default(), [1, 2].map(Incarnation));
+        local_filters.begin(&"a".into(), old, &filter("x"));
+        local_filters.begin(&"a".into(), new, &filter("y"));
+        local_filters.end_sessions("a", |session| session == new);
+        assert_eq!(local_filters.changes(), changes(&["y"], &[]));
+        assert_eq!(local_filters.advertised(), ["y"]);
     }
 }

@@ -37,15 +37,15 @@ impl Federated {
 
     /// Returns a claim for the user who owns the local session of `client_id`.
     pub(super) fn owner_of(&self, client_id: &str) -> Claim {
-        let machine = self.home.machine();
-        let owner = machine.session_of(client_id).and_then(|session| machine.owner(session.incarnation));
+        let state = self.local.shard_state();
+        let owner = state.session_of(client_id).and_then(|session| state.owner(session.incarnation));
         Claim { user: owner.cloned().unwrap_or(Owner::Anonymous), takes_anonymous: false }
     }
 
     /// Advances all migrations as far as possible.
     pub(super) fn advance_migrations(&mut self, gateway: &mut Gateway) {
         self.persist_chunks(gateway);
-        self.admit_ready_arrivals(gateway);
+        self.finish_ready_connects(gateway);
         self.advance_outbound_migrations(gateway);
         self.retry_deferred_requests(gateway);
     }
@@ -53,33 +53,34 @@ impl Federated {
     /// Aborts the migrations to and from a disconnected peer. They are requested again when the
     /// link is back.
     pub(super) fn abort_migrations(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        let moving = &mut self.moving;
-        for (_, known) in moving.elsewhere.iter_mut().filter(|((node, _), _)| *node == peer) {
+        let migrations = &mut self.migrations;
+        for (_, known) in migrations.remote_sessions.iter_mut().filter(|((node, _), _)| *node == peer) {
             known.asked = None;
         }
         let is_strict = self.federation.apart.register == Availability::Refuse;
-        for arrival in moving.arrivals.values_mut() {
-            if arrival.waits_for.remove(&peer) && is_strict {
-                arrival.refused = Some(ReasonCode::ServerUnavailable);
+        for connect in migrations.pending_connects.values_mut() {
+            if connect.waits_for.remove(&peer) && is_strict {
+                connect.refused = Some(ReasonCode::ServerUnavailable);
             }
         }
-        moving.coming.retain(|(node, _), _| *node != peer);
-        moving.notices.retain(|notice| notice.holder != peer);
-        moving.questions.retain(|(node, _)| *node != peer);
-        let leaving = moving.leaving.extract_if(.., |(node, _), _| *node == peer).map(|(_, one)| one.conn);
-        leaving.collect::<Vec<ConnId>>().into_iter().for_each(|conn| gateway.lost(conn));
+        migrations.inbound.retain(|(node, _), _| *node != peer);
+        migrations.notices.retain(|notice| notice.holder != peer);
+        migrations.deferred_requests.retain(|(node, _)| *node != peer);
+        let outbound =
+            migrations.outbound.extract_if(.., |(node, _), _| *node == peer).map(|(_, one)| one.conn);
+        outbound.collect::<Vec<ConnId>>().into_iter().for_each(|conn| gateway.on_connection_lost(conn));
     }
 
     /// Whether `output` reports the end of a session that continues at another node.
-    pub(super) fn has_moved(&mut self, output: &Output) -> bool {
+    pub(super) fn is_migrated_session_end(&mut self, output: &Output) -> bool {
         let Output::Event(Event::SessionEnded { client_id, .. }) = output else { return false };
         // The session has ended, so drop the migration requests that were waiting for a link.
-        for peer in self.roads.keys() {
+        for peer in self.links.keys() {
             let key = (*peer, client_id.clone());
-            if self.moving.elsewhere.get(&key).is_some_and(|known| known.asked.is_none()) {
-                self.moving.elsewhere.remove(&key);
+            if self.migrations.remote_sessions.get(&key).is_some_and(|known| known.asked.is_none()) {
+                self.migrations.remote_sessions.remove(&key);
             }
         }
-        self.moving.gone.remove(client_id)
+        self.migrations.migrated_away.remove(client_id)
     }
 }

@@ -1,9 +1,10 @@
 //! The receiving side of session migration. The protocol is described in [`migration`](super::migration).
 
 use super::Federated;
-use super::frame::{Frame, tell};
+use super::frame::{Frame, send_frame};
 use super::migration_state::{
-    Arrival, Elsewhere, InboundMigration, MigrationRequest, MigrationResponse, Moving, Piece,
+    InboundMigration, MigrationRequest, MigrationResponse, Migrations, PendingConnect, RemoteSession,
+    SessionChunk,
 };
 use crate::api::Output;
 use crate::base::ids::NodeId;
@@ -17,11 +18,11 @@ use std::collections::{BTreeSet, VecDeque};
 
 /// How long a CONNECT waits for an unresponsive peer. Session state held by that peer is migrated
 /// later.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PEER_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Federated {
     /// Handles CONNECT by requesting the client's session from all peers.
-    pub(super) fn on_arrival(
+    pub(super) fn on_connect(
         &mut self,
         receipt: Receipt,
         claim: Claim,
@@ -29,55 +30,58 @@ impl Federated {
         gateway: &mut Gateway,
     ) {
         let (client_id, clean) = (attach.client_id.clone(), attach.clean_start);
-        self.moving.last += 1;
-        let number = self.moving.last;
+        self.migrations.last += 1;
+        let number = self.migrations.last;
         if clean {
             self.decline(&client_id, |_| true, gateway);
         }
         let mut waits_for = BTreeSet::new();
-        for (peer, road) in &self.roads {
-            let mut coming = self.moving.coming.iter();
-            if coming.any(|((node, _), coming)| node == peer && coming.client_id == client_id) {
+        for (peer, link) in &self.links {
+            let mut inbound = self.migrations.inbound.iter();
+            if inbound.any(|((node, _), inbound)| node == peer && inbound.client_id == client_id) {
                 continue;
             }
-            let asked = road.is_linked.then_some(number);
-            let known = Elsewhere { claim: claim.clone(), clean, asked };
-            self.moving.elsewhere.insert((*peer, client_id.clone()), known);
-            if road.is_linked {
+            let asked = link.is_linked.then_some(number);
+            let known = RemoteSession { claim: claim.clone(), clean, asked };
+            self.migrations.remote_sessions.insert((*peer, client_id.clone()), known);
+            if link.is_linked {
                 waits_for.insert(*peer);
                 let (client_id, claim) = (client_id.clone(), claim.clone());
-                let question = MigrationRequest { number, client_id, claim, clean, late: false };
-                tell(*peer, &Frame::Asks(question), gateway);
+                let request = MigrationRequest { number, client_id, claim, clean, late: false };
+                send_frame(*peer, &Frame::Asks(request), gateway);
             }
         }
-        let until = gateway.now() + PATIENCE;
+        let until = gateway.now() + PEER_RESPONSE_TIMEOUT;
         if !waits_for.is_empty() {
-            self.look_at(until, gateway);
+            self.schedule_maintenance(until, gateway);
         }
-        let arrival = Arrival { receipt, claim, attach, waits_for, until, refused: None };
-        self.moving.arrivals.insert(number, arrival);
+        let connect = PendingConnect { receipt, claim, attach, waits_for, until, refused: None };
+        self.migrations.pending_connects.insert(number, connect);
     }
 
     /// Repeats the outstanding migration requests to a peer, for clients whose sessions are on this
     /// node.
-    pub(super) fn ask_again(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        let open =
-            self.moving.elsewhere.iter().filter(|((node, _), known)| *node == peer && known.asked.is_none());
+    pub(super) fn resend_migration_requests(&mut self, peer: NodeId, gateway: &mut Gateway) {
+        let open = self
+            .migrations
+            .remote_sessions
+            .iter()
+            .filter(|((node, _), known)| *node == peer && known.asked.is_none());
         let open: Vec<(ByteString, bool)> =
             open.map(|((_, client_id), known)| (client_id.clone(), known.clean)).collect();
         for (client_id, clean) in open {
             let key = (peer, client_id.clone());
-            let Some(session) = self.home.machine().session_of(&client_id) else {
-                self.moving.elsewhere.remove(&key);
+            let Some(session) = self.local.shard_state().session_of(&client_id) else {
+                self.migrations.remote_sessions.remove(&key);
                 continue;
             };
-            self.moving.last += 1;
-            let number = self.moving.last;
+            self.migrations.last += 1;
+            let number = self.migrations.last;
             let clean = clean || !session.durable;
             let claim = self.owner_of(&client_id);
-            let known = Elsewhere { claim: claim.clone(), clean, asked: Some(number) };
-            self.moving.elsewhere.insert(key, known);
-            tell(
+            let known = RemoteSession { claim: claim.clone(), clean, asked: Some(number) };
+            self.migrations.remote_sessions.insert(key, known);
+            send_frame(
                 peer,
                 &Frame::Asks(MigrationRequest { number, client_id, claim, clean, late: true }),
                 gateway,
@@ -94,14 +98,14 @@ impl Federated {
         answer: MigrationResponse,
     ) {
         let key = (peer, client_id);
-        if self.moving.elsewhere.get(&key).is_none_or(|known| known.asked != Some(number)) {
+        if self.migrations.remote_sessions.get(&key).is_none_or(|known| known.asked != Some(number)) {
             return;
         }
-        self.moving.elsewhere.remove(&key);
+        self.migrations.remote_sessions.remove(&key);
         self.on_moved(peer, number);
-        if let Some(arrival) = self.moving.arrivals.get_mut(&number) {
-            arrival.waits_for.remove(&peer);
-            arrival.refused = arrival.refused.or(match answer {
+        if let Some(connect) = self.migrations.pending_connects.get_mut(&number) {
+            connect.waits_for.remove(&peer);
+            connect.refused = connect.refused.or(match answer {
                 MigrationResponse::Nothing => None,
                 MigrationResponse::Stranger => Some(ReasonCode::NotAuthorized),
                 MigrationResponse::Stays => Some(ReasonCode::ServerUnavailable),
@@ -110,45 +114,45 @@ impl Federated {
     }
 
     /// Handles a chunk of a migrating session from a peer.
-    pub(super) fn on_piece(
+    pub(super) fn on_chunk(
         &mut self,
         peer: NodeId,
         number: u64,
         client_id: ByteString,
-        piece: Piece,
+        session_chunk: SessionChunk,
         gateway: &mut Gateway,
     ) {
-        let known = self.moving.elsewhere.get(&(peer, client_id.clone()));
+        let known = self.migrations.remote_sessions.get(&(peer, client_id.clone()));
         let known = known.filter(|known| known.asked == Some(number));
         let Some(claim) = known.map(|known| known.claim.clone()) else {
-            return tell(peer, &Frame::Declines { number }, gateway);
+            return send_frame(peer, &Frame::Declines { number }, gateway);
         };
-        let until = gateway.now() + PATIENCE;
-        if let Some(arrival) = self.moving.arrivals.get_mut(&number) {
-            arrival.until = until;
-            self.look_at(until, gateway);
+        let until = gateway.now() + PEER_RESPONSE_TIMEOUT;
+        if let Some(connect) = self.migrations.pending_connects.get_mut(&number) {
+            connect.until = until;
+            self.schedule_maintenance(until, gateway);
         }
-        let coming = self.moving.coming.entry((peer, number)).or_insert_with(|| InboundMigration {
+        let inbound = self.migrations.inbound.entry((peer, number)).or_insert_with(|| InboundMigration {
             client_id,
             claim,
-            pieces: VecDeque::new(),
+            chunks: VecDeque::new(),
             written: None,
-            is_whole: false,
-            is_all: false,
+            is_transferred: false,
+            is_complete: false,
         });
-        coming.pieces.push_back(piece);
+        inbound.chunks.push_back(session_chunk);
     }
 
     /// Records that a peer has sent all chunks of a session.
     pub(super) fn on_moved(&mut self, peer: NodeId, number: u64) {
-        self.moving.coming.entry((peer, number)).and_modify(|coming| coming.is_all = true);
+        self.migrations.inbound.entry((peer, number)).and_modify(|inbound| inbound.is_complete = true);
     }
 
     /// Whether a client's session is migrating to this node and is still incomplete or has an
     /// unpersisted chunk.
     pub(super) fn is_migrating_in(&self, client_id: &ByteString) -> bool {
-        let mut coming = self.moving.coming.values().filter(|coming| coming.client_id == *client_id);
-        coming.any(|coming| !coming.is_whole || !coming.pieces.is_empty())
+        let mut inbound = self.migrations.inbound.values().filter(|inbound| inbound.client_id == *client_id);
+        inbound.any(|inbound| !inbound.is_transferred || !inbound.chunks.is_empty())
     }
 
     /// Cancels a client's inbound migrations from the peers selected by `from`. Those peers keep
@@ -159,80 +163,85 @@ impl Federated {
         from: impl Fn(NodeId) -> bool,
         gateway: &mut Gateway,
     ) {
-        let is_over = |(node, _): &(NodeId, u64), coming: &mut InboundMigration| {
-            coming.client_id == *client_id && from(*node)
+        let is_over = |(node, _): &(NodeId, u64), inbound: &mut InboundMigration| {
+            inbound.client_id == *client_id && from(*node)
         };
-        for ((node, number), _) in self.moving.coming.extract_if(.., is_over) {
-            tell(node, &Frame::Declines { number }, gateway);
+        for ((node, number), _) in self.migrations.inbound.extract_if(.., is_over) {
+            send_frame(node, &Frame::Declines { number }, gateway);
         }
     }
 
     /// Persists the received chunks, and acknowledges each to its sender once it is applied.
     pub(super) fn persist_chunks(&mut self, gateway: &mut Gateway) {
         let (mut done, mut ended) = (Vec::new(), Vec::new());
-        for (&(peer, number), coming) in &mut self.moving.coming {
-            if coming.written.is_some_and(|lsn| !self.home.has_applied(lsn)) {
+        for (&(peer, number), inbound) in &mut self.migrations.inbound {
+            if inbound.written.is_some_and(|lsn| !self.local.has_applied(lsn)) {
                 continue;
             }
-            if coming.written.take().is_some()
-                && let Some(piece) = coming.pieces.pop_front()
+            if inbound.written.take().is_some()
+                && let Some(session_chunk) = inbound.chunks.pop_front()
             {
-                tell(peer, &Frame::Has { number }, gateway);
-                let session = self.home.machine().session_of(&coming.client_id);
-                if let Some((listened, session)) = self.listened.as_mut().zip(session) {
-                    for (filter, _) in &piece.moved.subscriptions {
-                        listened.begin(&coming.client_id, session.incarnation, filter);
+                send_frame(peer, &Frame::Has { number }, gateway);
+                let session = self.local.shard_state().session_of(&inbound.client_id);
+                if let Some((local_filters, session)) = self.local_filters.as_mut().zip(session) {
+                    for (filter, _) in &session_chunk.moved.subscriptions {
+                        local_filters.begin(&inbound.client_id, session.incarnation, filter);
                     }
                 }
-                if piece.is_whole {
-                    coming.is_whole = true;
-                    self.moving.settled.push((peer, number));
-                    if let Some(arrival) = self.moving.arrivals.get_mut(&number) {
-                        arrival.waits_for.remove(&peer);
+                if session_chunk.is_transferred {
+                    inbound.is_transferred = true;
+                    self.migrations.settled.push((peer, number));
+                    if let Some(connect) = self.migrations.pending_connects.get_mut(&number) {
+                        connect.waits_for.remove(&peer);
                     }
                 }
             }
-            let has_ended = coming.is_whole && self.home.machine().session_of(&coming.client_id).is_none();
+            let has_ended =
+                inbound.is_transferred && self.local.shard_state().session_of(&inbound.client_id).is_none();
             if has_ended {
                 ended.push((peer, number));
-            } else if let Some(Piece { expiry_s, at, moved, .. }) = coming.pieces.front() {
+            } else if let Some(SessionChunk { expiry_s, at, moved, .. }) = inbound.chunks.front() {
                 let mut moved = moved.clone();
                 moved.set_clock(*at, gateway.wall());
-                let (client_id, user) = (coming.client_id.clone(), coming.claim.user.clone());
-                self.home.adopt(client_id, user, *expiry_s, moved, gateway);
-                coming.written = Some(self.home.proposed());
-            } else if coming.is_all {
-                done.push((peer, number, coming.client_id.clone()));
+                let (client_id, user) = (inbound.client_id.clone(), inbound.claim.user.clone());
+                self.local.adopt(client_id, user, *expiry_s, moved, gateway);
+                inbound.written = Some(self.local.proposed());
+            } else if inbound.is_complete {
+                done.push((peer, number, inbound.client_id.clone()));
             }
         }
         for (peer, number, client_id) in done {
-            self.moving.coming.remove(&(peer, number));
-            self.moving.elsewhere.remove(&(peer, client_id));
+            self.migrations.inbound.remove(&(peer, number));
+            self.migrations.remote_sessions.remove(&(peer, client_id));
         }
         for key in ended {
-            self.end_elsewhere(key, gateway);
+            self.end_remote_session(key, gateway);
         }
     }
 
     /// Asks the source node to end a session too, after it has ended here during its migration.
-    fn end_elsewhere(&mut self, key: (NodeId, u64), gateway: &mut Gateway) {
-        let Some(InboundMigration { client_id, claim, .. }) = self.moving.coming.remove(&key) else { return };
-        tell(key.0, &Frame::Declines { number: key.1 }, gateway);
-        self.moving.last += 1;
-        let number = self.moving.last;
-        let known = Elsewhere { claim: claim.clone(), clean: true, asked: Some(number) };
-        self.moving.elsewhere.insert((key.0, client_id.clone()), known);
-        let question = MigrationRequest { number, client_id, claim, clean: true, late: false };
-        tell(key.0, &Frame::Asks(question), gateway);
+    fn end_remote_session(&mut self, key: (NodeId, u64), gateway: &mut Gateway) {
+        let Some(InboundMigration { client_id, claim, .. }) = self.migrations.inbound.remove(&key) else {
+            return;
+        };
+        send_frame(key.0, &Frame::Declines { number: key.1 }, gateway);
+        self.migrations.last += 1;
+        let number = self.migrations.last;
+        let known = RemoteSession { claim: claim.clone(), clean: true, asked: Some(number) };
+        self.migrations.remote_sessions.insert((key.0, client_id.clone()), known);
+        let request = MigrationRequest { number, client_id, claim, clean: true, late: false };
+        send_frame(key.0, &Frame::Asks(request), gateway);
     }
 
     /// Aborts the pending CONNECTs of a client that has since connected to another node. If such a
     /// connection has already hung up, its buffered packets are still processed.
-    pub(super) fn end_arrivals(&mut self, client_id: &ByteString, gateway: &mut Gateway) {
-        for arrival in self.moving.arrivals.values_mut().filter(|one| one.attach.client_id == *client_id) {
-            arrival.waits_for.clear();
-            if !gateway.has_hung_up(arrival.receipt.conn()) {
-                gateway.give_up(arrival.receipt.conn(), "its client has connected to another node");
+    pub(super) fn abort_pending_connects(&mut self, client_id: &ByteString, gateway: &mut Gateway) {
+        for connect in
+            self.migrations.pending_connects.values_mut().filter(|one| one.attach.client_id == *client_id)
+        {
+            connect.waits_for.clear();
+            if !gateway.has_hung_up(connect.receipt.conn()) {
+                gateway.close_unavailable(connect.receipt.conn(), "its client has connected to another node");
             }
         }
     }
@@ -240,32 +249,34 @@ impl Federated {
     /// Withdraws a migration request whose client will not be accepted. Transfers that have started
     /// continue.
     fn withdraw(&mut self, number: u64, gateway: &mut Gateway) {
-        let Moving { elsewhere, coming, .. } = &mut self.moving;
-        let is_open = |(node, _): &(NodeId, ByteString), known: &mut Elsewhere| {
-            known.asked == Some(number) && !coming.contains_key(&(*node, number))
+        let Migrations { remote_sessions, inbound, .. } = &mut self.migrations;
+        let is_open = |(node, _): &(NodeId, ByteString), known: &mut RemoteSession| {
+            known.asked == Some(number) && !inbound.contains_key(&(*node, number))
         };
-        for ((node, _), _) in elsewhere.extract_if(.., is_open) {
-            tell(node, &Frame::Declines { number }, gateway);
+        for ((node, _), _) in remote_sessions.extract_if(.., is_open) {
+            send_frame(node, &Frame::Declines { number }, gateway);
         }
     }
 
     /// Accepts or refuses the pending CONNECTs whose peers have all responded or timed out.
-    pub(super) fn admit_ready_arrivals(&mut self, gateway: &mut Gateway) {
+    pub(super) fn finish_ready_connects(&mut self, gateway: &mut Gateway) {
         let now = gateway.now();
-        let is_ready = |_: &u64, arrival: &mut Arrival| arrival.waits_for.is_empty() || arrival.until <= now;
-        let ready: Vec<(u64, Arrival)> = self.moving.arrivals.extract_if(.., is_ready).collect();
-        for (number, Arrival { receipt, claim, attach, refused, waits_for, .. }) in ready {
+        let is_ready =
+            |_: &u64, connect: &mut PendingConnect| connect.waits_for.is_empty() || connect.until <= now;
+        let ready: Vec<(u64, PendingConnect)> =
+            self.migrations.pending_connects.extract_if(.., is_ready).collect();
+        for (number, PendingConnect { receipt, claim, attach, refused, waits_for, .. }) in ready {
             let refused = refused.or_else(|| self.refusal_for_unresponsive(&waits_for));
-            let is_there = gateway.is_attaching(receipt.conn());
-            if !is_there || refused.is_some() {
+            let is_connected = gateway.is_attaching(receipt.conn());
+            if !is_connected || refused.is_some() {
                 self.withdraw(number, gateway);
             }
-            if !is_there {
+            if !is_connected {
                 gateway.abandon_attach(&attach.client_id);
             } else if let Some(reason) = refused {
-                self.home.on_intent(Intent::Answer { receipt, reason, unless_taken: None }, gateway);
+                self.local.on_intent(Intent::Answer { receipt, reason, unless_taken: None }, gateway);
             } else {
-                self.home.on_intent(Intent::Attach { receipt, claim, attach }, gateway);
+                self.local.on_intent(Intent::Attach { receipt, claim, attach }, gateway);
             }
         }
     }
@@ -273,9 +284,9 @@ impl Federated {
     /// Sends `Settled` for each session that has arrived. It follows this node's subscription
     /// updates, so peers already route to this node when they receive it.
     pub(super) fn send_settled(&mut self, out: &mut Vec<Output>) {
-        for (holder, number) in std::mem::take(&mut self.moving.settled) {
-            let frame = Frame::Settled { asker: self.own, holder, number }.encode(&[]);
-            let others = self.roads.iter().filter(|(peer, road)| road.is_linked && **peer != holder);
+        for (holder, number) in std::mem::take(&mut self.migrations.settled) {
+            let frame = Frame::Settled { requester: self.own, holder, number }.encode(&[]);
+            let others = self.links.iter().filter(|(peer, link)| link.is_linked && **peer != holder);
             out.extend(others.map(|(peer, _)| Output::SendPeer { peer: *peer, frame: frame.clone() }));
             self.note_settled(self.own, holder, number);
         }
@@ -284,10 +295,12 @@ impl Federated {
     /// Resends `Settled` to a reconnected peer for each session that has arrived but is still
     /// catching up.
     pub(super) fn resend_settled(&self, peer: NodeId, gateway: &mut Gateway) {
-        for ((holder, number), _) in self.moving.coming.iter().filter(|(_, coming)| coming.is_whole) {
+        for ((holder, number), _) in
+            self.migrations.inbound.iter().filter(|(_, inbound)| inbound.is_transferred)
+        {
             if *holder != peer {
-                let frame = Frame::Settled { asker: self.own, holder: *holder, number: *number };
-                tell(peer, &frame, gateway);
+                let frame = Frame::Settled { requester: self.own, holder: *holder, number: *number };
+                send_frame(peer, &frame, gateway);
             }
         }
     }

@@ -2,9 +2,11 @@
 //! protocol is described in [`migration`](super::migration).
 
 use super::Federated;
-use super::frame::{Frame, tell};
-use super::migration_state::{Leaving, MigrationRequest, MigrationResponse, Notice, OutboundStage, Piece};
-use super::say;
+use super::frame::{Frame, send_frame};
+use super::inject_packet;
+use super::migration_state::{
+    MigrationRequest, MigrationResponse, Notice, OutboundMigration, OutboundStage, SessionChunk,
+};
 use crate::api::Output;
 use crate::base::ids::{ConnId, NodeId, Position};
 use crate::codec::ReasonCode;
@@ -20,39 +22,42 @@ impl Federated {
     pub(super) fn on_migration_request(
         &mut self,
         peer: NodeId,
-        question: MigrationRequest,
+        request: MigrationRequest,
         gateway: &mut Gateway,
     ) {
-        let is_arriving = self.moving.arrivals.values().any(|one| one.attach.client_id == question.client_id);
-        let is_attaching = !is_arriving && gateway.attaches(&question.client_id);
-        let is_given = self.moving.leaving.values().any(|one| one.has_unacked_chunk(&question.client_id));
-        if is_attaching || is_given || self.is_migrating_in(&question.client_id) {
+        let is_connecting =
+            self.migrations.pending_connects.values().any(|one| one.attach.client_id == request.client_id);
+        let is_attaching = !is_connecting && gateway.has_attaching(&request.client_id);
+        let is_sending =
+            self.migrations.outbound.values().any(|one| one.has_unacked_chunk(&request.client_id));
+        if is_attaching || is_sending || self.is_migrating_in(&request.client_id) {
             // Defer the request until the session's location is no longer in flux.
-            return self.moving.questions.push((peer, question));
+            return self.migrations.deferred_requests.push((peer, request));
         }
-        let MigrationRequest { number, client_id, claim, clean, late } = question;
-        let machine = self.home.machine();
-        let answer = if machine.conflicting_owner(&client_id, &claim).is_some() {
+        let MigrationRequest { number, client_id, claim, clean, late } = request;
+        let state = self.local.shard_state();
+        let answer = if state.conflicting_owner(&client_id, &claim).is_some() {
             Some(MigrationResponse::Stranger)
         } else if self.has_later(peer, &client_id, late, gateway) {
             Some(MigrationResponse::Stays)
         } else {
-            (!is_arriving && machine.session_of(&client_id).is_none()).then_some(MigrationResponse::Nothing)
+            (!is_connecting && state.session_of(&client_id).is_none()).then_some(MigrationResponse::Nothing)
         };
         if let Some(answer) = answer {
-            return tell(peer, &Frame::Answers { number, client_id, answer }, gateway);
+            return send_frame(peer, &Frame::Answers { number, client_id, answer }, gateway);
         }
-        if is_arriving {
-            self.end_arrivals(&client_id, gateway);
+        if is_connecting {
+            self.abort_pending_connects(&client_id, gateway);
         }
-        if is_arriving || !self.home.may_go_on() {
-            let question = MigrationRequest { number, client_id, claim, clean, late };
-            return self.moving.questions.push((peer, question));
+        if is_connecting || !self.local.has_space_to_continue() {
+            let request = MigrationRequest { number, client_id, claim, clean, late };
+            return self.migrations.deferred_requests.push((peer, request));
         }
-        let was_last = !late && self.moving.leaving.values().all(|other| other.client_id != client_id);
-        self.moving.elsewhere.remove(&(peer, client_id.clone()));
+        let was_last = !late && self.migrations.outbound.values().all(|other| other.client_id != client_id);
+        self.migrations.remote_sessions.remove(&(peer, client_id.clone()));
         self.decline(&client_id, |node| node == peer, gateway);
-        let session = self.home.machine().session_of(&client_id).filter(|session| !clean && session.durable);
+        let session =
+            self.local.shard_state().session_of(&client_id).filter(|session| !clean && session.durable);
         let expiry_s = session.map_or(0, |session| session.expiry_s);
         self.last_conn = self.last_conn.next();
         let mut connect = Connect::new(Version::V5, client_id.clone());
@@ -61,9 +66,9 @@ impl Federated {
         if let Owner::User(name) = claim.user {
             connect.user_name = Some(name);
         }
-        gateway.open_for_node(self.last_conn, connect);
+        gateway.open_for_peer(self.last_conn, connect);
         let (conn, stage) = (self.last_conn, OutboundStage::Closing { ends: expiry_s == 0 });
-        let leaving = Leaving {
+        let outbound = OutboundMigration {
             client_id,
             conn,
             stage,
@@ -72,84 +77,84 @@ impl Federated {
             settled: BTreeMap::new(),
             settling: Vec::new(),
         };
-        self.moving.leaving.insert((peer, number), leaving);
+        self.migrations.outbound.insert((peer, number), outbound);
     }
 
     /// Whether the client's connection to this node counts as newer than its connection to `peer`.
     /// If the two were concurrent or made during a partition, the higher node identifier wins.
     fn has_later(&self, peer: NodeId, client_id: &ByteString, late: bool, gateway: &Gateway) -> bool {
-        let mut arrivals = self.moving.arrivals.values();
-        if arrivals.any(|one| one.attach.client_id == *client_id && !gateway.has_hung_up(one.receipt.conn()))
+        let mut pending_connects = self.migrations.pending_connects.values();
+        if pending_connects
+            .any(|one| one.attach.client_id == *client_id && !gateway.has_hung_up(one.receipt.conn()))
         {
             return late || self.own > peer;
         }
-        late && self.own > peer && self.moving.elsewhere.contains_key(&(peer, client_id.clone()))
+        late && self.own > peer && self.migrations.remote_sessions.contains_key(&(peer, client_id.clone()))
     }
 
     /// Retries the deferred migration requests.
     pub(super) fn retry_deferred_requests(&mut self, gateway: &mut Gateway) {
-        for (peer, question) in std::mem::take(&mut self.moving.questions) {
-            self.on_migration_request(peer, question, gateway);
+        for (peer, request) in std::mem::take(&mut self.migrations.deferred_requests) {
+            self.on_migration_request(peer, request, gateway);
         }
     }
 
     /// Handles a peer's acknowledgement of the latest chunk, and deletes that chunk locally.
     pub(super) fn on_chunk_ack(&mut self, peer: NodeId, number: u64, gateway: &mut Gateway) {
-        let Some(leaving) = self.moving.leaving.get_mut(&(peer, number)) else { return };
-        let (upto, stage) = match leaving.stage {
-            OutboundStage::Given { upto, is_whole: false } => (upto, OutboundStage::Giving),
-            OutboundStage::Given { upto, is_whole: true } | OutboundStage::Caught { upto } => {
-                (upto, OutboundStage::Following)
-            }
+        let Some(outbound) = self.migrations.outbound.get_mut(&(peer, number)) else { return };
+        let (upto, stage) = match outbound.stage {
+            OutboundStage::AwaitingAck { upto, is_transferred: false } => (upto, OutboundStage::Sending),
+            OutboundStage::AwaitingAck { upto, is_transferred: true }
+            | OutboundStage::AwaitingCatchUpAck { upto } => (upto, OutboundStage::CatchingUp),
             _ => return,
         };
-        leaving.stage = stage;
-        self.home.delete_migrated_chunk(&leaving.client_id, upto, gateway);
-        leaving.written = Some(self.home.proposed());
+        outbound.stage = stage;
+        self.local.delete_migrated_chunk(&outbound.client_id, upto, gateway);
+        outbound.written = Some(self.local.proposed());
     }
 
     /// Handles `Settled` from a peer. If this node is not the session's old holder, it passes the
     /// notice on to the holder.
-    pub(super) fn on_settled(&mut self, from: NodeId, asker: NodeId, holder: NodeId, number: u64) {
+    pub(super) fn on_settled(&mut self, from: NodeId, requester: NodeId, holder: NodeId, number: u64) {
         if holder != self.own {
-            return self.note_settled(asker, holder, number);
+            return self.note_settled(requester, holder, number);
         }
-        let Some(leaving) = self.moving.leaving.get_mut(&(asker, number)) else { return };
+        let Some(outbound) = self.migrations.outbound.get_mut(&(requester, number)) else { return };
         // Messages that the peer forwarded earlier may not be in the session's queue yet.
-        let written = self.home.proposed();
-        leaving.settling.push((from, written));
-        if from == asker {
+        let written = self.local.proposed();
+        outbound.settling.push((from, written));
+        if from == requester {
             // This node is settled too: the asker sent its subscriptions before this frame.
-            leaving.settling.push((self.own, written));
+            outbound.settling.push((self.own, written));
         }
     }
 
     /// Handles a peer's cancellation of a migration request.
     pub(super) fn on_declined(&mut self, peer: NodeId, number: u64, gateway: &mut Gateway) {
-        self.moving.questions.retain(|(node, question)| (*node, question.number) != (peer, number));
-        let leaving = self.moving.leaving.remove(&(peer, number));
-        leaving.into_iter().for_each(|leaving| gateway.lost(leaving.conn));
+        self.migrations.deferred_requests.retain(|(node, request)| (*node, request.number) != (peer, number));
+        let outbound = self.migrations.outbound.remove(&(peer, number));
+        outbound.into_iter().for_each(|outbound| gateway.on_connection_lost(outbound.conn));
     }
 
-    pub(super) fn note_settled(&mut self, asker: NodeId, holder: NodeId, number: u64) {
-        let written = self.home.proposed();
-        self.moving.notices.push(Notice { asker, holder, number, written, behind: None });
+    pub(super) fn note_settled(&mut self, requester: NodeId, holder: NodeId, number: u64) {
+        let written = self.local.proposed();
+        self.migrations.notices.push(Notice { requester, holder, number, written, behind: None });
     }
 
     /// Sends each pending `Settled` notice, once all messages queued earlier for the session's old
     /// holder are sent.
     pub(super) fn send_settled_notices(&mut self, out: &mut Vec<Output>, gateway: &Gateway) {
-        for mut notice in std::mem::take(&mut self.moving.notices) {
-            if notice.behind.is_none() && self.home.has_applied(notice.written) {
-                notice.behind = Some(self.home.queue_end(&self.name_of(notice.holder)));
+        for mut notice in std::mem::take(&mut self.migrations.notices) {
+            if notice.behind.is_none() && self.local.has_applied(notice.written) {
+                notice.behind = Some(self.local.queue_end(&self.name_of(notice.holder)));
             }
-            let conn = self.road(notice.holder).conn();
+            let conn = self.link(notice.holder).conn();
             if notice.behind.zip(conn).is_some_and(|(end, conn)| gateway.has_sent(conn, end)) {
-                let Notice { asker, holder, number, .. } = notice;
-                let frame = Frame::Settled { asker, holder, number }.encode(&[]);
+                let Notice { requester, holder, number, .. } = notice;
+                let frame = Frame::Settled { requester, holder, number }.encode(&[]);
                 out.push(Output::SendPeer { peer: holder, frame });
             } else {
-                self.moving.notices.push(notice);
+                self.migrations.notices.push(notice);
             }
         }
     }
@@ -157,82 +162,94 @@ impl Federated {
     /// Advances all outbound migrations.
     pub(super) fn advance_outbound_migrations(&mut self, gateway: &mut Gateway) {
         let (mut over, origin) = (Vec::new(), name_of_node(self.own));
-        let coming: BTreeSet<ByteString> =
-            self.moving.coming.values().map(|coming| coming.client_id.clone()).collect();
-        for (&(peer, number), leaving) in &mut self.moving.leaving {
-            let (client_id, conn) = (leaving.client_id.clone(), leaving.conn);
-            let end = self.home.queue_end(&client_id);
-            for (node, _) in leaving.settling.extract_if(.., |(_, lsn)| self.home.has_applied(*lsn)) {
-                leaving.settled.entry(node).or_insert(end);
+        let inbound: BTreeSet<ByteString> =
+            self.migrations.inbound.values().map(|inbound| inbound.client_id.clone()).collect();
+        for (&(peer, number), outbound) in &mut self.migrations.outbound {
+            let (client_id, conn) = (outbound.client_id.clone(), outbound.conn);
+            let end = self.local.queue_end(&client_id);
+            for (node, _) in outbound.settling.extract_if(.., |(_, lsn)| self.local.has_applied(*lsn)) {
+                outbound.settled.entry(node).or_insert(end);
             }
-            let is_written = leaving.written.is_none_or(|lsn| self.home.has_applied(lsn));
+            let is_written = outbound.written.is_none_or(|lsn| self.local.has_applied(lsn));
             if !is_written || (gateway.has(conn) && !gateway.is_open(conn)) {
                 continue;
             }
-            let session = self.home.machine().session_of(&client_id);
+            let session = self.local.shard_state().session_of(&client_id);
             let (true, Some(session)) = (gateway.has(conn), session) else {
                 // The client has reconnected here, or the session has ended.
-                let is_kept = session.is_some() && matches!(leaving.stage, OutboundStage::Closing { .. });
+                let is_kept = session.is_some() && matches!(outbound.stage, OutboundStage::Closing { .. });
                 let answer = if is_kept { MigrationResponse::Stays } else { MigrationResponse::Nothing };
-                tell(peer, &Frame::Answers { number, client_id, answer }, gateway);
+                send_frame(peer, &Frame::Answers { number, client_id, answer }, gateway);
                 over.push((peer, number));
                 continue;
             };
-            match leaving.stage {
+            match outbound.stage {
                 OutboundStage::Closing { ends: true } => {
                     end_session(conn, gateway);
-                    tell(
+                    send_frame(
                         peer,
                         &Frame::Answers { number, client_id, answer: MigrationResponse::Nothing },
                         gateway,
                     );
                     over.push((peer, number));
                 }
-                OutboundStage::Closing { ends: false } | OutboundStage::Giving => {
-                    let (mut moved, is_whole) = self.home.next_migration_chunk(session, true, |_, _| false);
+                OutboundStage::Closing { ends: false } | OutboundStage::Sending => {
+                    let (mut moved, is_transferred) =
+                        self.local.next_migration_chunk(session, true, |_, _| false);
                     moved.set_origin(&origin);
-                    if !leaving.was_last {
+                    if !outbound.was_last {
                         moved.inbound.clear();
                     }
                     let upto = Position(moved.base.0 + moved.slots.len() as u64);
-                    let piece = Piece { expiry_s: session.expiry_s, at: gateway.wall(), moved, is_whole };
-                    tell(peer, &Frame::Gives { number, client_id, piece }, gateway);
-                    leaving.stage = OutboundStage::Given { upto, is_whole };
+                    let session_chunk = SessionChunk {
+                        expiry_s: session.expiry_s,
+                        at: gateway.wall(),
+                        moved,
+                        is_transferred,
+                    };
+                    send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
+                    outbound.stage = OutboundStage::AwaitingAck { upto, is_transferred };
                 }
-                OutboundStage::Following => {
-                    let settled = &leaving.settled;
+                OutboundStage::CatchingUp => {
+                    let settled = &outbound.settled;
                     let has = |position: Position, message: &Message| {
                         let from = node_of(&message.publisher).unwrap_or(self.own);
                         settled.get(&from).is_some_and(|end| *end <= position)
                     };
-                    let (mut moved, _) = self.home.next_migration_chunk(session, false, has);
+                    let (mut moved, _) = self.local.next_migration_chunk(session, false, has);
                     moved.set_origin(&origin);
                     if !moved.slots.is_empty() {
                         let upto = Position(moved.base.0 + moved.slots.len() as u64);
-                        let piece =
-                            Piece { expiry_s: session.expiry_s, at: gateway.wall(), moved, is_whole: false };
-                        tell(peer, &Frame::Gives { number, client_id, piece }, gateway);
-                        leaving.stage = OutboundStage::Caught { upto };
+                        let session_chunk = SessionChunk {
+                            expiry_s: session.expiry_s,
+                            at: gateway.wall(),
+                            moved,
+                            is_transferred: false,
+                        };
+                        send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
+                        outbound.stage = OutboundStage::AwaitingCatchUpAck { upto };
                     } else if session.subscriptions.is_empty() {
-                        if coming.contains(&client_id) {
+                        if inbound.contains(&client_id) {
                             continue;
                         }
-                        self.moving.gone.insert(client_id);
+                        self.migrations.migrated_away.insert(client_id);
                         end_session(conn, gateway);
-                        tell(peer, &Frame::Moved { number }, gateway);
+                        send_frame(peer, &Frame::Moved { number }, gateway);
                         over.push((peer, number));
-                    } else if self.roads.keys().all(|peer| leaving.settled.contains_key(peer)) {
+                    } else if self.links.keys().all(|peer| outbound.settled.contains_key(peer)) {
                         for filter in session.subscriptions.keys() {
-                            self.listened.iter_mut().for_each(|all| all.end(session.incarnation, filter));
+                            self.local_filters
+                                .iter_mut()
+                                .for_each(|all| all.end(session.incarnation, filter));
                         }
-                        self.home.unsubscribe_for(session.attachment(), gateway);
-                        leaving.written = Some(self.home.proposed());
+                        self.local.unsubscribe_for(session.attachment(), gateway);
+                        outbound.written = Some(self.local.proposed());
                     }
                 }
-                OutboundStage::Given { .. } | OutboundStage::Caught { .. } => {}
+                OutboundStage::AwaitingAck { .. } | OutboundStage::AwaitingCatchUpAck { .. } => {}
             }
         }
-        over.iter().for_each(|key| drop(self.moving.leaving.remove(key)));
+        over.iter().for_each(|key| drop(self.migrations.outbound.remove(key)));
     }
 }
 
@@ -240,5 +257,5 @@ impl Federated {
 fn end_session(conn: ConnId, gateway: &mut Gateway) {
     let mut disconnect = Disconnect::new(ReasonCode::NORMAL_DISCONNECTION);
     disconnect.properties.session_expiry_s = Some(0);
-    say(conn, &Packet::Disconnect(disconnect), gateway);
+    inject_packet(conn, &Packet::Disconnect(disconnect), gateway);
 }

@@ -37,19 +37,19 @@ pub(super) enum MigrationResponse {
 
 /// One chunk of a migrating session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Piece {
+pub(super) struct SessionChunk {
     /// The session expiry interval in seconds.
     pub(super) expiry_s: u32,
     /// The sender's shard time, to which the expiry times in the chunk refer.
     pub(super) at: WallTime,
     pub(super) moved: MigrationChunk,
     /// Whether this chunk completes the initial transfer, so that the client can be accepted.
-    pub(super) is_whole: bool,
+    pub(super) is_transferred: bool,
 }
 
 /// A client whose session may still be on another node.
 #[derive(Clone, Debug)]
-pub(super) struct Elsewhere {
+pub(super) struct RemoteSession {
     /// The user that the client has connected as on this node.
     pub(super) claim: Claim,
     pub(super) clean: bool,
@@ -60,30 +60,30 @@ pub(super) struct Elsewhere {
 
 /// The state of all session migrations on this node.
 #[derive(Debug, Default)]
-pub(super) struct Moving {
+pub(super) struct Migrations {
     /// The number of the last request sent.
     pub(super) last: u64,
     /// CONNECTs that wait for responses from peers, by request number.
-    pub(super) arrivals: BTreeMap<u64, Arrival>,
-    pub(super) elsewhere: BTreeMap<(NodeId, ByteString), Elsewhere>,
+    pub(super) pending_connects: BTreeMap<u64, PendingConnect>,
+    pub(super) remote_sessions: BTreeMap<(NodeId, ByteString), RemoteSession>,
     /// Inbound migrations, by source node and request number.
-    pub(super) coming: BTreeMap<(NodeId, u64), InboundMigration>,
+    pub(super) inbound: BTreeMap<(NodeId, u64), InboundMigration>,
     /// Outbound migrations, by requesting node and request number.
-    pub(super) leaving: BTreeMap<(NodeId, u64), Leaving>,
+    pub(super) outbound: BTreeMap<(NodeId, u64), OutboundMigration>,
     /// Clients whose sessions have migrated away. Ending the local copy emits no event.
-    pub(super) gone: BTreeSet<ByteString>,
+    pub(super) migrated_away: BTreeSet<ByteString>,
     /// Completed initial transfers to announce with `Settled` in this event-loop turn.
     pub(super) settled: Vec<(NodeId, u64)>,
     /// Requests from peers that are deferred, for example because the session is still migrating
     /// here.
-    pub(super) questions: Vec<(NodeId, MigrationRequest)>,
+    pub(super) deferred_requests: Vec<(NodeId, MigrationRequest)>,
     /// `Settled` notices that wait until earlier messages for their recipient are sent.
     pub(super) notices: Vec<Notice>,
 }
 
 /// A CONNECT that waits for peers to respond to its migration request.
 #[derive(Debug)]
-pub(super) struct Arrival {
+pub(super) struct PendingConnect {
     pub(super) receipt: Receipt,
     pub(super) claim: Claim,
     pub(super) attach: Box<Attach>,
@@ -97,18 +97,18 @@ pub(super) struct Arrival {
 pub(super) struct InboundMigration {
     pub(super) client_id: ByteString,
     pub(super) claim: Claim,
-    pub(super) pieces: VecDeque<Piece>,
-    /// The WAL record that stores the first chunk in `pieces`, once it is proposed.
+    pub(super) chunks: VecDeque<SessionChunk>,
+    /// The WAL record that stores the first chunk in `chunks`, once it is proposed.
     pub(super) written: Option<Lsn>,
     /// Whether the initial transfer is persisted, so that the client can be accepted.
-    pub(super) is_whole: bool,
+    pub(super) is_transferred: bool,
     /// Whether the peer has sent all chunks, including catch-up messages.
-    pub(super) is_all: bool,
+    pub(super) is_complete: bool,
 }
 
 /// An outbound migration: a session that a peer has requested.
 #[derive(Debug)]
-pub(super) struct Leaving {
+pub(super) struct OutboundMigration {
     pub(super) client_id: ByteString,
     /// The placeholder connection that holds the session during the migration.
     pub(super) conn: ConnId,
@@ -125,11 +125,14 @@ pub(super) struct Leaving {
     pub(super) settling: Vec<(NodeId, Lsn)>,
 }
 
-impl Leaving {
+impl OutboundMigration {
     /// Whether a chunk of this client's session has been sent and is not acknowledged yet.
     pub(super) fn has_unacked_chunk(&self, client_id: &ByteString) -> bool {
         self.client_id == *client_id
-            && matches!(self.stage, OutboundStage::Given { .. } | OutboundStage::Caught { .. })
+            && matches!(
+                self.stage,
+                OutboundStage::AwaitingAck { .. } | OutboundStage::AwaitingCatchUpAck { .. }
+            )
     }
 }
 
@@ -137,7 +140,7 @@ impl Leaving {
 /// node.
 #[derive(Debug)]
 pub(super) struct Notice {
-    pub(super) asker: NodeId,
+    pub(super) requester: NodeId,
     pub(super) holder: NodeId,
     pub(super) number: u64,
     /// The last WAL record that may hold messages for the client's old route.
@@ -152,13 +155,13 @@ pub(super) enum OutboundStage {
     /// The client's old connection is being closed. If `ends` is set, the session is discarded too.
     Closing { ends: bool },
     /// The next chunk of the initial transfer is to be sent.
-    Giving,
-    /// A chunk with the queue up to `upto` awaits its acknowledgement. If `is_whole` is set, it
+    Sending,
+    /// A chunk with the queue up to `upto` awaits its acknowledgement. If `is_transferred` is set, it
     /// completes the initial transfer.
-    Given { upto: Position, is_whole: bool },
+    AwaitingAck { upto: Position, is_transferred: bool },
     /// The initial transfer is complete; messages that still arrive here are forwarded in catch-up
     /// chunks.
-    Following,
+    CatchingUp,
     /// A catch-up chunk with the queue up to `upto` awaits its acknowledgement.
-    Caught { upto: Position },
+    AwaitingCatchUpAck { upto: Position },
 }

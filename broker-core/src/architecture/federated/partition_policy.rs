@@ -1,6 +1,6 @@
 //! The partition policy: refuses client requests while a peer is unreachable, if so configured.
 
-use super::{Federated, is_stand_in};
+use super::{Federated, is_internal};
 use crate::api::Availability;
 use crate::architecture::centralized::admission::PublishRefusal;
 use crate::base::ids::{ConnId, NodeId};
@@ -9,38 +9,39 @@ use crate::event::DropReason;
 use crate::gateway::{Gateway, Intent};
 use std::collections::BTreeSet;
 
-const WHY: &str = "this node cannot reach all others";
+const PARTITION_REASON: &str = "this node cannot reach all others";
 
 /// MQTT has no specific reason code for a network partition.
 const REFUSED: ReasonCode = ReasonCode::ImplementationSpecificError;
 
-const OBSTACLE: PublishRefusal = PublishRefusal { reason: REFUSED, dropped: DropReason::Apart, text: WHY };
+const PARTITIONED: PublishRefusal =
+    PublishRefusal { reason: REFUSED, dropped: DropReason::Apart, text: PARTITION_REASON };
 
 impl Federated {
     /// Applies the partition policy to a client request. Returns the intent to process, or `None`
     /// if it was refused here.
     pub(super) fn apply_partition_policy(&mut self, intent: Intent, gateway: &mut Gateway) -> Option<Intent> {
-        let apart = self.federation.apart;
+        let policy = self.federation.apart;
         let refuses = |service: Availability, conn: ConnId| {
             service == Availability::Refuse
-                && !is_stand_in(conn)
-                && self.roads.values().any(|road| !road.is_linked)
+                && !is_internal(conn)
+                && self.links.values().any(|link| !link.is_linked)
         };
         match intent {
-            Intent::Attach { receipt, attach, .. } if refuses(apart.register, receipt.conn()) => {
-                gateway.give_up(receipt.conn(), WHY);
+            Intent::Attach { receipt, attach, .. } if refuses(policy.register, receipt.conn()) => {
+                gateway.close_unavailable(receipt.conn(), PARTITION_REASON);
                 gateway.abandon_attach(&attach.client_id);
                 None
             }
             Intent::Publish { conn, session, durable, receipt, inbound, message }
-                if refuses(apart.publish, conn) =>
+                if refuses(policy.publish, conn) =>
             {
                 let taken = inbound.filter(|_| durable).map(|id| (session.incarnation, id));
-                self.home.refuse_publish(conn, receipt, taken, &message, &OBSTACLE, gateway);
+                self.local.refuse_publish(conn, receipt, taken, &message, &PARTITIONED, gateway);
                 None
             }
             Intent::Subscribe { session, durable, receipt, subscription_id, filters }
-                if refuses(apart.subscribe, receipt.conn()) =>
+                if refuses(policy.subscribe, receipt.conn()) =>
             {
                 let filters =
                     filters.into_iter().map(|filter| Err(filter.err().unwrap_or(REFUSED))).collect();
@@ -48,13 +49,14 @@ impl Federated {
             }
             // The UNSUBACK of MQTT 3.1.1 cannot carry an error, so close the connection.
             Intent::Unsubscribe { receipt, .. }
-                if refuses(apart.unsubscribe, receipt.conn()) && !gateway.can_be_told(receipt.conn()) =>
+                if refuses(policy.unsubscribe, receipt.conn())
+                    && !gateway.can_refuse_in_ack(receipt.conn()) =>
             {
-                gateway.refuse_to_serve(receipt.conn(), REFUSED, WHY);
+                gateway.refuse_to_serve(receipt.conn(), REFUSED, PARTITION_REASON);
                 None
             }
             Intent::Unsubscribe { session, durable, receipt, filters }
-                if refuses(apart.unsubscribe, receipt.conn()) =>
+                if refuses(policy.unsubscribe, receipt.conn()) =>
             {
                 let filters =
                     filters.into_iter().map(|filter| Err(filter.err().unwrap_or(REFUSED))).collect();

@@ -2,8 +2,8 @@
 //! CONNECT and SUBSCRIBE.
 //!
 //! ```text
-//!              link up              peer's Hello
-//!   (Apart) ──────────► (Greeting) ──────────────────► (Met): a connection on each node
+//!           link up                 peer's Hello
+//!   (Down) ─────────► (Handshaking) ──────────────► (Established): a connection on each node
 //!      ▲                    ▲                              │ another Hello from the peer
 //!      │                    └──────────────────────────────┤
 //!      └───────────────────────────────────────────────────┘ link down, or closed by this node
@@ -17,11 +17,11 @@ use std::collections::VecDeque;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LinkStage {
     /// The transport is down, or this node must restart the handshake.
-    Apart,
+    Down,
     /// This node has sent `Hello` and is waiting for the peer's.
-    Greeting,
+    Handshaking,
     /// Both nodes have sent `Hello`.
-    Met {
+    Established {
         /// The peer's link generation.
         theirs: u64,
         /// The peer's internal connection on this node.
@@ -37,9 +37,9 @@ pub(super) struct PeerLink {
     /// This node's link generation. Packets addressed to an earlier generation are dropped.
     pub(super) own: u64,
     /// The temporary connection that creates the peer's session before the first handshake.
-    pub(super) enlisting: Option<ConnId>,
+    pub(super) bootstrap_conn: Option<ConnId>,
     /// Whether a handshake with the peer has completed since this process started.
-    pub(super) was_met: bool,
+    pub(super) was_established: bool,
     /// Whether the peer has reported that it started without data, and still needs the retained
     /// messages.
     pub(super) is_new: bool,
@@ -55,11 +55,11 @@ impl PeerLink {
     /// Creates a link that is down.
     pub(super) fn new() -> Self {
         PeerLink {
-            stage: LinkStage::Apart,
+            stage: LinkStage::Down,
             is_linked: false,
             own: 0,
-            enlisting: None,
-            was_met: false,
+            bootstrap_conn: None,
+            was_established: false,
             is_new: false,
             reads: true,
             unread: VecDeque::new(),
@@ -70,13 +70,13 @@ impl PeerLink {
     /// Returns the peer's internal connection, if the handshake is complete.
     pub(super) fn conn(&self) -> Option<ConnId> {
         match self.stage {
-            LinkStage::Met { conn, .. } => Some(conn),
-            LinkStage::Apart | LinkStage::Greeting => None,
+            LinkStage::Established { conn, .. } => Some(conn),
+            LinkStage::Down | LinkStage::Handshaking => None,
         }
     }
 
     /// Resets the link to `stage`. Returns the previous connection, which the caller must close.
-    pub(super) fn leave(&mut self, stage: LinkStage) -> Option<ConnId> {
+    pub(super) fn reset(&mut self, stage: LinkStage) -> Option<ConnId> {
         let conn = self.conn();
         (self.stage, self.reads, self.taken) = (stage, true, 0);
         self.unread.clear();

@@ -60,7 +60,7 @@ impl Tree {
     /// Returns this node's neighbours in the tree, and a hash of the reachable topology.
     pub(super) fn edges(&self) -> (BTreeSet<NodeId>, u64) {
         let reached = self.reached();
-        let picture = reached.keys().fold(0, |sum, node| {
+        let topology_hash = reached.keys().fold(0, |sum, node| {
             mix(sum ^ mix(u64::from(node.0)).wrapping_add(self.views.get(node).map_or(0, |view| view.number)))
         });
         let is_edge = |(node, parent): (&NodeId, &NodeId)| {
@@ -72,7 +72,7 @@ impl Tree {
                 (*parent == self.own).then_some(*node)
             }
         };
-        (reached.iter().filter_map(is_edge).collect(), picture)
+        (reached.iter().filter_map(is_edge).collect(), topology_hash)
     }
 
     /// Returns all reachable nodes, each with its parent in the tree rooted at the lowest
@@ -141,8 +141,8 @@ mod tests {
             [vec![2, 3], vec![1, 4], vec![1], vec![2]]
         );
         assert_eq!(edges(&[(1, 2), (3, 4)]), [vec![2], vec![1], vec![4], vec![3]]);
-        let pictures: BTreeSet<u64> = trees(&mesh).iter().map(|tree| tree.edges().1).collect();
-        assert_eq!(pictures.len(), 1);
+        let topology_hashes: BTreeSet<u64> = trees(&mesh).iter().map(|tree| tree.edges().1).collect();
+        assert_eq!(topology_hashes.len(), 1);
     }
 
     #[test]
@@ -154,9 +154,9 @@ mod tests {
                 && !tree.learn(NodeId(2), view(5))
                 && !tree.learn(NodeId(2), view(4))
         );
-        assert!(!tree.learn(NodeId(1), view(9)), "nobody else speaks for this node");
+        assert!(!tree.learn(NodeId(1), view(9)), "advertisements about this node are ignored");
         let before = tree.edges();
-        assert_eq!(before.0, BTreeSet::new(), "only one end tells of the link");
+        assert_eq!(before.0, BTreeSet::new(), "only one end advertises the link");
         assert!(tree.set_links(BTreeSet::from([NodeId(2)])));
         assert_ne!(tree.edges(), before);
     }

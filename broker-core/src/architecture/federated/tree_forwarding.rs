@@ -2,12 +2,13 @@
 //! tree edges except the one on which it arrived.
 
 use super::frame::Frame;
+use super::retained_replication::retain_handling_for;
 use super::tree::{Tree, View};
-use super::{EVERYTHING, Federated, REQUEST_ID, say, subscribe};
+use super::{ALL_TOPICS, Federated, REQUEST_ID, inject_packet, subscribe};
 use crate::api::Output;
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::time::{Duration, Instant};
-use crate::codec::packet::{Packet, RetainHandling, Unsubscribe, UserProperties};
+use crate::codec::packet::{Packet, Unsubscribe, UserProperties};
 use crate::gateway::Gateway;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,33 +26,33 @@ pub(super) struct TreeForwarding {
     /// Newly connected peers, which still need the full link state.
     begun: BTreeSet<NodeId>,
     /// The nodes whose link state must be advertised when `due` is reached.
-    news: BTreeSet<NodeId>,
+    changed: BTreeSet<NodeId>,
     due: Option<Instant>,
-    /// This node's tree edges as of the last advertisement; `picture` is the matching topology
+    /// This node's tree edges as of the last advertisement; `topology_hash` is the matching topology
     /// hash.
     edges: BTreeSet<NodeId>,
-    picture: u64,
+    topology_hash: u64,
     /// The topology hash that each peer has advertised.
-    pictures: BTreeMap<NodeId, u64>,
+    topology_hashes: BTreeMap<NodeId, u64>,
     /// The peers to which publishes are currently forwarded, with their connections.
-    carrying: BTreeMap<NodeId, ConnId>,
-    /// Whether `carrying` must be recomputed.
+    forwarding: BTreeMap<NodeId, ConnId>,
+    /// Whether `forwarding` must be recomputed.
     is_stale: bool,
 }
 
 impl TreeForwarding {
-    pub(super) fn new(own: NodeId, life: u64) -> Self {
+    pub(super) fn new(own: NodeId, boot_epoch: u64) -> Self {
         TreeForwarding {
             // The boot epoch in the high bits keeps sequence numbers above those of earlier runs.
-            tree: Tree::new(own, life << 32),
+            tree: Tree::new(own, boot_epoch << 32),
             conns: BTreeMap::new(),
             begun: BTreeSet::new(),
-            news: BTreeSet::new(),
+            changed: BTreeSet::new(),
             due: None,
             edges: BTreeSet::new(),
-            picture: 0,
-            pictures: BTreeMap::new(),
-            carrying: BTreeMap::new(),
+            topology_hash: 0,
+            topology_hashes: BTreeMap::new(),
+            forwarding: BTreeMap::new(),
             is_stale: false,
         }
     }
@@ -60,15 +61,15 @@ impl TreeForwarding {
     pub(super) fn on_views(&mut self, views: Vec<(NodeId, View)>, now: Instant) {
         for (node, view) in views {
             if self.tree.learn(node, view) {
-                self.news.insert(node);
+                self.changed.insert(node);
                 self.due.get_or_insert(now + ADVERTISE_DELAY);
             }
         }
     }
 
     /// Records the topology hash that a peer has advertised.
-    pub(super) fn on_topology_hash(&mut self, peer: NodeId, picture: u64) {
-        self.pictures.insert(peer, picture);
+    pub(super) fn on_topology_hash(&mut self, peer: NodeId, topology_hash: u64) {
+        self.topology_hashes.insert(peer, topology_hash);
         self.is_stale = true;
     }
 
@@ -80,46 +81,46 @@ impl TreeForwarding {
         let is_new = |(peer, conn): &(&NodeId, &ConnId)| self.conns.get(peer) != Some(conn);
         self.begun.extend(conns.iter().filter(is_new).map(|(peer, _)| *peer));
         self.begun.retain(|peer| conns.contains_key(peer));
-        self.pictures.retain(|peer, _| conns.contains_key(peer));
+        self.topology_hashes.retain(|peer, _| conns.contains_key(peer));
         self.conns = conns;
         self.due.get_or_insert(now + ADVERTISE_DELAY);
         self.is_stale = true;
     }
 
     /// Advertises the batched link-state changes and the new topology hash, if they are due.
-    fn advertise_changes(&mut self, own: NodeId, now: Instant, mut tell: impl FnMut(NodeId, &Frame)) {
+    fn advertise_changes(&mut self, own: NodeId, now: Instant, mut send_frame: impl FnMut(NodeId, &Frame)) {
         if self.due.is_none_or(|due| due > now) {
             return;
         }
         self.due = None;
         if self.tree.set_links(self.conns.keys().copied().collect()) {
-            self.news.insert(own);
+            self.changed.insert(own);
         }
-        let (edges, picture) = self.tree.edges();
-        let news = std::mem::take(&mut self.news);
+        let (edges, topology_hash) = self.tree.edges();
+        let changed = std::mem::take(&mut self.changed);
         let begun = std::mem::take(&mut self.begun);
-        let told = |is_told: &dyn Fn(&NodeId) -> bool| {
-            let views = self.tree.views().iter().filter(|(node, _)| is_told(node));
+        let links_of = |includes: &dyn Fn(&NodeId) -> bool| {
+            let views = self.tree.views().iter().filter(|(node, _)| includes(node));
             Frame::Links(views.map(|(node, view)| (*node, view.clone())).collect())
         };
-        let (all, some) = (told(&|_| true), told(&|node| news.contains(node)));
+        let (all, some) = (links_of(&|_| true), links_of(&|node| changed.contains(node)));
         for peer in self.conns.keys() {
             if begun.contains(peer) {
-                tell(*peer, &all);
-            } else if !news.is_empty() {
-                tell(*peer, &some);
+                send_frame(*peer, &all);
+            } else if !changed.is_empty() {
+                send_frame(*peer, &some);
             }
-            if begun.contains(peer) || picture != self.picture {
-                tell(*peer, &Frame::Picture(picture));
+            if begun.contains(peer) || topology_hash != self.topology_hash {
+                send_frame(*peer, &Frame::Picture(topology_hash));
             }
         }
-        (self.edges, self.picture, self.is_stale) = (edges, picture, true);
+        (self.edges, self.topology_hash, self.is_stale) = (edges, topology_hash, true);
     }
 
     /// Returns the peers whose topology hash equals this node's, and which therefore compute the
     /// same tree.
     fn agreeing(&self) -> BTreeMap<NodeId, ConnId> {
-        let agrees = |peer: &NodeId| self.pictures.get(peer) == Some(&self.picture);
+        let agrees = |peer: &NodeId| self.topology_hashes.get(peer) == Some(&self.topology_hash);
         self.conns.iter().filter(|(peer, _)| agrees(peer)).map(|(peer, conn)| (*peer, *conn)).collect()
     }
 }
@@ -127,44 +128,43 @@ impl TreeForwarding {
 impl Federated {
     /// Updates the link state and the topology hash, and from them the edges that carry messages.
     pub(super) fn update_tree(&mut self, gateway: &mut Gateway) {
-        let Some(branches) = &mut self.branches else { return };
+        let Some(spanning_tree) = &mut self.spanning_tree else { return };
         let now = gateway.now();
-        let conns = self.roads.iter().filter_map(|(peer, road)| Some((*peer, road.conn()?)));
-        branches.on_conns(conns.collect(), now);
-        branches.advertise_changes(self.own, now, |peer, frame| {
+        let conns = self.links.iter().filter_map(|(peer, link)| Some((*peer, link.conn()?)));
+        spanning_tree.on_conns(conns.collect(), now);
+        spanning_tree.advertise_changes(self.own, now, |peer, frame| {
             gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
         });
-        let due = branches.due;
-        if std::mem::take(&mut branches.is_stale) {
+        let due = spanning_tree.due;
+        if std::mem::take(&mut spanning_tree.is_stale) {
             self.update_forwarding_edges(gateway);
         }
-        due.into_iter().for_each(|at| self.look_at(at, gateway));
+        due.into_iter().for_each(|at| self.schedule_maintenance(at, gateway));
     }
 
     /// Subscribes the peers on agreed tree edges to all topics, and unsubscribes former neighbours.
     fn update_forwarding_edges(&mut self, gateway: &mut Gateway) {
-        let Some(branches) = &mut self.branches else { return };
-        let agreeing = branches.agreeing();
-        let edges = agreeing.iter().filter(|(peer, _)| branches.edges.contains(peer));
-        let carrying: BTreeMap<NodeId, ConnId> = edges.map(|(peer, conn)| (*peer, *conn)).collect();
-        let before = std::mem::replace(&mut branches.carrying, carrying.clone());
-        let ended = before.iter().filter(|(peer, conn)| branches.conns.get(peer) == Some(conn));
+        let Some(spanning_tree) = &mut self.spanning_tree else { return };
+        let agreeing = spanning_tree.agreeing();
+        let edges = agreeing.iter().filter(|(peer, _)| spanning_tree.edges.contains(peer));
+        let forwarding: BTreeMap<NodeId, ConnId> = edges.map(|(peer, conn)| (*peer, *conn)).collect();
+        let before = std::mem::replace(&mut spanning_tree.forwarding, forwarding.clone());
+        let ended = before.iter().filter(|(peer, conn)| spanning_tree.conns.get(peer) == Some(conn));
         let ended: Vec<ConnId> =
-            ended.filter(|(peer, _)| !carrying.contains_key(peer)).map(|(_, conn)| *conn).collect();
-        let everything = || vec![ByteString::from_static(EVERYTHING)];
+            ended.filter(|(peer, _)| !forwarding.contains_key(peer)).map(|(_, conn)| *conn).collect();
+        let everything = || vec![ByteString::from_static(ALL_TOPICS)];
         for (peer, conn) in agreeing {
             // A new node without an edge to this one gets the retained messages from its own
             // neighbour.
-            let is_new = std::mem::take(&mut self.road(peer).is_new);
-            if carrying.contains_key(&peer) && before.get(&peer) != Some(&conn) {
-                let retained = if is_new { RetainHandling::Always } else { RetainHandling::Never };
-                subscribe(conn, everything(), true, retained, gateway);
+            let is_new = std::mem::take(&mut self.link(peer).is_new);
+            if forwarding.contains_key(&peer) && before.get(&peer) != Some(&conn) {
+                subscribe(conn, everything(), true, retain_handling_for(is_new), gateway);
             }
         }
         for conn in ended {
             let user = UserProperties::default();
             let packet = Packet::Unsubscribe(Unsubscribe { id: REQUEST_ID, user, filters: everything() });
-            say(conn, &packet, gateway);
+            inject_packet(conn, &packet, gateway);
         }
     }
 }

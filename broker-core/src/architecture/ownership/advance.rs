@@ -16,12 +16,12 @@ impl Ownership {
     /// Sends new requests and handles loopback frames until none are left. The replicas advance
     /// only at the end of the event-loop turn, so that each batches its work into one write and one
     /// message per peer.
-    pub(super) fn pass_on(&mut self, gateway: &mut Gateway) {
-        while self.edge.has_requests() || !self.own.is_empty() {
+    pub(super) fn flush_requests(&mut self, gateway: &mut Gateway) {
+        while self.shard_client.has_requests() || !self.loopback.is_empty() {
             let mut out = self.take_frame_buffer();
-            self.edge.send_all_requests(gateway.wall(), &mut out);
+            self.shard_client.send_all_requests(gateway.wall(), &mut out);
             self.send(out, gateway);
-            while let Some(frame) = self.own.pop_front() {
+            while let Some(frame) = self.loopback.pop_front() {
                 self.on_frame(self.node, frame, gateway);
             }
         }
@@ -29,20 +29,20 @@ impl Ownership {
 
     /// Applies committed entries and sends the resulting frames, until no work is left.
     pub fn advance(&mut self, gateway: &mut Gateway) {
-        self.edge.alive = self.log.durable() >= self.life_record;
-        while !self.is_at_rest() {
+        self.shard_client.is_boot_epoch_durable = self.log.durable() >= self.boot_epoch_record;
+        while !self.is_idle() {
             let mut out = self.take_frame_buffer();
-            let around = LeaderContext { leaders: &self.leaders, linked: &self.linked };
-            let mut unsaid = self.replicas.advance(&mut self.log, gateway, &around, &mut out);
+            let context = LeaderContext { leaders: &self.leaders, linked: &self.linked };
+            let mut needs_advance = self.replicas.advance(&mut self.log, gateway, &context, &mut out);
             self.emit_recovered(gateway);
-            unsaid |= self.advance_meta(gateway, &mut out);
+            needs_advance |= self.advance_meta(gateway, &mut out);
             self.introduce(gateway);
-            self.edge.send_all_requests(gateway.wall(), &mut out);
-            self.edge.send_unlogged_publishes(gateway.wall(), &mut out);
-            self.edge.send_yielded(gateway, &mut out);
-            let idle = out.is_empty() && self.own.is_empty() && !unsaid;
+            self.shard_client.send_all_requests(gateway.wall(), &mut out);
+            self.shard_client.send_unlogged_publishes(gateway.wall(), &mut out);
+            self.shard_client.send_yielded(gateway, &mut out);
+            let idle = out.is_empty() && self.loopback.is_empty() && !needs_advance;
             self.send(out, gateway);
-            while let Some(frame) = self.own.pop_front() {
+            while let Some(frame) = self.loopback.pop_front() {
                 self.on_frame(self.node, frame, gateway);
             }
             if idle {
@@ -52,20 +52,20 @@ impl Ownership {
     }
 
     /// Whether [`Ownership::advance`] would find nothing to do.
-    fn is_at_rest(&self) -> bool {
-        self.own.is_empty()
+    fn is_idle(&self) -> bool {
+        self.loopback.is_empty()
             && !self.replicas.any_dirty()
-            && !self.meta_stirred
-            && self.found.is_none()
-            && self.edge.is_at_rest()
+            && !self.is_meta_dirty
+            && self.recovery.is_none()
+            && self.shard_client.is_idle()
             && !self.has_pending_introductions()
     }
 
     /// Emits the recovery event once. Its session and message counts reflect the snapshot: later
     /// entries count as committed only once a leader confirms them.
     fn emit_recovered(&mut self, gateway: &mut Gateway) {
-        let Some((entries, last)) = self.found.take() else { return };
-        let counts = self.machines().map(ShardState::counts);
+        let Some((entries, last)) = self.recovery.take() else { return };
+        let counts = self.shard_states().map(ShardState::counts);
         let (sessions, messages) = counts.fold((0, 0), |sum, each| (sum.0 + each.0, sum.1 + each.1));
         gateway.event(Event::Recovered {
             entries,
@@ -81,27 +81,28 @@ impl Ownership {
     /// Advances the meta group, as [`Ownership::advance`] does for shards. Returns true if it needs
     /// another pass in this event-loop turn.
     fn advance_meta(&mut self, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) -> bool {
-        let stirred = std::mem::take(&mut self.meta_stirred);
-        let Some(meta) = self.meta.as_mut().filter(|_| stirred) else { return false };
-        let mut said = Vec::new();
-        meta.group.advance(&mut self.log, &mut said);
-        out.extend(said.into_iter().map(|(to, message)| {
+        let dirty = std::mem::take(&mut self.is_meta_dirty);
+        let Some(meta) = self.meta.as_mut().filter(|_| dirty) else { return false };
+        let mut messages = Vec::new();
+        meta.group.advance(&mut self.log, &mut messages);
+        out.extend(messages.into_iter().map(|(to, message)| {
             let frame = Frame::Raft { shard: META, message };
             OutgoingFrame { to, frame }
         }));
-        let (program, node, programs) = (self.program, self.node, &self.programs);
-        let able = |directory: &Directory| Ownership::able(program, node, programs, directory);
-        meta.identity.candidate = (program >= FeatureLevel::THIRD).then_some(self.identity_candidate);
-        let directory = meta.advance(able, &self.linked, gateway, out);
-        let unsaid = meta.group.is_unsaid();
-        self.meta_stirred = !meta.group.is_settled(&self.log) || directory.is_some();
+        let (max_level, node, peer_levels) = (self.max_level, self.node, &self.peer_levels);
+        let common_level =
+            |directory: &Directory| Ownership::common_level(max_level, node, peer_levels, directory);
+        meta.identity.candidate = (max_level >= FeatureLevel::THIRD).then_some(self.identity_candidate);
+        let directory = meta.advance(common_level, &self.linked, gateway, out);
+        let needs_advance = meta.group.needs_advance();
+        self.is_meta_dirty = !meta.group.is_settled(&self.log) || directory.is_some();
         if let Some(id) = meta.identity.decided.take() {
             self.adopt_identity(id, out);
         }
         if let Some(directory) = directory {
             self.on_directory(directory, gateway, out);
         }
-        unsaid
+        needs_advance
     }
 
     /// Ends the event-loop turn: emits the pending WAL write, starts a snapshot if the log has
@@ -110,19 +111,19 @@ impl Ownership {
         self.shed_leadership(now);
         self.advance(gateway);
         self.share_disk_status(gateway);
-        if self.snapshots.needs_record(self.log.log_bytes(), &self.allowance, now) {
-            self.log.repeat_life();
+        if self.snapshots.needs_record(self.log.log_bytes(), &self.disk_quota, now) {
+            self.log.append_noop();
         }
         if let Some(write) = self.log.take_write(now) {
             gateway.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
         }
         let state_bytes = || size_of(&self.replicas);
-        if self.snapshots.is_due(self.log.log_bytes(), state_bytes, &self.allowance, now) {
+        if self.snapshots.is_due(self.log.log_bytes(), state_bytes, &self.disk_quota, now) {
             self.begin_snapshot(now, gateway);
         }
-        let piece = self.encode(now, gateway);
+        let next_slice = self.encode(now, gateway);
         let tick = self.ticks.next();
-        let next = piece.map_or(tick, |piece| piece.min(tick));
+        let next = next_slice.map_or(tick, |next_slice| next_slice.min(tick));
         gateway.timers().set(TimerKind::Expiry, next);
     }
 }

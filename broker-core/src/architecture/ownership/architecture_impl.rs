@@ -15,11 +15,11 @@ use bytes::Bytes;
 
 impl Architecture for Ownership {
     fn machines(&self) -> Vec<&ShardState> {
-        Ownership::machines(self).collect()
+        Ownership::shard_states(self).collect()
     }
 
     fn life(&self) -> u64 {
-        Ownership::life(self)
+        Ownership::boot_epoch(self)
     }
 
     fn directory(&self) -> Option<&Directory> {
@@ -35,7 +35,7 @@ impl Architecture for Ownership {
     }
 
     fn on_snapshot(&mut self, is_stored: bool) {
-        if is_stored { self.on_snapshot_stored() } else { self.on_snapshot_given_up() }
+        if is_stored { self.on_snapshot_stored() } else { self.on_snapshot_discarded() }
     }
 
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
@@ -63,17 +63,17 @@ impl Architecture for Ownership {
         Ownership::set_wall(self, now, wall);
     }
 
-    fn set_room(&mut self, now: Instant, room: DiskSpace, gateway: &mut Gateway) {
-        Ownership::set_room(self, now, room, gateway);
+    fn set_room(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway) {
+        Ownership::set_disk_space(self, now, space, gateway);
     }
 
     fn advance(&mut self, gateway: &mut Gateway) {
-        self.pass_on(gateway);
+        self.flush_requests(gateway);
     }
 
     fn advance_turn(&mut self, gateway: &mut Gateway) {
         Ownership::advance(self, gateway);
-        gateway.pump_mirrors();
+        gateway.pump_queue_caches();
     }
 
     fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
@@ -81,15 +81,15 @@ impl Architecture for Ownership {
     }
 
     fn led(&self) -> LeaderTotals {
-        Ownership::led(self)
+        Ownership::leader_totals(self)
     }
 
     fn led_machines(&self) -> Vec<&ShardState> {
-        Ownership::led_machines(self).collect()
+        Ownership::led_shard_states(self).collect()
     }
 
-    fn shards(&self, _: NodeId, held: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
-        Ownership::shards(self, held)
+    fn shards(&self, _: NodeId, summarize: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
+        Ownership::shards(self, summarize)
     }
 
     fn health(&self, _: NodeId) -> Health {

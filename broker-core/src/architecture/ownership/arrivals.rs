@@ -21,7 +21,7 @@ impl Arrivals {
     }
 
     /// Records the arrival of entries `first` to `last`, which replace all entries from `first` on.
-    pub(super) fn came(&mut self, (first, last): (Index, Index), at: Option<Instant>) {
+    pub(super) fn record(&mut self, (first, last): (Index, Index), at: Option<Instant>) {
         let mut replaced = None;
         while let Some(run) = self.runs.pop_back_if(|(end, _)| *end >= first) {
             replaced = Some(run.1);
@@ -47,10 +47,10 @@ mod tests {
     fn overwritten_entry_takes_latest_arrival_time() {
         let at = |ms: u64| Instant::from_nanos(ms * 1_000_000);
         let mut arrivals = Arrivals::new(Index(3));
-        arrivals.came((Index(4), Index(6)), Some(at(10)));
-        arrivals.came((Index(7), Index(7)), Some(at(20)));
+        arrivals.record((Index(4), Index(6)), Some(at(10)));
+        arrivals.record((Index(7), Index(7)), Some(at(20)));
         // A new leader overwrites the entries from index 6 on.
-        arrivals.came((Index(6), Index(8)), Some(at(30)));
+        arrivals.record((Index(6), Index(8)), Some(at(30)));
         let taken = [2, 3, 4, 5, 6, 7, 8].map(|index| arrivals.take(Index(index)));
         let (old, young) = (Some(at(10)), Some(at(30)));
         assert_eq!(taken, [None, None, old, old, young, young, young]);

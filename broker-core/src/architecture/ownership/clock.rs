@@ -14,10 +14,10 @@ impl Ownership {
     /// all replicas of a shard were down, the next leader can measure the downtime only with its
     /// own wall clock.
     pub fn set_wall(&mut self, now: Instant, wall: WallTime) {
-        if now < self.next_look {
+        if now < self.next_clock_check {
             return;
         }
-        self.next_look = now + TICK;
+        self.next_clock_check = now + TICK;
         let recorded = self.log.clocks();
         let mut stepped = false;
         let clocks = self.replicas.iter_mut_untracked().map(|(shard, replica)| {
@@ -62,7 +62,7 @@ impl ShardClock {
     ///
     /// If the last entry arrived before the node started, its age is unknown. Shard time is then
     /// derived from the wall clock until the next entry arrives.
-    pub(super) fn look(
+    pub(super) fn measure_offset(
         &mut self,
         applied: WallTime,
         now: Instant,
@@ -74,21 +74,21 @@ impl ShardClock {
     }
 
     /// Fixes the reference point when this replica becomes leader.
-    pub(super) fn lead(&mut self, applied: WallTime, now: Instant, wall: WallTime) {
+    pub(super) fn on_elected(&mut self, applied: WallTime, now: Instant, wall: WallTime) {
         self.known = Some((self.time(applied, now, wall), now));
         self.leads = true;
     }
 
     /// Records that this replica is not the leader.
-    pub(super) fn follow(&mut self) {
+    pub(super) fn on_step_down(&mut self) {
         self.leads = false;
     }
 
-    /// Updates the clock after an entry has advanced shard time to `applied`. `came_at` is the
+    /// Updates the clock after an entry has advanced shard time to `applied`. `arrived_at` is the
     /// entry's arrival time, if known.
-    pub(super) fn entry(&mut self, came_at: Option<Instant>, applied: WallTime, now: Instant) {
-        match came_at {
-            Some(came_at) if !self.leads => self.known = Some((applied, came_at)),
+    pub(super) fn entry(&mut self, arrived_at: Option<Instant>, applied: WallTime, now: Instant) {
+        match arrived_at {
+            Some(arrived_at) if !self.leads => self.known = Some((applied, arrived_at)),
             // On the leader, or if the arrival time is unknown, an entry only moves the clock
             // forward.
             _ => self.at_least(applied, now),
@@ -108,7 +108,7 @@ impl ShardClock {
 }
 
 /// Converts a message's expiry time between two clocks whose current readings are `from` and `to`.
-pub(super) fn moved(message: Rc<Message>, from: WallTime, to: WallTime) -> Rc<Message> {
+pub(super) fn convert_expiry(message: Rc<Message>, from: WallTime, to: WallTime) -> Rc<Message> {
     match message.expires_at {
         None => message,
         Some(at) => {
@@ -122,7 +122,9 @@ pub(super) fn moved(message: Rc<Message>, from: WallTime, to: WallTime) -> Rc<Me
 /// Converts the expiry time of a pushed item to this gateway's clock.
 pub(super) fn convert_item_expiry(item: Pushed, from: WallTime, to: WallTime) -> Pushed {
     match item {
-        Pushed::Message { queued, message } => Pushed::Message { queued, message: moved(message, from, to) },
+        Pushed::Message { queued, message } => {
+            Pushed::Message { queued, message: convert_expiry(message, from, to) }
+        }
         other => other,
     }
 }
@@ -140,7 +142,7 @@ mod tests {
     #[test]
     fn busy_shard_clock_does_not_drift() {
         let (mut clock, mut applied) = (ShardClock::default(), WallTime::default());
-        clock.lead(applied, at_us(0), WALL);
+        clock.on_elected(applied, at_us(0), WALL);
         for number in 1..=10_000 {
             let now = at_us(number * 300);
             applied = clock.time(applied, now, WALL);
@@ -150,14 +152,14 @@ mod tests {
         // A follower that has applied these entries continues from the same time as leader.
         let mut next = ShardClock::default();
         next.entry(Some(at_us(3_000_500)), applied, at_us(3_000_500));
-        next.lead(applied, at_us(4_000_500), WALL);
+        next.on_elected(applied, at_us(4_000_500), WALL);
         assert_eq!(next.time(applied, at_us(4_500_500), WALL), WallTime::from_millis(1_004_500));
     }
 
     #[test]
     fn leader_clock_advances_to_later_entry_timestamp() {
         let mut clock = ShardClock::default();
-        clock.lead(WallTime::default(), at_us(0), WALL);
+        clock.on_elected(WallTime::default(), at_us(0), WALL);
         let ahead = WallTime::from_millis(1_005_000);
         clock.entry(Some(at_us(500)), ahead, at_us(1_000));
         assert_eq!(clock.time(ahead, at_us(1_001_000), WALL), WallTime::from_millis(1_006_000));
@@ -168,7 +170,7 @@ mod tests {
         let (behind, ahead) = (WallTime::from_millis(5), WallTime::from_millis(2_000_000));
         let mut clock = ShardClock::default();
         assert_eq!(clock.time(behind, at_us(0), WALL), WALL);
-        let offset = clock.look(behind, at_us(0), WALL, ClockOffset::default());
+        let offset = clock.measure_offset(behind, at_us(0), WALL, ClockOffset::default());
         assert_eq!(
             (offset, clock.time(behind, at_us(3_000), WALL)),
             (ClockOffset::default(), later(WALL, 3))
@@ -176,28 +178,32 @@ mod tests {
         // The wall clock is behind the entry's timestamp, so time continues from the entry.
         clock.entry(None, ahead, at_us(4_000));
         assert_eq!(clock.time(ahead, at_us(7_000), WALL), later(ahead, 3));
-        let offset = clock.look(ahead, at_us(7_000), later(WALL, 7), offset);
+        let offset = clock.measure_offset(ahead, at_us(7_000), later(WALL, 7), offset);
         assert_eq!(offset, ClockOffset::between(later(WALL, 7), later(ahead, 3)));
         // A follower adopts the leader's time, even if that moves its clock back.
         clock.entry(Some(at_us(7_000)), behind, at_us(8_000));
         assert_eq!(clock.time(behind, at_us(9_000), WALL), later(behind, 2));
         clock.restored(behind, at_us(10_000));
-        assert_eq!(clock.time(behind, at_us(10_000), WALL), later(behind, 3), "it knows the time already");
+        assert_eq!(
+            clock.time(behind, at_us(10_000), WALL),
+            later(behind, 3),
+            "a snapshot does not move a known clock back"
+        );
     }
 
     #[test]
     fn wall_clock_step_does_not_change_shard_time_after_restart() {
         let month = std::time::Duration::from_secs(30 * 86_400);
         let mut clock = ShardClock::default();
-        let mut offset = clock.look(WALL, at_us(0), WALL, ClockOffset::default());
+        let mut offset = clock.measure_offset(WALL, at_us(0), WALL, ClockOffset::default());
         // Another replica leads. Its clock was a month behind as well. Then both are corrected.
         clock.entry(Some(at_us(1_000)), later(WALL, 1), at_us(1_000));
-        offset = clock.look(later(WALL, 1), at_us(2_000), later(WALL, 2) + month, offset);
+        offset = clock.measure_offset(later(WALL, 1), at_us(2_000), later(WALL, 2) + month, offset);
         assert_eq!(offset, ClockOffset::between(WALL + month, WALL));
         let mut next = ShardClock::default();
-        next.look(WallTime::default(), at_us(0), later(WALL, 2_000) + month, offset);
+        next.measure_offset(WallTime::default(), at_us(0), later(WALL, 2_000) + month, offset);
         next.restored(later(WALL, 1), at_us(10));
-        next.lead(later(WALL, 1), at_us(1_000), WALL);
+        next.on_elected(later(WALL, 1), at_us(1_000), WALL);
         assert_eq!(next.time(later(WALL, 1), at_us(1_000), WALL), later(WALL, 2_001));
     }
 

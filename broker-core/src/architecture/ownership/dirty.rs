@@ -6,23 +6,23 @@ use std::ops::{Deref, DerefMut};
 #[derive(Debug)]
 pub(super) struct Dirty<T> {
     value: T,
-    is_marked: bool,
+    is_dirty: bool,
 }
 
 impl<T> Dirty<T> {
     /// Wraps `value`, initially dirty.
     pub(super) fn new(value: T) -> Self {
-        Dirty { value, is_marked: true }
+        Dirty { value, is_dirty: true }
     }
 
     /// Whether the dirty flag is set.
-    pub(super) fn is_marked(&self) -> bool {
-        self.is_marked
+    pub(super) fn is_dirty(&self) -> bool {
+        self.is_dirty
     }
 
     /// Sets the dirty flag, for example after a dependency of the value has changed.
     pub(super) fn mark(&mut self) {
-        self.is_marked = true;
+        self.is_dirty = true;
     }
 
     /// Returns the value for modification without setting the dirty flag.
@@ -32,7 +32,7 @@ impl<T> Dirty<T> {
 
     /// Clears the dirty flag.
     pub(super) fn clear_dirty(&mut self) {
-        self.is_marked = false;
+        self.is_dirty = false;
     }
 
     pub(super) fn into_inner(self) -> T {
@@ -50,7 +50,7 @@ impl<T> Deref for Dirty<T> {
 
 impl<T> DerefMut for Dirty<T> {
     fn deref_mut(&mut self) -> &mut T {
-        self.is_marked = true;
+        self.is_dirty = true;
         &mut self.value
     }
 }
@@ -62,13 +62,13 @@ mod tests {
     #[test]
     fn only_mutable_access_sets_dirty_flag() {
         let mut list = Dirty::new(vec![1]);
-        assert!(list.is_marked());
+        assert!(list.is_dirty());
         list.clear_dirty();
-        assert!(list.len() == 1 && !list.is_marked());
+        assert!(list.len() == 1 && !list.is_dirty());
         list.get_mut_untracked().push(3);
-        assert!(!list.is_marked());
+        assert!(!list.is_dirty());
         list.push(2);
-        assert!(list.is_marked());
+        assert!(list.is_dirty());
         assert_eq!(list.into_inner(), [1, 3, 2]);
     }
 }

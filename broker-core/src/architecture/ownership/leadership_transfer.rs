@@ -50,26 +50,26 @@ pub(super) struct LeadershipTransfers {
     preferred: BTreeMap<ShardId, NodeId>,
     /// The transfer in progress: the group, this node's term as its leader, and the starting tick.
     current: Option<(ShardId, Term, u64)>,
-    stop: Option<Leave>,
+    stop: Option<LeadershipHandoff>,
     /// Set while the disk is full.
-    relief: Option<Leave>,
+    full_disk: Option<LeadershipHandoff>,
 }
 
 /// The state of a node that must give up all leadership.
 #[derive(Debug)]
-struct Leave {
+struct LeadershipHandoff {
     since: Instant,
     /// The members that were asked to lead each group, in order. None is asked twice.
     asked: BTreeMap<ShardId, Vec<NodeId>>,
     /// The groups whose transfer was started, each with the term in which this node led it.
-    given: BTreeMap<ShardId, Term>,
+    transferred: BTreeMap<ShardId, Term>,
     /// Whether all transfers have finished or timed out.
     over: bool,
 }
 
-impl Leave {
+impl LeadershipHandoff {
     fn new(since: Instant) -> Self {
-        Leave { since, asked: BTreeMap::new(), given: BTreeMap::new(), over: false }
+        LeadershipHandoff { since, asked: BTreeMap::new(), transferred: BTreeMap::new(), over: false }
     }
 }
 
@@ -102,16 +102,16 @@ impl Ownership {
     /// leader.
     pub(super) fn balance(&mut self, ticks: u32) {
         self.update_stable_periods(ticks);
-        if self.is_stopping() || self.hand_overs.relief.is_some() || self.is_waiting_for_leader() {
+        if self.is_stopping() || self.transfers.full_disk.is_some() || self.is_waiting_for_leader() {
             return;
         }
         let Some((group, term, to)) = self.due() else { return };
-        if !self.is_quiet(group) {
+        if !self.quiesce(group) {
             return;
         }
-        if let Some(held) = self.group_mut(group) {
-            held.transfer_leader(to);
-            self.hand_overs.current = Some((group, term, self.hand_overs.ticks));
+        if let Some(replica) = self.group_mut(group) {
+            replica.transfer_leader(to);
+            self.transfers.current = Some((group, term, self.transfers.ticks));
         }
     }
 
@@ -122,49 +122,51 @@ impl Ownership {
         for group in self.groups() {
             self.group_mut(group).into_iter().for_each(RaftGroup::decline_to_lead);
         }
-        self.hand_overs.stop.get_or_insert(Leave::new(now));
+        self.transfers.stop.get_or_insert(LeadershipHandoff::new(now));
     }
 
     /// Makes this node avoid leadership from `since` on, where other members can lead. `None` ends
     /// that.
     pub(super) fn avoid_leading(&mut self, since: Option<Instant>) {
         for group in self.groups() {
-            self.group_mut(group).into_iter().for_each(|held| held.set_reluctant(since.is_some()));
+            self.group_mut(group)
+                .into_iter()
+                .for_each(|replica| replica.set_avoids_leadership(since.is_some()));
         }
-        self.hand_overs.relief = since.map(Leave::new);
+        self.transfers.full_disk = since.map(LeadershipHandoff::new);
     }
 
     /// Whether a graceful shutdown has started.
     pub(super) fn is_stopping(&self) -> bool {
-        self.hand_overs.stop.is_some()
+        self.transfers.stop.is_some()
     }
 
     /// Whether the node is shedding all leadership, or has a transfer in progress.
-    pub(super) fn is_handing_over(&self) -> bool {
-        let LeadershipTransfers { stop, relief, current, .. } = &self.hand_overs;
-        stop.is_some() || relief.is_some() || current.is_some()
+    pub(super) fn is_transferring_leadership(&self) -> bool {
+        let LeadershipTransfers { stop, full_disk, current, .. } = &self.transfers;
+        stop.is_some() || full_disk.is_some() || current.is_some()
     }
 
     /// Whether the process may exit: all transfers of a graceful shutdown have finished or timed
     /// out. Also true if no shutdown has started.
     pub fn may_stop(&self) -> bool {
-        self.hand_overs.stop.as_ref().is_none_or(|stop| stop.over)
+        self.transfers.stop.as_ref().is_none_or(|stop| stop.over)
     }
 
     /// Transfers all groups concurrently, if the node is stopping or its disk is full. For each
     /// group, the candidates are tried in turn until one takes over.
     pub(super) fn shed_leadership(&mut self, now: Instant) {
-        if let Some(mut relief) = self.hand_overs.relief.take() {
-            if now.saturating_since(relief.since) >= FULL_DISK_RETRY_INTERVAL {
+        if let Some(mut full_disk) = self.transfers.full_disk.take() {
+            if now.saturating_since(full_disk.since) >= FULL_DISK_RETRY_INTERVAL {
                 // Members that could not take over may be able to by now.
-                relief = Leave::new(now);
+                full_disk = LeadershipHandoff::new(now);
             }
             for group in self.groups() {
-                self.shed_group_leadership(group, &mut relief);
+                self.shed_group_leadership(group, &mut full_disk);
             }
-            self.hand_overs.relief = Some(relief);
+            self.transfers.full_disk = Some(full_disk);
         }
-        let Some(mut stop) = self.hand_overs.stop.take() else { return };
+        let Some(mut stop) = self.transfers.stop.take() else { return };
         if !stop.over {
             let mut open = false;
             for group in self.groups() {
@@ -172,28 +174,28 @@ impl Ownership {
             }
             stop.over = !open || now.saturating_since(stop.since) >= STOP_TIMEOUT;
         }
-        self.hand_overs.stop = Some(stop);
+        self.transfers.stop = Some(stop);
     }
 
     /// Drives the transfer of one group. Returns true while there is something to wait for.
-    fn shed_group_leadership(&mut self, group: ShardId, stop: &mut Leave) -> bool {
-        let Some(held) = self.group(group) else { return false };
-        let Role::Leader { term } = held.role() else {
+    fn shed_group_leadership(&mut self, group: ShardId, stop: &mut LeadershipHandoff) -> bool {
+        let Some(replica) = self.group(group) else { return false };
+        let Role::Leader { term } = replica.role() else {
             // Wait for the new leader's announcement. Until then it may not have applied the
             // requests that this node accepted.
-            return stop.given.get(&group).is_some_and(|term| self.latest_term(group) <= term.0);
+            return stop.transferred.get(&group).is_some_and(|term| self.latest_term(group) <= term.0);
         };
-        if held.handing_over_to().is_some() {
+        if replica.transfer_target().is_some() {
             return true;
         }
-        match self.choose_successor(group, held, stop) {
+        match self.choose_successor(group, replica, stop) {
             Successor::Nobody => false,
             Successor::Later => true,
-            Successor::Member(_) if !self.is_quiet(group) => true,
+            Successor::Member(_) if !self.quiesce(group) => true,
             Successor::Member(to) => {
                 stop.asked.entry(group).or_default().push(to);
-                stop.given.insert(group, term);
-                self.group_mut(group).into_iter().for_each(|held| held.transfer_leader(to));
+                stop.transferred.insert(group, term);
+                self.group_mut(group).into_iter().for_each(|replica| replica.transfer_leader(to));
                 true
             }
         }
@@ -201,16 +203,16 @@ impl Ownership {
 
     /// Chooses the group's next leader: the preferred leader if possible, otherwise the serving
     /// member that leads the fewest shards.
-    fn choose_successor(&self, group: ShardId, held: &RaftGroup, stop: &Leave) -> Successor {
+    fn choose_successor(&self, group: ShardId, replica: &RaftGroup, stop: &LeadershipHandoff) -> Successor {
         let asked = stop.asked.get(&group).map_or(&[][..], |asked| asked);
-        let voters = held.members().voters.iter().copied();
+        let voters = replica.members().voters.iter().copied();
         let mut left = voters.filter(|node| self.up.contains(node) && !asked.contains(node)).peekable();
         if left.peek().is_none() {
             return Successor::Nobody;
         }
-        let able = left.filter(|node| held.can_hand_over_to(*node));
-        let best = able.min_by_key(|node| {
-            let preferred = self.hand_overs.preferred.get(&group) == Some(node);
+        let eligible = left.filter(|node| replica.can_transfer_to(*node));
+        let best = eligible.min_by_key(|node| {
+            let preferred = self.transfers.preferred.get(&group) == Some(node);
             let member = self.directory.members().get(node);
             let serves = member.is_some_and(|member| member.standing == MemberState::Serving);
             (!preferred, !serves, self.load(*node, stop), *node)
@@ -219,7 +221,7 @@ impl Ownership {
     }
 
     /// The number of shards that a member is known to lead, or has been asked to lead.
-    fn load(&self, node: NodeId, stop: &Leave) -> usize {
+    fn load(&self, node: NodeId, stop: &LeadershipHandoff) -> usize {
         let leaders = (0..).map(ShardId).zip(&self.leaders);
         let leads = |(shard, (leader, _)): &(ShardId, &(Option<NodeId>, u64))| match stop.asked.get(shard) {
             Some(asked) => asked.last() == Some(&node),
@@ -231,9 +233,9 @@ impl Ownership {
     /// Advances the tick counter, and restarts the stable period of a leadership or directory that
     /// has changed.
     fn update_stable_periods(&mut self, ticks: u32) {
-        self.hand_overs.ticks += u64::from(ticks);
+        self.transfers.ticks += u64::from(ticks);
         let served: Vec<(ShardId, Term)> = self.served().collect();
-        let LeadershipTransfers { ticks, leads, directory, preferred, .. } = &mut self.hand_overs;
+        let LeadershipTransfers { ticks, leads, directory, preferred, .. } = &mut self.transfers;
         leads.retain(|group, (term, _)| served.contains(&(*group, *term)));
         for (group, term) in served {
             leads.entry(group).or_insert((term, *ticks));
@@ -247,35 +249,36 @@ impl Ownership {
     /// Whether the current transfer is still pending. Clears it once it has succeeded, failed or
     /// timed out.
     fn is_waiting_for_leader(&mut self) -> bool {
-        let Some((group, term, since)) = self.hand_overs.current else { return false };
-        if self.group(group).is_some_and(|held| held.handing_over_to().is_some()) {
+        let Some((group, term, since)) = self.transfers.current else { return false };
+        if self.group(group).is_some_and(|replica| replica.transfer_target().is_some()) {
             return true;
         }
-        let ticks = self.hand_overs.ticks;
-        if let Some((_, steady)) = self.hand_overs.leads.get_mut(&group).filter(|(led, _)| *led == term) {
+        let ticks = self.transfers.ticks;
+        if let Some((_, steady)) = self.transfers.leads.get_mut(&group).filter(|(led, _)| *led == term) {
             // The transfer has failed, so restart the stable period.
             *steady = ticks;
         } else if self.latest_term(group) <= term.0 && ticks - since < ANNOUNCEMENT_TIMEOUT_TICKS {
             return true;
         }
-        self.hand_overs.current = None;
+        self.transfers.current = None;
         false
     }
 
     /// Finds a group that is ready for a transfer. Returns it with its term and its preferred
     /// leader.
     fn due(&self) -> Option<(ShardId, Term, NodeId)> {
-        let known = &self.hand_overs;
+        let known = &self.transfers;
         if !known.is_stable(known.directory.1) {
             return None;
         }
         known.leads.iter().find_map(|(group, (term, since))| {
             let to = *known.preferred.get(group)?;
             let linked = known.links.get(&to).is_some_and(|since| known.is_stable(*since));
-            // During a reconfiguration, `steer` decides on leadership transfers.
-            let settled = self.directory.assignments().get(group).is_some_and(|held| held.settled);
-            let able = linked && settled && self.group(*group)?.can_hand_over_to(to);
-            (able && known.is_stable(*since)).then_some((*group, *term, to))
+            // During a reconfiguration, `reconfigure_towards` decides on leadership transfers.
+            let settled =
+                self.directory.assignments().get(group).is_some_and(|assignment| assignment.settled);
+            let eligible = linked && settled && self.group(*group)?.can_transfer_to(to);
+            (eligible && known.is_stable(*since)).then_some((*group, *term, to))
         })
     }
 
@@ -287,7 +290,10 @@ impl Ownership {
     /// The groups that this node leads and serves, each with its term.
     fn served(&self) -> impl Iterator<Item = (ShardId, Term)> {
         let meta = self.meta.iter().filter_map(|meta| Some((META, meta.serving_since()?)));
-        self.replicas.iter().filter_map(|(shard, held)| Some((shard, held.serving_since()?))).chain(meta)
+        self.replicas
+            .iter()
+            .filter_map(|(shard, replica)| Some((shard, replica.serving_since()?)))
+            .chain(meta)
     }
 
     /// The highest term that a leader of the group has announced to this node.
@@ -303,8 +309,8 @@ impl Ownership {
         self.replicas.get(group).map(|replica| replica.group())
     }
 
-    fn is_quiet(&mut self, group: ShardId) -> bool {
-        self.replicas.get_mut(group).is_none_or(ShardReplica::is_quiet)
+    fn quiesce(&mut self, group: ShardId) -> bool {
+        self.replicas.get_mut(group).is_none_or(ShardReplica::quiesce)
     }
 
     pub(super) fn group_mut(&mut self, group: ShardId) -> Option<&mut RaftGroup> {

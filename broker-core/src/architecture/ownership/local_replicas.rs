@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 pub(super) struct Replicas {
     all: BTreeMap<ShardId, ShardReplica>,
     /// The dirty set: replicas that may need to be advanced.
-    stirred: ShardSet,
+    dirty: ShardSet,
     /// Replicas that may need to prepare a snapshot for a lagging follower.
-    copied: ShardSet,
+    needing_snapshot: ShardSet,
 }
 
 impl Replicas {
@@ -33,7 +33,7 @@ impl Replicas {
 
     pub(super) fn get_mut(&mut self, shard: ShardId) -> Option<&mut ShardReplica> {
         let replica = self.all.get_mut(&shard)?;
-        self.stirred.insert(shard);
+        self.dirty.insert(shard);
         Some(replica)
     }
 
@@ -44,7 +44,7 @@ impl Replicas {
 
     /// Whether any replica is dirty.
     pub(super) fn any_dirty(&self) -> bool {
-        !self.stirred.is_empty()
+        !self.dirty.is_empty()
     }
 
     /// Iterates over all replicas in shard order.
@@ -59,14 +59,14 @@ impl Replicas {
 
     /// Iterates mutably over all replicas, and marks them dirty.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (ShardId, &mut ShardReplica)> {
-        self.stirred = self.all.keys().copied().collect();
+        self.dirty = self.all.keys().copied().collect();
         self.all.iter_mut().map(|(shard, replica)| (*shard, replica))
     }
 
     /// Handles a coalesced heartbeat from `leader` for `shards`.
-    pub(super) fn hear_again(&mut self, leader: NodeId, shards: ShardSet) {
+    pub(super) fn on_coalesced_heartbeat(&mut self, leader: NodeId, shards: ShardSet) {
         for shard in shards.iter() {
-            self.all.get_mut(&shard).into_iter().for_each(|replica| replica.hear_again(leader));
+            self.all.get_mut(&shard).into_iter().for_each(|replica| replica.on_coalesced_heartbeat(leader));
         }
     }
 
@@ -80,19 +80,19 @@ impl Replicas {
         heartbeats: &mut Heartbeats<'_>,
         gateway: &Gateway,
     ) -> bool {
-        let mut is_calm = true;
+        let mut is_idle = true;
         for (shard, replica) in &mut self.all {
             if replica.on_tick(elapsed, level, heartbeats, gateway) || !replica.is_settled(log) {
-                self.stirred.insert(*shard);
+                self.dirty.insert(*shard);
             }
-            is_calm &= replica.is_calm(gateway);
+            is_idle &= replica.is_idle(gateway);
         }
-        is_calm
+        is_idle
     }
 
     pub(super) fn insert(&mut self, shard: ShardId, replica: ShardReplica) {
         self.all.insert(shard, replica);
-        self.stirred.insert(shard);
+        self.dirty.insert(shard);
     }
 
     pub(super) fn remove(&mut self, shard: ShardId) -> Option<ShardReplica> {
@@ -105,34 +105,34 @@ impl Replicas {
         &mut self,
         log: &mut NodeLog,
         gateway: &mut Gateway,
-        around: &LeaderContext<'_>,
+        context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) -> bool {
-        let mut unsaid = false;
-        for shard in std::mem::take(&mut self.stirred).iter() {
+        let mut needs_advance = false;
+        for shard in std::mem::take(&mut self.dirty).iter() {
             let Some(replica) = self.all.get_mut(&shard) else { continue };
-            replica.advance(log, gateway, around, out);
-            unsaid |= replica.is_unsaid();
+            replica.advance(log, gateway, context, out);
+            needs_advance |= replica.needs_advance();
             if replica.is_settled(log) {
-                replica.rest();
+                replica.clear_dirty();
             } else {
-                self.stirred.insert(shard);
+                self.dirty.insert(shard);
             }
             if replica.needs_follower_snapshot() {
-                self.copied.insert(shard);
+                self.needing_snapshot.insert(shard);
             }
         }
-        unsaid
+        needs_advance
     }
 
     /// The first replica that needs to prepare a snapshot for a follower.
     pub(super) fn next_needing_snapshot(&mut self) -> Option<(ShardId, &mut ShardReplica)> {
         let next = self
-            .copied
+            .needing_snapshot
             .iter()
             .find(|shard| self.get(*shard).is_some_and(ShardReplica::needs_follower_snapshot));
         if next.is_none() {
-            self.copied = ShardSet::default();
+            self.needing_snapshot = ShardSet::default();
         }
         next.and_then(|shard| Some((shard, self.get_mut(shard)?)))
     }

@@ -29,6 +29,7 @@ mod report;
 mod shard_client;
 mod snapshot_encoding;
 mod ticks;
+mod unlogged_publish;
 mod validate;
 
 use crate::architecture::disk_quota::DiskQuota;
@@ -47,7 +48,7 @@ use health::Statuses;
 use leadership_transfer::LeadershipTransfers;
 use local_replicas::Replicas;
 pub use open::{MemberOpenError, MemberSetup};
-pub use peer::frame::told;
+pub use peer::frame::describe_frame;
 use peer::frame::{Frame, OutgoingFrame};
 use peer::handshake::PeerHandshake;
 use peer::heartbeats::Heartbeats;
@@ -71,22 +72,22 @@ const DISCONNECTS_PER_TICK: usize = 64;
 pub struct Ownership {
     node: NodeId,
     /// The highest feature level that this binary supports.
-    program: FeatureLevel,
+    max_level: FeatureLevel,
     /// The highest feature level that each connected peer supports.
-    programs: BTreeMap<NodeId, FeatureLevel>,
+    peer_levels: BTreeMap<NodeId, FeatureLevel>,
     placement: Placement,
     seed: u64,
     limits: QueueLimits,
     group_limits: GroupLimits,
     log: NodeLog,
-    edge: ShardClient,
+    shard_client: ShardClient,
     /// This node's copy of the cluster directory: the members and the replica assignments.
     directory: Directory,
     replicas: Replicas,
     /// This node's replica of the meta group, which replicates the directory.
     meta: Option<MetaReplica>,
     /// Dirty flag: whether the meta replica may need to be advanced.
-    meta_stirred: bool,
+    is_meta_dirty: bool,
     /// The last known leader of the meta group, and the highest term that a leader has announced.
     meta_leader: (Option<NodeId>, u64),
     /// Unanswered membership changes by request ID, each with the time it was requested.
@@ -99,7 +100,7 @@ pub struct Ownership {
     /// the term and the last confirmed message.
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
     /// Low-priority frames that wait to be piggybacked on other frames.
-    unhurried: PiggybackQueue,
+    piggyback: PiggybackQueue,
     /// The identity that this node sends in the peer handshake.
     introduction: Introduction,
     /// The number that this node proposes as the identity of its cluster.
@@ -108,36 +109,36 @@ pub struct Ownership {
     /// The peer that rejected this node and thereby fenced it. See [`Ownership::fence_if_empty`].
     fenced_by: Option<NodeId>,
     /// Links whose handshake is not complete.
-    meetings: BTreeMap<NodeId, PeerHandshake>,
+    handshakes: BTreeMap<NodeId, PeerHandshake>,
     /// Connected peers that have completed the handshake.
     up: BTreeSet<NodeId>,
     /// This node and the peers in `up`.
     linked: Vec<NodeId>,
-    hand_overs: LeadershipTransfers,
+    transfers: LeadershipTransfers,
     /// A reusable buffer for outgoing frames.
-    room: Vec<OutgoingFrame>,
+    frame_buffer: Vec<OutgoingFrame>,
     /// Frames from this node to itself.
-    own: VecDeque<Frame>,
+    loopback: VecDeque<Frame>,
     /// The WAL record of the current boot epoch. No request is sent to a shard before it is
     /// durable.
-    life_record: Lsn,
+    boot_epoch_record: Lsn,
     ticks: Ticks,
     next_renewal: Instant,
     /// When the wall clock offsets are next checked.
-    next_look: Instant,
+    next_clock_check: Instant,
     snapshots: SnapshotPolicy,
-    copies: SnapshotEncoders,
-    allowance: DiskQuota,
+    encoders: SnapshotEncoders,
+    disk_quota: DiskQuota,
     disks: disk_space::Disks,
     /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
     /// recovery event has been emitted.
-    found: Option<(u64, Lsn)>,
+    recovery: Option<(u64, Lsn)>,
 }
 
 impl Ownership {
     /// The node's boot epoch, which increases with every start.
-    pub fn life(&self) -> u64 {
-        self.log.life()
+    pub fn boot_epoch(&self) -> u64 {
+        self.log.boot_epoch()
     }
 
     /// This node's copy of the cluster directory. It may be stale.
@@ -146,8 +147,8 @@ impl Ownership {
     }
 
     /// The applied state of each shard of which this node has a replica.
-    pub fn machines(&self) -> impl Iterator<Item = &ShardState> {
-        self.replicas.iter().map(|(_, replica)| &replica.machine)
+    pub fn shard_states(&self) -> impl Iterator<Item = &ShardState> {
+        self.replicas.iter().map(|(_, replica)| &replica.state)
     }
 
     /// Handles a client's request.
@@ -155,16 +156,16 @@ impl Ownership {
         if self.fenced_by.is_some()
             && let Intent::Attach { receipt, .. } = &intent
         {
-            return gateway.give_up(receipt.conn(), cluster::cluster_id::FENCED);
+            return gateway.close_unavailable(receipt.conn(), cluster::cluster_id::FENCED);
         }
         let mut out = self.take_frame_buffer();
-        self.edge.on_intent(intent, gateway, &mut out);
+        self.shard_client.on_intent(intent, gateway, &mut out);
         self.send(out, gateway);
     }
 
     /// Starts the handshake on a new link to a node that claims to be the member `peer`.
     pub fn on_peer_up(&mut self, peer: NodeId) {
-        self.meetings.insert(peer, PeerHandshake::default());
+        self.handshakes.insert(peer, PeerHandshake::default());
     }
 
     /// Puts a link into service after its handshake. Sends the peer the cluster identity, the
@@ -172,7 +173,7 @@ impl Ownership {
     fn on_handshake_complete(&mut self, peer: NodeId, gateway: &mut Gateway) {
         self.up.insert(peer);
         self.update_linked();
-        self.hand_overs.on_peer_up(peer);
+        self.transfers.on_peer_up(peer);
         self.replicas.iter_mut_untracked().for_each(|(_, replica)| replica.on_peer_up(peer));
         let mut frames = Vec::new();
         if let Some(id) = self.cluster_id().filter(|_| self.exchanges_identity_with(peer)) {
@@ -191,25 +192,25 @@ impl Ownership {
 
     /// Returns the meta replica for modification, and marks it dirty.
     fn meta_mut(&mut self) -> Option<&mut MetaReplica> {
-        self.meta_stirred = true;
+        self.is_meta_dirty = true;
         self.meta.as_mut()
     }
 
     fn update_linked(&mut self) {
-        self.meta_stirred = true;
+        self.is_meta_dirty = true;
         self.linked = self.up.iter().copied().chain([self.node]).collect();
     }
 
     /// Handles the loss of the link to `peer`.
     pub fn on_peer_down(&mut self, peer: NodeId) {
-        self.meetings.remove(&peer);
-        self.programs.remove(&peer);
+        self.handshakes.remove(&peer);
+        self.peer_levels.remove(&peer);
         self.up.remove(&peer);
         self.update_linked();
-        self.unhurried.on_peer_down(peer);
+        self.piggyback.on_peer_down(peer);
         self.statuses.on_peer_down(peer);
-        self.hand_overs.on_peer_down(peer);
-        self.edge.on_peer_down(peer);
+        self.transfers.on_peer_down(peer);
+        self.shard_client.on_peer_down(peer);
         self.disks.on_peer_down(peer);
         for (leader, _) in self.leaders.iter_mut().filter(|(leader, _)| *leader == Some(peer)) {
             *leader = None;
@@ -229,7 +230,7 @@ impl Ownership {
     pub fn on_persisted(&mut self, write: WriteId) {
         for shard in self.log.persisted(write) {
             match shard {
-                META => self.meta_stirred = true,
+                META => self.is_meta_dirty = true,
                 shard => self.replicas.on_persisted(shard),
             }
         }
@@ -243,17 +244,17 @@ impl Ownership {
     /// Drives elections, heartbeats, leases and other periodic work.
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         let mut out = Vec::new();
-        if let Some(elapsed) = self.ticks.pass(now).filter(|_| !self.suspends_elections(now)) {
+        if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
             let level = self.directory.level();
-            let speaks = elapsed.beats && level >= FeatureLevel::OWNED_SESSIONS;
-            let mut heartbeats = Heartbeats::new(speaks.then_some(&self.linked));
-            let mut is_calm = self.replicas.on_tick(&self.log, elapsed, level, &mut heartbeats, gateway);
-            self.meta_stirred = true;
+            let coalesces = elapsed.beats && level >= FeatureLevel::OWNED_SESSIONS;
+            let mut heartbeats = Heartbeats::new(coalesces.then_some(&self.linked));
+            let mut is_idle = self.replicas.on_tick(&self.log, elapsed, level, &mut heartbeats, gateway);
+            self.is_meta_dirty = true;
             if let Some(meta) = &mut self.meta {
                 if !heartbeats.coalesce(META, &mut meta.group) {
                     meta.group.tick_in_step(elapsed.ticks, elapsed.beats);
                 }
-                is_calm &= meta.group.is_calm();
+                is_idle &= meta.group.is_idle();
             }
             out.extend(heartbeats.into_frames());
             self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
@@ -262,21 +263,21 @@ impl Ownership {
             }
             self.help_stalled_followers();
             self.balance(elapsed.ticks);
-            gateway.send_away(DISCONNECTS_PER_TICK);
-            self.edge.expire_leases(gateway);
-            self.edge.retry_timed_out_unlogged(now);
+            gateway.redirect_clients(DISCONNECTS_PER_TICK);
+            self.shard_client.expire_leases(gateway);
+            self.shard_client.retry_timed_out_unlogged(now);
             // Send deferred and periodic frames together with the heartbeats.
             if elapsed.beats {
-                self.unhurried.send_all(gateway);
+                self.piggyback.send_all(gateway);
                 self.flush_vouch_confirmations(&mut out);
                 self.share_status(&mut out);
                 if self.next_renewal <= now {
                     self.next_renewal = now + LEASE_RENEWAL_INTERVAL;
-                    self.edge.renew(gateway, &mut out);
+                    self.shard_client.renew(gateway, &mut out);
                 }
             }
-            if is_calm && !self.is_handing_over() && !gateway.is_turning_away() {
-                self.ticks.rest();
+            if is_idle && !self.is_transferring_leadership() && !gateway.is_turning_away() {
+                self.ticks.skip_idle_tick();
             }
         }
         self.send(out, gateway);

@@ -61,8 +61,8 @@ impl fmt::Display for MemberOpenError {
             MemberOpenError::Log(error) => error.fmt(f),
             MemberOpenError::OtherShape { recorded, configured } => write!(
                 f,
-                "by what is on disk the cluster has {} shards of {} replicas, and by the configuration {} of {}: start the node with \
-                 those with which the cluster was founded",
+                "the data directory has {} shards with {} replicas each, but the configuration has {} shards with {} replicas; the \
+                 shard count cannot change, so configure the values that the cluster was created with",
                 recorded.0, recorded.1, configured.0, configured.1
             ),
             MemberOpenError::Level { used, newest } => write!(
@@ -79,7 +79,7 @@ impl fmt::Display for MemberOpenError {
                 Ok(())
             }
             MemberOpenError::NotFounder(node) => {
-                write!(f, "node {node} is not among the members with which the cluster is founded")
+                write!(f, "node {node} has no data and is not among the cluster's initial members")
             }
         }
     }
@@ -113,12 +113,12 @@ impl Ownership {
         Ownership::open_as(FeatureLevel::NEWEST, setup, recovered, now)
     }
 
-    /// Opens a member as a binary would whose highest feature level is `program`.
+    /// Opens a member as a binary would whose highest feature level is `max_level`.
     ///
     /// # Errors
     /// The same as for [`Ownership::open`].
     pub fn open_as(
-        program: FeatureLevel,
+        max_level: FeatureLevel,
         setup: MemberSetup,
         recovered: &Recovered,
         now: Instant,
@@ -128,14 +128,14 @@ impl Ownership {
         let last = recovered.records.last().map(|record| record.lsn);
         let last = last.or(recovered.snapshot.as_ref().map(|snapshot| snapshot.upto)).unwrap_or_default();
         let Opened { mut log, replicas: found, directory: recorded } =
-            NodeLog::open_as(program, recovered, now).map_err(MemberOpenError::Log)?;
-        feature_levels::check(program, recorded.as_ref(), &found)?;
+            NodeLog::open_as(max_level, recovered, now).map_err(MemberOpenError::Log)?;
+        feature_levels::check(max_level, recorded.as_ref(), &found)?;
         let begins = recorded.is_none();
         let directory = members::first_directory(node, &cluster, recorded)?;
         if !validate::is_valid_directory(&directory) {
             return Err(MemberOpenError::Log(NodeLogError::Directory(FormatError::Malformed)));
         }
-        let machines = validate::restore_replicas(&found, placement)?;
+        let states = validate::restore_replicas(&found, placement)?;
         let fenced_by = match log.affiliation() {
             Some(Affiliation::Fenced { by }) => Some(by),
             Some(Affiliation::Member(_)) | None => None,
@@ -144,56 +144,56 @@ impl Ownership {
             log.directory(&directory);
         }
         // The new boot epoch is recorded only below, after any new replicas, hence the `+ 1`.
-        let edge = ShardClient::new(node, log.life() + 1, placement, directory.level());
+        let shard_client = ShardClient::new(node, log.boot_epoch() + 1, placement, directory.level());
         let mut ownership = Ownership {
             node,
-            program,
-            programs: BTreeMap::new(),
+            max_level,
+            peer_levels: BTreeMap::new(),
             placement,
             seed,
             limits,
             group_limits: cluster.groups,
             log,
-            edge,
+            shard_client,
             directory,
             replicas: Replicas::default(),
             meta: None,
-            meta_stirred: true,
+            is_meta_dirty: true,
             meta_leader: (None, 0),
             changes: BTreeMap::new(),
             statuses: Statuses::default(),
             vouched: BTreeMap::new(),
-            unhurried: PiggybackQueue::default(),
+            piggyback: PiggybackQueue::default(),
             leaders: vec![(None, 0); usize::from(cluster.shards)],
             introduction: Introduction { folder: 0, life: 0, start: 0 },
             identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),
             founding: FoundingGrace::new(now),
             fenced_by,
-            meetings: BTreeMap::new(),
+            handshakes: BTreeMap::new(),
             up: BTreeSet::new(),
             linked: vec![node],
-            hand_overs: LeadershipTransfers::default(),
-            room: Vec::new(),
-            own: VecDeque::new(),
-            life_record: Lsn(0),
+            transfers: LeadershipTransfers::default(),
+            frame_buffer: Vec::new(),
+            loopback: VecDeque::new(),
+            boot_epoch_record: Lsn(0),
             ticks: Ticks::new(now),
             next_renewal: now + LEASE_RENEWAL_INTERVAL,
-            next_look: now,
+            next_clock_check: now,
             snapshots: SnapshotPolicy::new(snapshot_log_bytes, 0),
-            copies: SnapshotEncoders::default(),
-            allowance: DiskQuota::default(),
+            encoders: SnapshotEncoders::default(),
+            disk_quota: DiskQuota::default(),
             disks: super::disk_space::Disks::default(),
-            found: Some((recovered.records.len() as u64, last)),
+            recovery: Some((recovered.records.len() as u64, last)),
         };
         ownership.open_replicas(found);
-        for (shard, machine) in machines {
-            ownership.replicas.get_mut(shard).expect("the replica was just opened").preload(machine);
+        for (shard, state) in states {
+            ownership.replicas.get_mut(shard).expect("the replica was just opened").preload(state);
         }
         ownership.reconcile_replicas(None);
         let mut numbers = Rng::from_seed(seed).fork("introduction");
-        let folder = ownership.log.folder(numbers.next_u64());
-        ownership.life_record = ownership.log.begin_life();
-        let (life, start) = (ownership.log.life(), numbers.next_u64());
+        let folder = ownership.log.data_dir_id(numbers.next_u64());
+        ownership.boot_epoch_record = ownership.log.increment_boot_epoch();
+        let (life, start) = (ownership.log.boot_epoch(), numbers.next_u64());
         ownership.introduction = Introduction { folder, life, start };
         Ok(ownership)
     }

@@ -11,29 +11,29 @@ use crate::view::{ShardStats, ShardView};
 
 impl Ownership {
     /// The totals over the shards that this node leads.
-    pub fn led(&self) -> LeaderTotals {
-        self.led_machines().fold(LeaderTotals::default(), |sum, machine| sum.and(LeaderTotals::of(machine)))
+    pub fn leader_totals(&self) -> LeaderTotals {
+        self.led_shard_states().fold(LeaderTotals::default(), |sum, state| sum.and(LeaderTotals::of(state)))
     }
 
     /// The applied state of each shard that this node leads.
-    pub fn led_machines(&self) -> impl Iterator<Item = &ShardState> {
+    pub fn led_shard_states(&self) -> impl Iterator<Item = &ShardState> {
         let led = self.replicas.iter().filter(|(_, replica)| replica.serving_since().is_some());
-        led.map(|(_, replica)| &replica.machine)
+        led.map(|(_, replica)| &replica.state)
     }
 
-    /// This node's view of all shards. `held` summarizes the state of each shard that the node
+    /// This node's view of all shards. `summarize` summarizes the state of each shard that the node
     /// leads.
-    pub fn shards(&self, held: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
-        self.placement.all().map(|shard| self.shard_view(shard, held)).collect()
+    pub fn shards(&self, summarize: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
+        self.placement.all().map(|shard| self.shard_view(shard, summarize)).collect()
     }
 
-    fn shard_view(&self, shard: ShardId, held: fn(&ShardState) -> ShardStats) -> ShardView {
+    fn shard_view(&self, shard: ShardId, summarize: fn(&ShardState) -> ShardStats) -> ShardView {
         let led = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some());
         let held = led.map(|replica| {
             let connected = |node: &NodeId| *node == self.node || self.up.contains(node);
-            let behind = replica.group().behind().into_iter();
+            let behind = replica.group().replication_lag().into_iter();
             let behind = behind.map(|(node, entries)| (node, connected(&node).then_some(entries)));
-            ShardStats { behind: behind.collect(), ..held(&replica.machine) }
+            ShardStats { behind: behind.collect(), ..summarize(&replica.state) }
         });
         let GroupHealth { leader, term, .. } = self.group_health(shard);
         ShardView { shard, leader: if held.is_some() { Some(self.node) } else { leader }, term, held }
@@ -41,11 +41,11 @@ impl Ownership {
 
     /// Whether part of an earlier `$SYS` report is still unanswered.
     pub fn is_reporting(&self) -> bool {
-        self.edge.is_reporting()
+        self.shard_client.is_reporting()
     }
 
     /// Publishes the node's `$SYS` statistics.
     pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        self.edge.report(messages, gateway.now());
+        self.shard_client.report(messages, gateway.now());
     }
 }

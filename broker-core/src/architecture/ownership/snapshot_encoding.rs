@@ -18,45 +18,46 @@ use std::collections::BTreeMap;
 pub(super) struct SnapshotEncoders {
     snapshot: Option<(NodeSnapshot, SnapshotEncoder)>,
     /// The snapshot for a shard's lagging followers, with its log position.
-    offer: Option<(SnapshotMeta, SnapshotEncoder)>,
+    follower_snapshot: Option<(SnapshotMeta, SnapshotEncoder)>,
 }
 
 impl Ownership {
     pub(super) fn begin_snapshot(&mut self, now: Instant, gateway: &mut Gateway) {
-        let (mut replicas, mut machines) = (BTreeMap::new(), Vec::new());
+        let (mut replicas, mut states) = (BTreeMap::new(), Vec::new());
         for (shard, replica) in self.replicas.iter() {
-            let (recorded, machine) = replica.whole();
+            let (recorded, state) = replica.freeze();
             replicas.insert(shard, recorded);
-            machines.extend(machine.map(|machine| (shard, machine)));
+            states.extend(state.map(|state| (shard, state)));
         }
-        replicas.extend(self.meta.iter().map(|meta| (META, meta.group.replica(|| meta.machine()))));
+        replicas.extend(self.meta.iter().map(|meta| (META, meta.group.replica(|| meta.snapshot()))));
         let (snapshot, bytes) = (self.log.begin_snapshot(replicas), size_of(&self.replicas));
         self.snapshots.begin(bytes);
         gateway.event(Event::Snapshot { upto: snapshot.upto() });
-        self.copies.snapshot = Some((snapshot, SnapshotEncoder::new(machines, bytes, now)));
+        self.encoders.snapshot = Some((snapshot, SnapshotEncoder::new(states, bytes, now)));
     }
 
     /// Encodes the next chunk if it is due, and returns the deadline for the following one. A
     /// follower's snapshot has priority, because the follower provides no redundancy until it has
     /// caught up.
     pub(super) fn encode(&mut self, now: Instant, gateway: &mut Gateway) -> Option<Instant> {
-        if self.copies.offer.is_none() {
-            self.copies.offer = self.replicas.next_needing_snapshot().map(|(shard, replica)| {
-                let (base, machine, bytes) = replica.begin_offer();
-                (base, SnapshotEncoder::new([(shard, machine)], bytes, now))
-            });
+        if self.encoders.follower_snapshot.is_none() {
+            self.encoders.follower_snapshot =
+                self.replicas.next_needing_snapshot().map(|(shard, replica)| {
+                    let (base, state, bytes) = replica.begin_snapshot();
+                    (base, SnapshotEncoder::new([(shard, state)], bytes, now))
+                });
         }
-        if let Some((_, encoding)) = &mut self.copies.offer {
-            if !encoding.go_on(now) {
+        if let Some((_, encoding)) = &mut self.encoders.follower_snapshot {
+            if !encoding.encode_step(now) {
                 return Some(encoding.next_at());
             }
             self.finish_follower_snapshot();
         }
-        let (_, encoding) = self.copies.snapshot.as_mut()?;
-        if !encoding.go_on(now) {
+        let (_, encoding) = self.encoders.snapshot.as_mut()?;
+        if !encoding.encode_step(now) {
             return Some(encoding.next_at());
         }
-        let (snapshot, encoding) = self.copies.snapshot.take()?;
+        let (snapshot, encoding) = self.encoders.snapshot.take()?;
         let snapshot = snapshot.complete(encoding.into_encoded());
         self.snapshots.note_size(snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum());
         gateway.output(Output::Snapshot(snapshot));
@@ -64,11 +65,11 @@ impl Ownership {
     }
 
     fn finish_follower_snapshot(&mut self) {
-        let Some((base, encoding)) = self.copies.offer.take() else { return };
+        let Some((base, encoding)) = self.encoders.follower_snapshot.take() else { return };
         for (shard, chunks) in encoding.into_encoded() {
             // The replica may have been removed in the meantime.
             if let Some(replica) = self.replicas.get_mut(shard) {
-                replica.group_mut().offer_machine_at(base.clone(), &chunks);
+                replica.group_mut().provide_snapshot_at(base.clone(), &chunks);
             }
         }
     }
@@ -76,5 +77,5 @@ impl Ownership {
 
 /// The approximate total size of the replicas' shard states, in bytes.
 pub(super) fn size_of(replicas: &Replicas) -> u64 {
-    replicas.iter().map(|(_, replica)| replica.machine.size()).sum()
+    replicas.iter().map(|(_, replica)| replica.state.size()).sum()
 }

@@ -22,12 +22,12 @@ pub(super) struct Ticks {
     /// Whether leaders send heartbeats on the next tick.
     beats: bool,
     /// The deadline of the skipped tick, if one is merged into the next.
-    left_out: Option<Instant>,
+    skipped: Option<Instant>,
 }
 
 impl Ticks {
     pub(super) fn new(now: Instant) -> Self {
-        Ticks { next: now + TICK, beats: true, left_out: None }
+        Ticks { next: now + TICK, beats: true, skipped: None }
     }
 
     pub(super) fn next(&self) -> Instant {
@@ -36,28 +36,28 @@ impl Ticks {
 
     /// Returns the elapsed ticks if the deadline has passed. Lateness adds no ticks: a node that
     /// was paused must not mistake its own pause for a leader failure.
-    pub(super) fn pass(&mut self, now: Instant) -> Option<Elapsed> {
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Elapsed> {
         if self.next > now {
             return None;
         }
-        let ticks = if self.left_out.take().is_some() { 2 } else { 1 };
+        let ticks = if self.skipped.take().is_some() { 2 } else { 1 };
         let elapsed = Elapsed { ticks, beats: self.beats };
         (self.next, self.beats) = (now + TICK, !self.beats);
         Some(elapsed)
     }
 
     /// Skips the next tick unless it carries heartbeats. Called when the node is idle.
-    pub(super) fn rest(&mut self) {
+    pub(super) fn skip_idle_tick(&mut self) {
         if !self.beats {
-            self.left_out = Some(self.next);
+            self.skipped = Some(self.next);
             (self.next, self.beats) = (self.next + TICK, true);
         }
     }
 
     /// Reinstates the skipped tick, if its deadline has not passed yet.
     pub(super) fn restore_skipped_tick(&mut self, now: Instant) {
-        if let Some(left_out) = self.left_out.take().filter(|left_out| *left_out > now) {
-            (self.next, self.beats) = (left_out, false);
+        if let Some(skipped) = self.skipped.take().filter(|skipped| *skipped > now) {
+            (self.next, self.beats) = (skipped, false);
         }
     }
 }
@@ -76,27 +76,27 @@ mod tests {
     #[test]
     fn heartbeat_interval_is_unchanged_by_skipped_ticks() {
         let mut ticks = Ticks::new(at(0));
-        assert_eq!(ticks.pass(at(0)), None);
-        assert_eq!(ticks.pass(at(1)), Some(WITH_HEARTBEATS));
-        assert_eq!(ticks.pass(at(2)), Some(SINGLE));
-        ticks.rest();
-        assert_eq!(ticks.pass(at(3)), Some(WITH_HEARTBEATS));
-        ticks.rest();
-        assert_eq!((ticks.next(), ticks.pass(at(4))), (at(5), None));
-        assert_eq!(ticks.pass(at(5)), Some(Elapsed { ticks: 2, beats: true }));
-        assert_eq!(ticks.pass(at(6)), Some(SINGLE));
+        assert_eq!(ticks.poll(at(0)), None);
+        assert_eq!(ticks.poll(at(1)), Some(WITH_HEARTBEATS));
+        assert_eq!(ticks.poll(at(2)), Some(SINGLE));
+        ticks.skip_idle_tick();
+        assert_eq!(ticks.poll(at(3)), Some(WITH_HEARTBEATS));
+        ticks.skip_idle_tick();
+        assert_eq!((ticks.next(), ticks.poll(at(4))), (at(5), None));
+        assert_eq!(ticks.poll(at(5)), Some(Elapsed { ticks: 2, beats: true }));
+        assert_eq!(ticks.poll(at(6)), Some(SINGLE));
     }
 
     #[test]
     fn skipped_tick_is_restored_only_before_its_deadline() {
         for late in [false, true] {
             let mut ticks = Ticks::new(at(0));
-            ticks.pass(at(1));
-            ticks.rest();
+            ticks.poll(at(1));
+            ticks.skip_idle_tick();
             ticks.restore_skipped_tick(at(if late { 2 } else { 1 }));
-            assert_eq!(ticks.pass(at(2)), (!late).then_some(SINGLE));
-            assert_eq!(ticks.pass(at(3)), Some(WITH_HEARTBEATS));
-            assert_eq!(ticks.pass(at(4)), Some(SINGLE));
+            assert_eq!(ticks.poll(at(2)), (!late).then_some(SINGLE));
+            assert_eq!(ticks.poll(at(3)), Some(WITH_HEARTBEATS));
+            assert_eq!(ticks.poll(at(4)), Some(SINGLE));
         }
     }
 }

@@ -20,12 +20,14 @@ pub(super) fn is_valid_directory(directory: &Directory) -> bool {
     let mut assignments = directory.assignments().iter();
     (1..=SHARDS_MAX).contains(&shards)
         && directory.version() <= COUNTER_MAX
-        && assignments.all(|(group, held)| (*group == META || group.0 < shards) && held.epoch <= COUNTER_MAX)
+        && assignments.all(|(group, assignment)| {
+            (*group == META || group.0 < shards) && assignment.epoch <= COUNTER_MAX
+        })
 }
 
 /// The state of `shard` in a snapshot, or `None` if the snapshot is invalid or of another shard.
 pub(super) fn restore_shard(shard: ShardId, placement: Placement, chunks: &[Bytes]) -> Option<ShardState> {
-    ShardState::restore(chunks, placement).ok().filter(|machine| machine.shard() == shard)
+    ShardState::restore(chunks, placement).ok().filter(|state| state.shard() == shard)
 }
 
 /// Validates the replicas on a member's disk, and returns the state of each shard with a snapshot.
@@ -33,17 +35,17 @@ pub(super) fn restore_replicas(
     replicas: &BTreeMap<ShardId, Replica>,
     placement: Placement,
 ) -> Result<BTreeMap<ShardId, ShardState>, MemberOpenError> {
-    let mut machines = BTreeMap::new();
+    let mut states = BTreeMap::new();
     for (&group, replica) in replicas {
         let malformed = || MemberOpenError::Group { group, why: FormatError::Malformed };
         if !is_valid_raft_state(replica) || (group != META && group.0 >= placement.shards()) {
             return Err(malformed());
         }
         if group != META && !replica.machine.is_empty() {
-            machines.insert(group, restore_shard(group, placement, &replica.machine).ok_or_else(malformed)?);
+            states.insert(group, restore_shard(group, placement, &replica.machine).ok_or_else(malformed)?);
         }
     }
-    Ok(machines)
+    Ok(states)
 }
 
 fn is_valid_raft_state(replica: &Replica) -> bool {

@@ -3,8 +3,10 @@
 //! It is the state machine of the meta group, a deterministic function of that group's entries.
 //! Every member has a copy, which may be stale.
 
+mod refusal;
 mod replica_count;
 
+pub use refusal::Refusal;
 pub use replica_count::ReplicaCountError;
 
 use super::layout;
@@ -16,7 +18,6 @@ use crate::base::ids::{NodeId, ShardId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 /// The ID of the meta group, the Raft group that replicates the directory. It is placed like a
 /// shard, but holds no topics or sessions.
@@ -51,7 +52,7 @@ impl Member {
         }
     }
 
-    fn stand(&self) -> RingParams {
+    fn ring_params(&self) -> RingParams {
         RingParams { seat: self.seat, weight: self.weight, domain: self.domain.clone() }
     }
 }
@@ -140,52 +141,6 @@ impl MetaOp {
     }
 }
 
-/// Why a membership change was refused. The directory is unchanged.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
-    /// There is no such member.
-    Unknown(NodeId),
-    /// The node ID belongs to another member.
-    Taken(NodeId),
-    /// The node ID belonged to a member that has left. A new node would lack that member's votes
-    /// and acknowledged entries.
-    Former(NodeId),
-    /// Too few members would be left to hold all replicas of a group.
-    TooFew {
-        /// The number of serving members that would remain.
-        left: usize,
-        /// The replica count of each group.
-        replicas: usize,
-    },
-    /// The replica count cannot change as requested.
-    ReplicaCount(ReplicaCountError),
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refusal::Unknown(node) => write!(f, "node {node} is no member of the cluster"),
-            Refusal::Taken(node) => {
-                write!(
-                    f,
-                    "the cluster has another member with the number {node}; give the node a number of its own"
-                )
-            }
-            Refusal::Former(node) => write!(
-                f,
-                "the number {node} was that of a member that has left; give the node a number that was never used"
-            ),
-            Refusal::TooFew { left, replicas } => write!(
-                f,
-                "{left} members would be left to hold {replicas} replicas of each shard; add a member first, or replace this one"
-            ),
-            Refusal::ReplicaCount(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for Refusal {}
-
 /// The members of a cluster, and the assignment of replicas to them.
 ///
 /// Use [`Directory::encode`] to store or send it. The serde representation is the format of feature
@@ -211,7 +166,7 @@ const VERSIONS: Versions =
 
 impl Directory {
     /// Creates the directory of a new cluster with these members.
-    pub fn found(shards: u16, replicas: u8, members: BTreeMap<NodeId, Member>) -> Self {
+    pub fn bootstrap(shards: u16, replicas: u8, members: BTreeMap<NodeId, Member>) -> Self {
         let mut directory = Directory { version: 1, members, ..Directory::unknown(shards, replicas) };
         let ring = directory.ring();
         let assignments = (0..shards).map(ShardId).chain([META]).map(|group| {
@@ -223,8 +178,11 @@ impl Directory {
         directory.assignments = assignments.collect();
         // With this few groups the ring alone spreads replicas unevenly, so run the planner.
         while let Some(op) = directory.next_op() {
-            directory.apply(&op).expect("what is planned is not refused");
-            directory.assignments.values_mut().for_each(|held| (held.epoch, held.settled) = (0, true));
+            directory.apply(&op).expect("planned operations are never refused");
+            directory
+                .assignments
+                .values_mut()
+                .for_each(|assignment| (assignment.epoch, assignment.settled) = (0, true));
         }
         directory.version = 1;
         directory
@@ -308,29 +266,29 @@ impl Directory {
     }
 
     /// The number of replicas assigned to `node`.
-    pub fn held(&self, node: NodeId) -> usize {
-        self.assignments.values().filter(|held| held.replicas.contains(&node)).count()
+    pub fn replicas_on(&self, node: NodeId) -> usize {
+        self.assignments.values().filter(|assignment| assignment.replicas.contains(&node)).count()
     }
 
     /// The total number of assigned replicas over all groups.
     pub fn replicas(&self) -> usize {
-        self.assignments.values().map(|held| held.replicas.len()).sum()
+        self.assignments.values().map(|assignment| assignment.replicas.len()).sum()
     }
 
     /// The number of replicas assigned to new nodes since `earlier`, an older directory of the same
     /// cluster.
     pub fn moved_since(&self, earlier: &Directory) -> usize {
-        let came = |(group, held): (&ShardId, &Assignment)| {
-            let before = earlier.assignments.get(group).map_or(&[][..], |held| &held.replicas);
-            held.replicas.iter().filter(|node| !before.contains(node)).count()
+        let added = |(group, assignment): (&ShardId, &Assignment)| {
+            let before = earlier.assignments.get(group).map_or(&[][..], |assignment| &assignment.replicas);
+            assignment.replicas.iter().filter(|node| !before.contains(node)).count()
         };
-        self.assignments.iter().map(came).sum()
+        self.assignments.iter().map(added).sum()
     }
 
     /// Whether rebalancing is complete: all groups have settled, and the planner has no further
     /// step.
     pub fn is_at_rest(&self) -> bool {
-        self.assignments.values().all(|held| held.settled) && self.next_op().is_none()
+        self.assignments.values().all(|assignment| assignment.settled) && self.next_op().is_none()
     }
 
     /// The number of replica moves that remain, including the one in progress.
@@ -338,7 +296,7 @@ impl Directory {
         let mut ahead = self.clone();
         let mut moves = ahead.settle();
         while let Some(op) = ahead.next_op() {
-            ahead.apply(&op).expect("what is planned is not refused");
+            ahead.apply(&op).expect("planned operations are never refused");
             moves += ahead.settle();
         }
         moves
@@ -346,8 +304,8 @@ impl Directory {
 
     /// Marks all groups as settled. Returns how many were not.
     fn settle(&mut self) -> usize {
-        let open = self.assignments.values_mut().filter(|held| !held.settled);
-        open.map(|held| held.settled = true).count()
+        let open = self.assignments.values_mut().filter(|assignment| !assignment.settled);
+        open.map(|assignment| assignment.settled = true).count()
     }
 
     /// The preferred leader of each group.
@@ -375,12 +333,14 @@ impl Directory {
             MetaOp::Move { group, epoch, to, from } => self.move_replica(*group, *epoch, *to, *from),
             MetaOp::Settled { group, epoch } => {
                 let assignment = self.assignments.get_mut(group);
-                assignment.filter(|held| held.epoch == *epoch && !held.settled).is_some_and(|held| {
-                    held.settled = true;
-                    true
-                })
+                assignment.filter(|assignment| assignment.epoch == *epoch && !assignment.settled).is_some_and(
+                    |assignment| {
+                        assignment.settled = true;
+                        true
+                    },
+                )
             }
-            MetaOp::Gone(node) => self.forget(*node),
+            MetaOp::Gone(node) => self.remove_if_drained(*node),
             MetaOp::Lead => false,
             // Require the same version: a member that has joined since may not support the level.
             MetaOp::Raise { version, level } => {
@@ -397,7 +357,7 @@ impl Directory {
 
     /// The hash ring of all serving members.
     pub(super) fn ring(&self) -> Ring {
-        Ring::new(self.serving().map(|(node, member)| (node, member.stand())))
+        Ring::new(self.serving().map(|(node, member)| (node, member.ring_params())))
     }
 
     pub(super) fn serving(&self) -> impl Iterator<Item = (NodeId, &Member)> {
@@ -411,16 +371,16 @@ impl Directory {
         self.check_level(change)?;
         match change {
             Change::Join { node, member } => {
-                if self.members.get(node).is_some_and(|held| held.address == member.address) {
+                if self.members.get(node).is_some_and(|known| known.address == member.address) {
                     return Ok(false);
                 }
                 self.admit(*node, member.clone())?;
                 Ok(true)
             }
-            Change::Drain(node) => self.stand(*node, MemberState::Draining),
-            Change::Serve(node) => self.stand(*node, MemberState::Serving),
+            Change::Drain(node) => self.set_member_state(*node, MemberState::Draining),
+            Change::Serve(node) => self.set_member_state(*node, MemberState::Serving),
             Change::Leave(node) if self.former.contains(node) => Ok(false),
-            Change::Leave(node) => self.stand(*node, MemberState::Leaving),
+            Change::Leave(node) => self.set_member_state(*node, MemberState::Leaving),
             Change::Replace { old, new, address } => self.replace(*old, *new, address),
             Change::Replicas(replicas) => self.set_replicas(*replicas),
         }
@@ -437,19 +397,19 @@ impl Directory {
         Ok(())
     }
 
-    fn stand(&mut self, node: NodeId, standing: MemberState) -> Result<bool, Refusal> {
-        let held = self.members.get(&node).ok_or(Refusal::Unknown(node))?.standing;
-        if held == standing || held == MemberState::Leaving {
+    fn set_member_state(&mut self, node: NodeId, standing: MemberState) -> Result<bool, Refusal> {
+        let current = self.members.get(&node).ok_or(Refusal::Unknown(node))?.standing;
+        if current == standing || current == MemberState::Leaving {
             return Ok(false);
         }
-        if standing != MemberState::Serving && held == MemberState::Serving {
+        if standing != MemberState::Serving && current == MemberState::Serving {
             let left = self.serving().count() - 1;
             let replicas = usize::from(self.replicas);
             if left < replicas {
                 return Err(Refusal::TooFew { left, replicas });
             }
         }
-        self.members.get_mut(&node).expect("just seen").standing = standing;
+        self.members.get_mut(&node).expect("the member exists").standing = standing;
         Ok(true)
     }
 
@@ -458,10 +418,11 @@ impl Directory {
         if done && (self.former.contains(&old) || self.is_leaving(old)) {
             return Ok(false);
         }
-        let held = self.members.get(&old).ok_or(Refusal::Unknown(old))?;
-        let member = Member { address: address.to_owned(), standing: MemberState::Serving, ..held.clone() };
+        let replaced = self.members.get(&old).ok_or(Refusal::Unknown(old))?;
+        let member =
+            Member { address: address.to_owned(), standing: MemberState::Serving, ..replaced.clone() };
         self.admit(new, member)?;
-        self.members.get_mut(&old).expect("just seen").standing = MemberState::Leaving;
+        self.members.get_mut(&old).expect("the member exists").standing = MemberState::Leaving;
         Ok(true)
     }
 
@@ -470,21 +431,28 @@ impl Directory {
     }
 
     fn move_replica(&mut self, group: ShardId, epoch: u64, to: Option<NodeId>, from: Option<NodeId>) -> bool {
-        let able = to.is_none_or(|to| self.serving().any(|(node, _)| node == to));
-        let Some(held) = self.assignments.get_mut(&group).filter(|held| able && held.epoch == epoch) else {
+        let is_target_serving = to.is_none_or(|to| self.serving().any(|(node, _)| node == to));
+        let Some(assignment) = self
+            .assignments
+            .get_mut(&group)
+            .filter(|assignment| is_target_serving && assignment.epoch == epoch)
+        else {
             return false;
         };
-        held.replicas.retain(|node| Some(*node) != from);
-        held.replicas.extend(to);
-        held.replicas.sort_unstable();
-        held.replicas.dedup();
-        held.epoch += 1;
-        held.settled = false;
+        assignment.replicas.retain(|node| Some(*node) != from);
+        assignment.replicas.extend(to);
+        assignment.replicas.sort_unstable();
+        assignment.replicas.dedup();
+        assignment.epoch += 1;
+        assignment.settled = false;
         true
     }
 
-    fn forget(&mut self, node: NodeId) -> bool {
-        let holds = self.assignments.values().any(|held| held.replicas.contains(&node) || !held.settled);
+    fn remove_if_drained(&mut self, node: NodeId) -> bool {
+        let holds = self
+            .assignments
+            .values()
+            .any(|assignment| assignment.replicas.contains(&node) || !assignment.settled);
         let gone = self.is_leaving(node) && !holds;
         if gone {
             self.members.remove(&node);

@@ -9,7 +9,7 @@ fn plain(nodes: impl IntoIterator<Item = u32>) -> BTreeMap<NodeId, Member> {
 }
 
 fn founded(shards: u16, count: u32) -> Directory {
-    Directory::found(shards, 3, plain(1..=count))
+    Directory::bootstrap(shards, 3, plain(1..=count))
 }
 
 fn join(node: u32) -> MetaOp {
@@ -22,20 +22,20 @@ fn join(node: u32) -> MetaOp {
 fn settle(directory: &mut Directory) -> usize {
     let mut moved = 0;
     while let Some(op) = directory.next_op() {
-        directory.apply(&op).expect("a plan is not refused");
+        directory.apply(&op).expect("planned operations are never refused");
         if let MetaOp::Move { group, epoch, to, .. } = op {
             moved += usize::from(to.is_some());
             assert_eq!(directory.next_op(), None, "one replica at a time");
-            directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("it has settled");
+            directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("settling is never refused");
         }
-        assert!(moved < 10_000, "it comes to an end");
+        assert!(moved < 10_000, "the plan does not end");
     }
     moved
 }
 
 fn load(directory: &Directory) -> BTreeMap<NodeId, usize> {
     let mut load: BTreeMap<NodeId, usize> = directory.members().keys().map(|node| (*node, 0)).collect();
-    for node in directory.assignments().values().flat_map(|held| &held.replicas) {
+    for node in directory.assignments().values().flat_map(|assignment| &assignment.replicas) {
         *load.entry(*node).or_default() += 1;
     }
     load
@@ -50,10 +50,10 @@ fn leads(directory: &Directory) -> BTreeMap<NodeId, usize> {
 }
 
 fn assert_fully_replicated(directory: &Directory) {
-    for (group, held) in directory.assignments() {
-        let distinct: BTreeSet<_> = held.replicas.iter().collect();
-        assert_eq!((distinct.len(), held.replicas.len()), (3, 3), "group {group}");
-        assert!(held.settled, "group {group}");
+    for (group, assignment) in directory.assignments() {
+        let distinct: BTreeSet<_> = assignment.replicas.iter().collect();
+        assert_eq!((distinct.len(), assignment.replicas.len()), (3, 3), "group {group}");
+        assert!(assignment.settled, "group {group}");
     }
 }
 
@@ -64,7 +64,7 @@ fn a_new_cluster_is_spread_evenly() {
             let mut directory = founded(shards, count);
             assert_fully_replicated(&directory);
             let leads = leads(&directory);
-            assert_eq!(leads.len(), count as usize, "everybody leads something: {leads:?}");
+            assert_eq!(leads.len(), count as usize, "every member leads a group: {leads:?}");
             let (least, most) = (leads.values().min(), leads.values().max());
             assert!(most <= least.map(|least| least + 2).as_ref(), "{shards} on {count}: {leads:?}");
             settle(&mut directory);
@@ -77,7 +77,7 @@ fn a_new_cluster_is_spread_evenly() {
 fn a_heavier_node_leads_more() {
     let mut members = plain(1..=3);
     members.get_mut(&NodeId(1)).expect("a member").weight = Weight(2);
-    let leads = leads(&Directory::found(15, 3, members));
+    let leads = leads(&Directory::bootstrap(15, 3, members));
     assert_eq!(leads.into_values().collect::<Vec<_>>(), [8, 4, 4]);
 }
 
@@ -87,13 +87,13 @@ fn join_moves_replicas_only_to_new_node() {
         for count in 3..=7 {
             let mut directory = founded(shards, count);
             let before = directory.clone();
-            directory.apply(&join(count + 1)).expect("a new number");
+            directory.apply(&join(count + 1)).expect("the node ID is unused");
             let moved = settle(&mut directory);
             assert_fully_replicated(&directory);
-            for (group, held) in directory.assignments() {
+            for (group, assignment) in directory.assignments() {
                 let old = &before.assignments()[group].replicas;
-                let came: Vec<_> = held.replicas.iter().filter(|node| !old.contains(node)).collect();
-                assert!(came.is_empty() || came == [&NodeId(count + 1)], "group {group}: {came:?} came");
+                let added: Vec<_> = assignment.replicas.iter().filter(|node| !old.contains(node)).collect();
+                assert!(added.is_empty() || added == [&NodeId(count + 1)], "group {group} gained {added:?}");
             }
             let replicas = (usize::from(shards) + 1) * 3;
             assert_eq!(moved, replicas / (count as usize + 1), "its share of {replicas}");
@@ -107,32 +107,35 @@ fn remaining_moves_count_down_to_zero() {
     let mut directory = founded(16, 3);
     assert_eq!((directory.to_move(), directory.is_at_rest(), directory.replicas()), (0, true, 51));
     let before = directory.clone();
-    directory.apply(&join(4)).expect("a new number");
-    let (mut left, mut told) = (directory.to_move(), Vec::new());
+    directory.apply(&join(4)).expect("the node ID is unused");
+    let (mut left, mut counts) = (directory.to_move(), Vec::new());
     while let Some(op) = directory.next_op() {
-        directory.apply(&op).expect("a plan is not refused");
+        directory.apply(&op).expect("planned operations are never refused");
         let MetaOp::Move { group, epoch, .. } = op else { panic!("{op:?}") };
         // The move in progress counts as remaining until it has settled.
         assert_eq!((directory.to_move(), directory.is_at_rest()), (left, false));
-        directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("it has settled");
-        told.push(left);
+        directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("settling is never refused");
+        counts.push(left);
         left = directory.to_move();
     }
-    assert_eq!(told, (1..=12).rev().collect::<Vec<_>>());
+    assert_eq!(counts, (1..=12).rev().collect::<Vec<_>>());
     assert!(directory.is_at_rest());
-    assert_eq!((directory.moved_since(&before), directory.held(NodeId(4))), (12, 12));
+    assert_eq!((directory.moved_since(&before), directory.replicas_on(NodeId(4))), (12, 12));
 }
 
 #[test]
 fn rebalancing_is_incomplete_until_leaving_member_is_removed() {
     let mut directory = founded(16, 4);
     directory.apply(&MetaOp::Change(Change::Leave(NodeId(2)))).expect("three are left");
-    assert!(directory.to_move() >= directory.held(NodeId(2)));
+    assert!(directory.to_move() >= directory.replicas_on(NodeId(2)));
     while let Some(op) = directory.next_op().filter(|op| !matches!(op, MetaOp::Gone(_))) {
-        directory.apply(&op).expect("a plan is not refused");
+        directory.apply(&op).expect("planned operations are never refused");
         directory.settle();
     }
-    assert_eq!((directory.held(NodeId(2)), directory.to_move(), directory.is_at_rest()), (0, 0, false));
+    assert_eq!(
+        (directory.replicas_on(NodeId(2)), directory.to_move(), directory.is_at_rest()),
+        (0, 0, false)
+    );
     settle(&mut directory);
     assert!(directory.is_at_rest());
 }
@@ -140,13 +143,17 @@ fn rebalancing_is_incomplete_until_leaving_member_is_removed() {
 #[test]
 fn leaving_node_is_drained_then_removed() {
     let mut directory = founded(16, 4);
-    let held = load(&directory)[&NodeId(2)];
+    let hosted = load(&directory)[&NodeId(2)];
     directory.apply(&MetaOp::Change(Change::Leave(NodeId(2)))).expect("three are left");
-    assert!(settle(&mut directory) >= held);
+    assert!(settle(&mut directory) >= hosted);
     assert_fully_replicated(&directory);
     assert!(!directory.members().contains_key(&NodeId(2)) && directory.is_former(NodeId(2)));
     assert_eq!(directory.apply(&join(2)), Err(Refusal::Former(NodeId(2))));
-    assert_eq!(directory.apply(&MetaOp::Change(Change::Leave(NodeId(2)))), Ok(()), "asked for again");
+    assert_eq!(
+        directory.apply(&MetaOp::Change(Change::Leave(NodeId(2)))),
+        Ok(()),
+        "the change is idempotent"
+    );
     let too_few = Refusal::TooFew { left: 2, replicas: 3 };
     assert_eq!(directory.apply(&MetaOp::Change(Change::Leave(NodeId(1)))), Err(too_few));
 }
@@ -170,40 +177,40 @@ fn replacement_moves_only_replicas_of_old_node() {
     for count in [3, 5] {
         let mut directory = founded(16, count);
         let before = directory.clone();
-        let held = load(&directory)[&NodeId(1)];
+        let hosted = load(&directory)[&NodeId(1)];
         let replace = Change::Replace { old: NodeId(1), new: NodeId(9), address: "at-9".to_owned() };
-        directory.apply(&MetaOp::Change(replace.clone())).expect("a new number");
+        directory.apply(&MetaOp::Change(replace.clone())).expect("the node ID is unused");
         let version = directory.version();
-        directory.apply(&MetaOp::Change(replace.clone())).expect("asked for again");
+        directory.apply(&MetaOp::Change(replace.clone())).expect("the change is idempotent");
         assert_eq!(directory.version(), version);
         let moved = settle(&mut directory);
         assert!(directory.is_former(NodeId(1)));
-        assert_eq!(moved, held, "{count} nodes");
+        assert_eq!(moved, hosted, "{count} nodes");
         for (group, assignment) in directory.assignments() {
             let swap = |node: &NodeId| if *node == NodeId(1) { NodeId(9) } else { *node };
             let mut expected: Vec<NodeId> = before.assignments()[group].replicas.iter().map(swap).collect();
             expected.sort_unstable();
             assert_eq!(assignment.replicas, expected, "group {group}");
         }
-        directory.apply(&MetaOp::Change(replace)).expect("asked for again, when it is done");
+        directory.apply(&MetaOp::Change(replace)).expect("a completed change is idempotent");
     }
 }
 
 #[test]
 fn move_to_leaving_node_is_redirected() {
     let mut directory = founded(16, 3);
-    directory.apply(&join(4)).expect("a new number");
-    let op = directory.next_op().expect("a replica moves to it");
-    directory.apply(&op).expect("a plan is not refused");
+    directory.apply(&join(4)).expect("the node ID is unused");
+    let op = directory.next_op().expect("a replica moves to the new node");
+    directory.apply(&op).expect("planned operations are never refused");
     directory.apply(&MetaOp::Change(Change::Leave(NodeId(4)))).expect("three are left");
     let op = directory.next_op().expect("the move does not wait for a node that may be dead");
     let MetaOp::Move { group, epoch, from, .. } = op else { panic!("{op:?}") };
     assert_eq!(from, Some(NodeId(4)));
-    directory.apply(&op).expect("a plan is not refused");
+    directory.apply(&op).expect("planned operations are never refused");
     // The second move has superseded the first, so settling the first has no effect.
-    directory.apply(&MetaOp::Settled { group, epoch }).expect("it changes nothing");
+    directory.apply(&MetaOp::Settled { group, epoch }).expect("a stale epoch is ignored");
     assert!(!directory.assignments()[&group].settled);
-    directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("it has settled");
+    directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("settling is never refused");
     settle(&mut directory);
     assert_eq!(directory.assignments(), &{
         let mut same = founded(16, 3).assignments().clone();
@@ -215,9 +222,9 @@ fn move_to_leaving_node_is_redirected() {
 
 #[test]
 fn under_replicated_groups_are_filled_by_joining_node() {
-    let mut directory = Directory::found(4, 3, plain(1..=2));
-    assert!(directory.assignments().values().all(|held| held.replicas.len() == 2));
-    directory.apply(&join(3)).expect("a new number");
+    let mut directory = Directory::bootstrap(4, 3, plain(1..=2));
+    assert!(directory.assignments().values().all(|assignment| assignment.replicas.len() == 2));
+    directory.apply(&join(3)).expect("the node ID is unused");
     assert_eq!(settle(&mut directory), 5, "four shards and the meta group");
     assert_fully_replicated(&directory);
 }
@@ -228,18 +235,18 @@ fn replicas_of_a_group_are_in_different_domains() {
     for (node, member) in &mut members {
         member.domain = ["a", "b", "c"][node.0 as usize % 3].to_owned();
     }
-    let mut directory = Directory::found(16, 3, members);
-    let apart = |directory: &Directory| {
-        for (group, held) in directory.assignments() {
+    let mut directory = Directory::bootstrap(16, 3, members);
+    let assert_distinct_domains = |directory: &Directory| {
+        for (group, assignment) in directory.assignments() {
             let domains: BTreeSet<&str> =
-                held.replicas.iter().map(|node| directory.members()[node].domain.as_str()).collect();
+                assignment.replicas.iter().map(|node| directory.members()[node].domain.as_str()).collect();
             assert_eq!(domains.len(), 3, "group {group}");
         }
     };
-    apart(&directory);
+    assert_distinct_domains(&directory);
     directory.apply(&MetaOp::Change(Change::Drain(NodeId(5)))).expect("five are left");
     settle(&mut directory);
-    apart(&directory);
+    assert_distinct_domains(&directory);
 }
 
 #[test]
@@ -273,18 +280,18 @@ fn feature_level_raise_is_ignored_after_membership_change() {
         level: FeatureLevel::OWNED_SESSIONS,
     };
     let early = raise(&directory);
-    directory.apply(&join(4)).expect("its number is free");
-    directory.apply(&early).expect("it is not refused");
-    assert_eq!(directory.level(), FeatureLevel::FIRST, "node 4 was not asked");
+    directory.apply(&join(4)).expect("the node ID is unused");
+    directory.apply(&early).expect("the operation is valid");
+    assert_eq!(directory.level(), FeatureLevel::FIRST, "node 4 may not support the level");
     let now = raise(&directory);
-    directory.apply(&now).expect("it is not refused");
+    directory.apply(&now).expect("the operation is valid");
     let version = directory.version();
     assert_eq!(directory.level(), FeatureLevel::OWNED_SESSIONS);
-    directory.apply(&MetaOp::Raise { version, level: FeatureLevel::FIRST }).expect("it is not refused");
+    directory.apply(&MetaOp::Raise { version, level: FeatureLevel::FIRST }).expect("the operation is valid");
     assert_eq!(
         (directory.level(), directory.version()),
         (FeatureLevel::OWNED_SESSIONS, version),
-        "it never falls"
+        "the feature level never decreases"
     );
 }
 
@@ -293,7 +300,7 @@ fn directory_encodings_are_stable() {
     let mut raised = founded(2, 3);
     raised
         .apply(&MetaOp::Raise { version: 1, level: FeatureLevel::OWNED_SESSIONS })
-        .expect("it is not refused");
+        .expect("the operation is valid");
     check_golden_bytes(
         "Directory",
         |bytes| Directory::decode(bytes).ok(),

@@ -1,5 +1,6 @@
 use super::{
-    Configuration, GROUP, Index, MemberStep, NodeId, One, Reconfigure, Role, Term, Wire, append, lead, place,
+    Configuration, GROUP, Index, MemberStep, NodeId, Reconfigure, Role, Term, TestReplica, Wire, append,
+    elect, position,
 };
 use crate::raft::convert::{members_of, members_to_raft};
 use bytes::Bytes;
@@ -11,209 +12,233 @@ fn nodes<const N: usize>(numbers: [u32; N]) -> [NodeId; N] {
 }
 
 /// Makes the nodes in `from` acknowledge the leader's whole log, until it stops growing.
-fn acknowledge_all(one: &mut One, from: &[u32]) {
+fn acknowledge_all(subject: &mut TestReplica, from: &[u32]) {
     let mut taken = Index(0);
-    while taken < one.group.last() {
-        taken = one.group.last();
-        one.turn(true);
+    while taken < subject.group.last() {
+        taken = subject.group.last();
+        subject.turn(true);
         for node in from {
-            let Role::Leader { term } = one.group.role() else { panic!("it leads") };
+            let Role::Leader { term } = subject.group.role() else { panic!("the replica is not the leader") };
             let answer = Wire::Appended { term, index: taken, commit: Index(1), refused: None };
-            one.hear(*node, &answer).expect("an answer");
+            subject.receive(*node, &answer).expect("the response is valid");
         }
-        one.turn(true);
+        subject.turn(true);
     }
 }
 
 /// Takes one step towards the membership `wanted`. True if that appended an entry.
-fn steps(one: &mut One, wanted: &[NodeId]) -> bool {
-    let before = one.group.last();
-    assert!(!one.group.steer(wanted, EPOCH), "it is not there yet");
-    one.turn(true);
-    before < one.group.last()
+fn steps(subject: &mut TestReplica, wanted: &[NodeId]) -> bool {
+    let before = subject.group.last();
+    assert!(!subject.group.reconfigure_towards(wanted, EPOCH), "the target membership is not reached yet");
+    subject.turn(true);
+    before < subject.group.last()
 }
 
 #[test]
 fn replica_is_replaced_in_three_steps() {
-    let mut one = One::new(1);
+    let mut subject = TestReplica::new(1);
     let wanted = nodes([1, 2, 4]);
-    assert!(!one.group.steer(&nodes([1, 2, 3]), EPOCH), "it does not lead");
-    lead(&mut one);
-    acknowledge_all(&mut one, &[2, 3]);
+    assert!(!subject.group.reconfigure_towards(&nodes([1, 2, 3]), EPOCH), "only the leader reconfigures");
+    elect(&mut subject);
+    acknowledge_all(&mut subject, &[2, 3]);
 
-    assert!(steps(&mut one, &wanted));
-    let last = one.group.last();
-    one.hear(2, &Wire::Appended { term: Term(2), index: last, commit: Index(1), refused: None })
-        .expect("an answer");
-    one.turn(false);
-    assert!(one.group.is_unsaid(), "there is somebody new to talk to");
-    one.turn(true);
-    assert!(!one.group.is_unsaid());
+    assert!(steps(&mut subject, &wanted));
+    let last = subject.group.last();
+    subject
+        .receive(2, &Wire::Appended { term: Term(2), index: last, commit: Index(1), refused: None })
+        .expect("the response is valid");
+    subject.turn(false);
+    assert!(subject.group.needs_advance(), "the new learner must be contacted");
+    subject.turn(true);
+    assert!(!subject.group.needs_advance());
     let learning =
         Configuration { learners: vec![NodeId(4)], epoch: EPOCH, ..Configuration::of(&nodes([1, 2, 3])) };
-    assert_eq!(*one.group.members(), learning);
-    assert!(!steps(&mut one, &wanted), "it has nothing yet");
+    assert_eq!(*subject.group.members(), learning);
+    assert!(!steps(&mut subject, &wanted), "the learner has not caught up");
 
-    acknowledge_all(&mut one, &[4]);
-    one.hear(4, &Wire::Appended { term: Term(2), index: last, commit: Index(1), refused: None })
-        .expect("an answer");
-    assert!(one.group.is_caught_up(NodeId(4)) && !one.group.can_hand_over_to(NodeId(4)), "it has no vote");
-    assert!(steps(&mut one, &wanted));
-    acknowledge_all(&mut one, &[2, 3, 4]);
-    assert_eq!(one.group.members().outgoing, nodes([1, 2, 3]));
-    assert!(steps(&mut one, &wanted));
-    acknowledge_all(&mut one, &[2, 4]);
-    assert_eq!(*one.group.members(), Configuration { epoch: EPOCH, ..Configuration::of(&wanted) });
+    acknowledge_all(&mut subject, &[4]);
+    subject
+        .receive(4, &Wire::Appended { term: Term(2), index: last, commit: Index(1), refused: None })
+        .expect("the response is valid");
+    assert!(
+        subject.group.is_caught_up(NodeId(4)) && !subject.group.can_transfer_to(NodeId(4)),
+        "a learner cannot become leader"
+    );
+    assert!(steps(&mut subject, &wanted));
+    acknowledge_all(&mut subject, &[2, 3, 4]);
+    assert_eq!(subject.group.members().outgoing, nodes([1, 2, 3]));
+    assert!(steps(&mut subject, &wanted));
+    acknowledge_all(&mut subject, &[2, 4]);
+    assert_eq!(*subject.group.members(), Configuration { epoch: EPOCH, ..Configuration::of(&wanted) });
 
-    let last = one.group.last();
-    assert!(one.group.steer(&wanted, EPOCH));
-    assert!(!one.group.steer(&nodes([1, 2, 3]), EPOCH - 1), "that was wanted before");
-    assert_eq!(one.group.last(), last);
+    let last = subject.group.last();
+    assert!(subject.group.reconfigure_towards(&wanted, EPOCH));
+    assert!(
+        !subject.group.reconfigure_towards(&nodes([1, 2, 3]), EPOCH - 1),
+        "an older assignment is ignored"
+    );
+    assert_eq!(subject.group.last(), last);
 }
 
 #[test]
 fn a_voter_is_not_removed_if_the_others_would_lack_a_quorum() {
-    let mut one = One::new(1);
-    lead(&mut one);
-    acknowledge_all(&mut one, &[2]);
-    assert!(!steps(&mut one, &nodes([1, 3])), "node 3 does not answer");
-    assert!(steps(&mut one, &nodes([1])));
-    acknowledge_all(&mut one, &[2]);
-    assert_eq!(one.group.members().voters, nodes([1, 2]), "the silent voter goes first");
+    let mut subject = TestReplica::new(1);
+    elect(&mut subject);
+    acknowledge_all(&mut subject, &[2]);
+    assert!(!steps(&mut subject, &nodes([1, 3])), "node 3 does not answer");
+    assert!(steps(&mut subject, &nodes([1])));
+    acknowledge_all(&mut subject, &[2]);
+    assert_eq!(subject.group.members().voters, nodes([1, 2]), "the unresponsive voter is removed first");
 }
 
 #[test]
 fn a_group_settles_only_when_its_configuration_is_durable() {
-    let mut one = One::new(1);
-    let term = lead(&mut one);
-    acknowledge_all(&mut one, &[2, 3]);
+    let mut subject = TestReplica::new(1);
+    let term = elect(&mut subject);
+    acknowledge_all(&mut subject, &[2, 3]);
     let wanted = nodes([1, 2]);
-    assert!(steps(&mut one, &wanted));
-    let index = one.group.last();
-    one.hear(2, &Wire::Appended { term, index, commit: Index(1), refused: None }).expect("an answer");
-    one.turn(false);
-    assert!(one.group.members().is_exactly(&wanted) && !one.group.steer(&wanted, EPOCH));
-    one.turn(true);
-    assert!(one.group.steer(&wanted, EPOCH));
+    assert!(steps(&mut subject, &wanted));
+    let index = subject.group.last();
+    subject
+        .receive(2, &Wire::Appended { term, index, commit: Index(1), refused: None })
+        .expect("the response is valid");
+    subject.turn(false);
+    assert!(
+        subject.group.members().is_exactly(&wanted) && !subject.group.reconfigure_towards(&wanted, EPOCH)
+    );
+    subject.turn(true);
+    assert!(subject.group.reconfigure_towards(&wanted, EPOCH));
 }
 
 #[test]
 fn departing_leader_transfers_to_remaining_voter() {
-    let mut one = One::new(1);
-    lead(&mut one);
-    acknowledge_all(&mut one, &[2, 3]);
+    let mut subject = TestReplica::new(1);
+    elect(&mut subject);
+    acknowledge_all(&mut subject, &[2, 3]);
     let wanted = nodes([3, 4]);
-    assert!(steps(&mut one, &wanted));
-    acknowledge_all(&mut one, &[2, 3, 4]);
-    let index = one.group.last();
-    one.hear(4, &Wire::Appended { term: Term(2), index, commit: Index(1), refused: None })
-        .expect("an answer");
-    assert!(!steps(&mut one, &wanted));
-    assert_eq!(one.group.handing_over_to(), Some(NodeId(3)));
+    assert!(steps(&mut subject, &wanted));
+    acknowledge_all(&mut subject, &[2, 3, 4]);
+    let index = subject.group.last();
+    subject
+        .receive(4, &Wire::Appended { term: Term(2), index, commit: Index(1), refused: None })
+        .expect("the response is valid");
+    assert!(!steps(&mut subject, &wanted));
+    assert_eq!(subject.group.transfer_target(), Some(NodeId(3)));
 }
 
 #[test]
 fn new_replica_is_added_as_extra_voter_if_no_voter_stays() {
-    let mut one = One::new(1);
-    lead(&mut one);
-    acknowledge_all(&mut one, &[2, 3]);
+    let mut subject = TestReplica::new(1);
+    elect(&mut subject);
+    acknowledge_all(&mut subject, &[2, 3]);
     let wanted = nodes([4, 5, 6]);
-    assert!(steps(&mut one, &wanted));
-    acknowledge_all(&mut one, &[2, 3, 4]);
-    let index = one.group.last();
-    one.hear(4, &Wire::Appended { term: Term(2), index, commit: Index(1), refused: None })
-        .expect("an answer");
-    assert!(steps(&mut one, &wanted));
-    acknowledge_all(&mut one, &[2, 3, 4]);
+    assert!(steps(&mut subject, &wanted));
+    acknowledge_all(&mut subject, &[2, 3, 4]);
+    let index = subject.group.last();
+    subject
+        .receive(4, &Wire::Appended { term: Term(2), index, commit: Index(1), refused: None })
+        .expect("the response is valid");
+    assert!(steps(&mut subject, &wanted));
+    acknowledge_all(&mut subject, &[2, 3, 4]);
     let beside = Configuration { epoch: EPOCH, ..Configuration::of(&nodes([1, 2, 3, 4])) };
-    assert_eq!(*one.group.members(), beside);
+    assert_eq!(*subject.group.members(), beside);
 }
 
 #[test]
 fn removed_leader_steps_down_after_leaving_joint_consensus() {
-    let mut one = One::new(1);
-    lead(&mut one);
+    let mut subject = TestReplica::new(1);
+    elect(&mut subject);
     let steps = vec![MemberStep::Voter(NodeId(4)), MemberStep::Remove(NodeId(1))];
-    one.group.reconfigure(&Reconfigure { epoch: EPOCH, steps });
-    acknowledge_all(&mut one, &[2, 3, 4]);
-    assert!(one.group.members().is_joint());
-    assert_eq!(one.group.role(), Role::Leader { term: Term(2) });
-    one.group.reconfigure(&Reconfigure { epoch: EPOCH, steps: Vec::new() });
-    one.turn(true);
-    let index = one.group.last();
+    subject.group.reconfigure(&Reconfigure { epoch: EPOCH, steps });
+    acknowledge_all(&mut subject, &[2, 3, 4]);
+    assert!(subject.group.members().is_joint());
+    assert_eq!(subject.group.role(), Role::Leader { term: Term(2) });
+    subject.group.reconfigure(&Reconfigure { epoch: EPOCH, steps: Vec::new() });
+    subject.turn(true);
+    let index = subject.group.last();
     for node in [2, 3] {
         let answer = Wire::Appended { term: Term(2), index, commit: Index(1), refused: None };
-        one.hear(node, &answer).expect("an answer");
+        subject.receive(node, &answer).expect("the response is valid");
     }
-    one.turn(true);
-    assert_eq!(one.group.role(), Role::Follower { leader: None, term: Term(2) });
+    subject.turn(true);
+    assert_eq!(subject.group.role(), Role::Follower { leader: None, term: Term(2) });
 }
 
 /// The numbers of the snapshot pieces sent to node 3 since the last call.
-fn pieces(one: &mut One) -> Vec<u32> {
+fn pieces(subject: &mut TestReplica) -> Vec<u32> {
     let piece = |(to, wire)| match wire {
         Wire::Piece { number, .. } if to == NodeId(3) => Some(number),
         _ => None,
     };
-    one.said().into_iter().filter_map(piece).collect()
+    subject.sent().into_iter().filter_map(piece).collect()
 }
 
 #[test]
 fn snapshot_is_cached_while_transfers_use_it() {
-    let mut one = One::new(1);
-    let term = lead(&mut one);
+    let mut subject = TestReplica::new(1);
+    let term = elect(&mut subject);
     for _ in 0..6 {
-        one.group.propose(Bytes::from_static(b"a")).expect("it leads");
-        acknowledge_all(&mut one, &[2]);
+        subject.group.propose(Bytes::from_static(b"a")).expect("the replica is the leader");
+        acknowledge_all(&mut subject, &[2]);
     }
-    let heard = |one: &mut One, node| {
-        one.hear(node, &Wire::Heard { term, commit: Index(1) }).expect("a member");
-        one.turn(true);
+    let heard = |subject: &mut TestReplica, node| {
+        subject
+            .receive(node, &Wire::HeartbeatResponse { term, commit: Index(1) })
+            .expect("the response is valid");
+        subject.turn(true);
     };
-    one.said();
+    subject.sent();
     // The entries that node 3 lacks are compacted. Its first heartbeat response only triggers
     // preparing the snapshot.
-    [3, 3].into_iter().for_each(|node| heard(&mut one, node));
-    assert_eq!((pieces(&mut one), one.machines), (vec![0, 1, 2, 3], 1));
-    let index = one.group.applied();
+    [3, 3].into_iter().for_each(|node| heard(&mut subject, node));
+    assert_eq!((pieces(&mut subject), subject.snapshots), (vec![0, 1, 2, 3], 1));
+    let index = subject.group.applied();
     for _ in 0..50 {
-        one.group.tick();
-        heard(&mut one, 2);
-        one.hear(3, &Wire::Taken { term, index, taken: 1 }).expect("it is busy");
+        subject.group.tick();
+        heard(&mut subject, 2);
+        subject.receive(3, &Wire::PieceAck { term, index, taken: 1 }).expect("the acknowledgement is valid");
     }
-    assert_eq!(pieces(&mut one), [4], "as many are on the way as before");
-    one.group.unreachable(NodeId(3));
-    heard(&mut one, 3);
-    assert_eq!((pieces(&mut one), one.machines), (vec![0, 1, 2, 3], 1), "the same again");
-    one.group.unreachable(NodeId(3));
+    assert_eq!(pieces(&mut subject), [4], "the window size is unchanged");
+    subject.group.unreachable(NodeId(3));
+    heard(&mut subject, 3);
+    assert_eq!(
+        (pieces(&mut subject), subject.snapshots),
+        (vec![0, 1, 2, 3], 1),
+        "the cached snapshot is reused"
+    );
+    subject.group.unreachable(NodeId(3));
     for _ in 0..50 {
-        one.group.tick();
-        heard(&mut one, 2);
+        subject.group.tick();
+        heard(&mut subject, 2);
     }
-    [3, 3].into_iter().for_each(|node| heard(&mut one, node));
-    assert_eq!((pieces(&mut one), one.machines), (vec![0, 1, 2, 3], 2), "nobody had needed it");
-    one.hear(2, &Wire::Heartbeat { term: Term(3), commit: Index(1) }).expect("another leader");
-    one.turn(true);
-    one.hear(3, &Wire::Taken { term, index, taken: 1 }).expect("it was on its way");
-    one.turn(true);
-    assert_eq!(pieces(&mut one), [], "that is the other one's business now");
+    [3, 3].into_iter().for_each(|node| heard(&mut subject, node));
+    assert_eq!(
+        (pieces(&mut subject), subject.snapshots),
+        (vec![0, 1, 2, 3], 2),
+        "the unused snapshot was dropped and is prepared again"
+    );
+    subject.receive(2, &Wire::Heartbeat { term: Term(3), commit: Index(1) }).expect("another leader");
+    subject.turn(true);
+    subject.receive(3, &Wire::PieceAck { term, index, taken: 1 }).expect("a delayed message is accepted");
+    subject.turn(true);
+    assert_eq!(pieces(&mut subject), [], "a deposed leader sends no more pieces");
 }
 
 #[test]
 fn slightly_lagging_follower_counts_as_caught_up() {
-    let mut one = One::new(1);
-    lead(&mut one);
-    acknowledge_all(&mut one, &[2, 3]);
+    let mut subject = TestReplica::new(1);
+    elect(&mut subject);
+    acknowledge_all(&mut subject, &[2, 3]);
     for _ in 0..64 {
-        one.group.propose(Bytes::from_static(b"a")).expect("it leads");
+        subject.group.propose(Bytes::from_static(b"a")).expect("the replica is the leader");
     }
-    acknowledge_all(&mut one, &[2]);
-    assert!(one.group.is_caught_up(NodeId(3)));
-    one.group.propose(Bytes::from_static(b"a")).expect("it leads");
-    acknowledge_all(&mut one, &[2]);
-    assert!(!one.group.is_caught_up(NodeId(3)));
-    let told = format!("{:?}", one.group);
-    assert!(told.contains(&format!("{GROUP:?}")) && told.contains("Leader"), "{told}");
+    acknowledge_all(&mut subject, &[2]);
+    assert!(subject.group.is_caught_up(NodeId(3)));
+    subject.group.propose(Bytes::from_static(b"a")).expect("the replica is the leader");
+    acknowledge_all(&mut subject, &[2]);
+    assert!(!subject.group.is_caught_up(NodeId(3)));
+    let text = format!("{:?}", subject.group);
+    assert!(text.contains(&format!("{GROUP:?}")) && text.contains("Leader"), "{text}");
 }
 
 #[test]
@@ -228,34 +253,34 @@ fn configuration_round_trips_through_raft_rs() {
 }
 
 /// Ticks the replica until it campaigns, and returns the number of ticks.
-fn ticks_until_campaign(one: &mut One) -> usize {
-    let campaigns = |one: &mut One| {
-        one.group.tick();
-        one.turn(true);
-        matches!(one.group.role(), Role::Candidate { .. })
+fn ticks_until_campaign(subject: &mut TestReplica) -> usize {
+    let campaigns = |subject: &mut TestReplica| {
+        subject.group.tick();
+        subject.turn(true);
+        matches!(subject.group.role(), Role::Candidate { .. })
     };
-    (1..).find(|_| campaigns(one)).expect("it does at some time")
+    (1..).find(|_| campaigns(subject)).expect("the replica campaigns eventually")
 }
 
 #[test]
 fn campaigns_are_staggered_after_losing_leader_link() {
     let followers = [1, 3].map(|node| {
-        let mut one = One::new(node);
-        one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
-        one.turn(true);
-        one.group.unreachable(NodeId(2));
-        ticks_until_campaign(&mut one)
+        let mut subject = TestReplica::new(node);
+        subject.receive(2, &append(2, position(1, 1), 2, b"a")).expect("the append is valid");
+        subject.turn(true);
+        subject.group.unreachable(NodeId(2));
+        ticks_until_campaign(&mut subject)
     });
     assert_eq!(followers, [5, 2]);
 }
 
 #[test]
 fn heartbeat_after_link_loss_restores_election_timeout() {
-    let mut one = One::new(1);
-    one.hear(2, &append(2, place(1, 1), 2, b"a")).expect("a leader's entry");
-    one.group.unreachable(NodeId(3));
-    one.group.unreachable(NodeId(2));
-    one.hear(2, &Wire::Heartbeat { term: Term(2), commit: Index(2) }).expect("the link is back");
-    one.turn(true);
-    assert!(ticks_until_campaign(&mut one) >= 10);
+    let mut subject = TestReplica::new(1);
+    subject.receive(2, &append(2, position(1, 1), 2, b"a")).expect("the append is valid");
+    subject.group.unreachable(NodeId(3));
+    subject.group.unreachable(NodeId(2));
+    subject.receive(2, &Wire::Heartbeat { term: Term(2), commit: Index(2) }).expect("the link is back");
+    subject.turn(true);
+    assert!(ticks_until_campaign(&mut subject) >= 10);
 }

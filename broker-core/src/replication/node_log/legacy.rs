@@ -13,18 +13,27 @@ use std::collections::BTreeMap;
 /// The header chunk of a node snapshot in format version 7.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SnapshotHeaderV7 {
-    pub(super) life: u64,
+    pub(super) boot_epoch: u64,
     pub(super) directory: Option<Directory>,
-    pub(super) given_up: BTreeMap<ShardId, HardState>,
-    pub(super) folder: Option<u64>,
-    pub(super) met: BTreeMap<NodeId, Introduction>,
+    pub(super) removed_replicas: BTreeMap<ShardId, HardState>,
+    pub(super) data_dir_id: Option<u64>,
+    pub(super) introductions: BTreeMap<NodeId, Introduction>,
     pub(super) groups: Vec<SnapshotGroup>,
 }
 
 impl SnapshotHeaderV7 {
     pub(super) fn into_header(self) -> SnapshotHeader {
-        let SnapshotHeaderV7 { life, directory, given_up, folder, met, groups } = self;
+        let SnapshotHeaderV7 { boot_epoch, directory, removed_replicas, data_dir_id, introductions, groups } =
+            self;
         let directory = directory.as_ref().map(Directory::encode);
-        SnapshotHeader { life, directory, given_up, folder, met, groups, clocks: BTreeMap::new() }
+        SnapshotHeader {
+            boot_epoch,
+            directory,
+            removed_replicas,
+            data_dir_id,
+            introductions,
+            groups,
+            clocks: BTreeMap::new(),
+        }
     }
 }

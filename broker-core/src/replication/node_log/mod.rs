@@ -29,13 +29,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// A node's WAL. Tracks which records are buffered, in flight and synced.
 #[derive(Debug)]
 pub struct NodeLog {
-    life: u64,
+    boot_epoch: u64,
     directory: Option<Directory>,
     /// The hard state of replicas that were removed from this node.
-    given_up: BTreeMap<ShardId, HardState>,
-    folder: Option<u64>,
+    removed_replicas: BTreeMap<ShardId, HardState>,
+    data_dir_id: Option<u64>,
     /// The latest introduction (data directory and process identity) received from each member.
-    met: BTreeMap<NodeId, Introduction>,
+    introductions: BTreeMap<NodeId, Introduction>,
     /// The offset of the node's wall clock from the time of each shard.
     clocks: BTreeMap<ShardId, ClockOffset>,
     last: Lsn,
@@ -79,22 +79,22 @@ impl NodeLog {
         NodeLog::open_as(FeatureLevel::NEWEST, recovered, now)
     }
 
-    /// Opens the log as a binary whose highest feature level is `program` would.
+    /// Opens the log as a binary whose highest feature level is `max_level` would.
     ///
     /// # Errors
     /// As [`NodeLog::open`].
     pub fn open_as(
-        program: FeatureLevel,
+        max_level: FeatureLevel,
         recovered: &Recovered,
         now: Instant,
     ) -> Result<Opened, NodeLogError> {
-        let found = recovery::read(program, recovered)?;
+        let found = recovery::read(max_level, recovered)?;
         let log = NodeLog {
-            life: found.life,
+            boot_epoch: found.boot_epoch,
             directory: found.directory.clone(),
-            given_up: found.given_up,
-            folder: found.folder,
-            met: found.met,
+            removed_replicas: found.removed_replicas,
+            data_dir_id: found.data_dir_id,
+            introductions: found.introductions,
             clocks: found.clocks,
             last: found.last,
             durable: found.last,
@@ -111,13 +111,13 @@ impl NodeLog {
 
     /// The node's boot epoch: the number of process starts with this data directory. 0 before the
     /// first start.
-    pub fn life(&self) -> u64 {
-        self.life
+    pub fn boot_epoch(&self) -> u64 {
+        self.boot_epoch
     }
 
     /// Appends a no-op record, which repeats the current boot epoch.
-    pub fn repeat_life(&mut self) -> Lsn {
-        self.push(&Body::Life(self.life))
+    pub fn append_noop(&mut self) -> Lsn {
+        self.push(&Body::BootEpoch(self.boot_epoch))
     }
 
     /// Increments the boot epoch. The new epoch must not be used until the returned record is
@@ -125,9 +125,9 @@ impl NodeLog {
     ///
     /// # Panics
     /// If the boot epoch overflows.
-    pub fn begin_life(&mut self) -> Lsn {
-        self.life = self.life.checked_add(1).expect("fewer than 2^64 lives");
-        self.push(&Body::Life(self.life))
+    pub fn increment_boot_epoch(&mut self) -> Lsn {
+        self.boot_epoch = self.boot_epoch.checked_add(1).expect("the boot epoch does not overflow");
+        self.push(&Body::BootEpoch(self.boot_epoch))
     }
 
     /// Takes the records appended since the last call as one write. `now` is the time of the
@@ -202,21 +202,30 @@ impl NodeLog {
     /// # Panics
     /// As [`NodeLog::snapshot`].
     pub fn begin_snapshot(&mut self, replicas: BTreeMap<ShardId, Replica>) -> NodeSnapshot {
-        assert!(self.unwritten.is_empty(), "a snapshot is taken when the turn is written");
+        assert!(self.unwritten.is_empty(), "take the pending write before starting a snapshot");
         self.log_bytes = 0;
-        let (directory, given_up) = (self.directory.clone(), self.given_up.clone());
-        let (folder, met, clocks) = (self.folder, self.met.clone(), self.clocks.clone());
-        let held = NodeRecord { life: self.life, directory, given_up, folder, met, clocks, replicas };
-        NodeSnapshot { upto: self.last, held }
+        let (directory, removed_replicas) = (self.directory.clone(), self.removed_replicas.clone());
+        let (data_dir_id, introductions, clocks) =
+            (self.data_dir_id, self.introductions.clone(), self.clocks.clone());
+        let node_state = NodeRecord {
+            boot_epoch: self.boot_epoch,
+            directory,
+            removed_replicas,
+            data_dir_id,
+            introductions,
+            clocks,
+            replicas,
+        };
+        NodeSnapshot { upto: self.last, node_state }
     }
 
-    /// Returns the ID of the data directory. If there is none yet, records `minted` as the ID.
-    pub fn folder(&mut self, minted: u64) -> u64 {
-        if self.folder.is_none() {
-            self.folder = Some(minted);
-            self.push(&Body::Folder(minted));
+    /// Returns the ID of the data directory. If there is none yet, records `new_id` as the ID.
+    pub fn data_dir_id(&mut self, new_id: u64) -> u64 {
+        if self.data_dir_id.is_none() {
+            self.data_dir_id = Some(new_id);
+            self.push(&Body::DataDirId(new_id));
         }
-        self.folder.unwrap_or(minted)
+        self.data_dir_id.unwrap_or(new_id)
     }
 
     /// Validates the introduction of a peer that claims to be `member` against its previous one,
@@ -224,19 +233,23 @@ impl NodeLog {
     ///
     /// # Errors
     /// If the peer cannot be that member. Nothing is recorded in that case.
-    pub fn meet(&mut self, member: NodeId, as_whom: Introduction) -> Result<(), IdentityMismatch> {
-        let known = self.met.get(&member);
-        known.map_or(Ok(()), |known| as_whom.follows(known))?;
-        if known != Some(&as_whom) {
-            self.met.insert(member, as_whom);
-            self.push(&Body::Met { member, as_whom });
+    pub fn record_introduction(
+        &mut self,
+        member: NodeId,
+        introduction: Introduction,
+    ) -> Result<(), IdentityMismatch> {
+        let known = self.introductions.get(&member);
+        known.map_or(Ok(()), |known| introduction.follows(known))?;
+        if known != Some(&introduction) {
+            self.introductions.insert(member, introduction);
+            self.push(&Body::PeerIntroduced { member, introduction });
         }
         Ok(())
     }
 
     /// The latest recorded introduction of a member.
     pub(crate) fn introduction_of(&self, member: NodeId) -> Option<Introduction> {
-        self.met.get(&member).copied()
+        self.introductions.get(&member).copied()
     }
 
     /// The cluster that this data directory belongs to, if that is known.
@@ -246,9 +259,9 @@ impl NodeLog {
 
     /// Records the cluster that this data directory belongs to.
     pub(crate) fn set_affiliation(&mut self, affiliation: Affiliation) {
-        let as_whom = affiliation.to_stored();
-        self.met.insert(IDENTITY_SLOT, as_whom);
-        self.push(&Body::Met { member: IDENTITY_SLOT, as_whom });
+        let introduction = affiliation.to_stored();
+        self.introductions.insert(IDENTITY_SLOT, introduction);
+        self.push(&Body::PeerIntroduced { member: IDENTITY_SLOT, introduction });
     }
 
     /// The last recorded offset of this node's wall clock from the time of each shard. A missing
@@ -274,24 +287,24 @@ impl NodeLog {
 
     /// Records the removal of this node's replica of `group`. Its hard state `hard` is kept, so
     /// that a later replica cannot vote twice in a term.
-    pub fn give_up(&mut self, group: ShardId, hard: HardState) {
-        self.given_up.insert(group, hard);
-        self.push(&Body::GivenUp { group });
+    pub fn remove_replica(&mut self, group: ShardId, hard: HardState) {
+        self.removed_replicas.insert(group, hard);
+        self.push(&Body::ReplicaRemoved { group });
     }
 
     /// The hard state of this node's removed replica of `group`, or the default if there is none.
     pub fn voted(&self, group: ShardId) -> HardState {
-        self.given_up.get(&group).copied().unwrap_or_default()
+        self.removed_replicas.get(&group).copied().unwrap_or_default()
     }
 
     /// Whether this node's replica of `group` was removed and has not been recreated.
-    pub fn has_given_up(&self, group: ShardId) -> bool {
-        self.given_up.contains_key(&group)
+    pub fn was_replica_removed(&self, group: ShardId) -> bool {
+        self.removed_replicas.contains_key(&group)
     }
 
     /// Records an update of a group: its hard state, if changed, and new entries, which replace its
     /// log from `first` on.
-    pub(crate) fn turn(
+    pub(crate) fn append_update(
         &mut self,
         group: ShardId,
         hard: Option<HardState>,
@@ -302,23 +315,23 @@ impl NodeLog {
         let mut hard = hard;
         let mut first = first;
         if entries.is_empty() {
-            return self.push(&Body::Turn { group, hard, first, entries: Vec::new() });
+            return self.push(&Body::GroupUpdate { group, hard, first, entries: Vec::new() });
         }
         for piece in pieces(entries) {
-            self.push(&Body::Turn { group, hard: hard.take(), first, entries: piece.to_vec() });
+            self.push(&Body::GroupUpdate { group, hard: hard.take(), first, entries: piece.to_vec() });
             first = Index(first.0 + piece.len() as u64);
         }
         self.last
     }
 
-    /// Records that a group restarts from the snapshot `machine` at `base`, with an empty log.
-    pub(crate) fn base(&mut self, group: ShardId, base: &SnapshotMeta, machine: &[Bytes]) -> Lsn {
+    /// Records that a group restarts from the snapshot `chunks` at `base`, with an empty log.
+    pub(crate) fn append_snapshot(&mut self, group: ShardId, base: &SnapshotMeta, chunks: &[Bytes]) -> Lsn {
         self.groups.insert(group);
-        self.given_up.remove(&group);
-        for piece in machine {
-            self.push(&Body::Machine { group, piece: piece.clone() });
+        self.removed_replicas.remove(&group);
+        for piece in chunks {
+            self.push(&Body::SnapshotPiece { group, piece: piece.clone() });
         }
-        let pieces = u32::try_from(machine.len()).expect("fewer than 2^32 pieces");
+        let pieces = u32::try_from(chunks.len()).expect("fewer than 2^32 pieces");
         self.push(&Body::Base { group, base: base.clone(), pieces })
     }
 

@@ -24,9 +24,9 @@ pub(super) const VERSIONS: Versions =
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Body {
     /// The node started with this boot epoch.
-    Life(u64),
+    BootEpoch(u64),
     /// An update of one group's hard state and log.
-    Turn {
+    GroupUpdate {
         group: ShardId,
         /// `None` if unchanged.
         hard: Option<HardState>,
@@ -35,18 +35,18 @@ pub(super) enum Body {
         entries: Vec<LogEntry>,
     },
     /// One piece of a group's snapshot.
-    Machine { group: ShardId, piece: Bytes },
-    /// The group restarts with an empty log, from the snapshot in its last `pieces` `Machine`
+    SnapshotPiece { group: ShardId, piece: Bytes },
+    /// The group restarts with an empty log, from the snapshot in its last `pieces` `SnapshotPiece`
     /// records.
     Base { group: ShardId, base: SnapshotMeta, pieces: u32 },
     /// The group's replica was removed from this node. Its hard state is kept.
-    GivenUp { group: ShardId },
+    ReplicaRemoved { group: ShardId },
     /// This node's copy of the cluster directory, in the format of feature level 1.
     Directory(Directory),
     /// The ID of this data directory, generated on first use.
-    Folder(u64),
+    DataDirId(u64),
     /// The introduction received from a member.
-    Met { member: NodeId, as_whom: Introduction },
+    PeerIntroduced { member: NodeId, introduction: Introduction },
     /// The cluster directory, encoded by [`Directory::encode`].
     Cluster(Bytes),
     /// The offset of this node's wall clock from the time of each shard that it hosts. Replaces all
@@ -59,14 +59,14 @@ impl Body {
     fn level(&self) -> FeatureLevel {
         match self {
             Body::Cluster(_) | Body::Clocks(_) => FeatureLevel::OWNED_SESSIONS,
-            Body::Life(_)
-            | Body::Turn { .. }
-            | Body::Machine { .. }
+            Body::BootEpoch(_)
+            | Body::GroupUpdate { .. }
+            | Body::SnapshotPiece { .. }
             | Body::Base { .. }
-            | Body::GivenUp { .. }
+            | Body::ReplicaRemoved { .. }
             | Body::Directory(_)
-            | Body::Folder(_)
-            | Body::Met { .. } => FeatureLevel::FIRST,
+            | Body::DataDirId(_)
+            | Body::PeerIntroduced { .. } => FeatureLevel::FIRST,
         }
     }
 
@@ -74,14 +74,14 @@ impl Body {
         format::encode(VERSIONS.of(self.level()), self)
     }
 
-    /// Decodes the body of `record`, as a binary whose highest feature level is `program` would.
+    /// Decodes the body of `record`, as a binary whose highest feature level is `max_level` would.
     ///
     /// # Errors
     /// If the record has an unsupported version or is malformed.
-    pub(super) fn decode(program: FeatureLevel, record: &Record) -> Result<Body, NodeLogError> {
+    pub(super) fn decode(max_level: FeatureLevel, record: &Record) -> Result<Body, NodeLogError> {
         let malformed = NodeLogError::Malformed(record.lsn);
         match record.body.split_first() {
-            Some((&version, body)) if VERSIONS.is_readable_by(program, version) => {
+            Some((&version, body)) if VERSIONS.is_readable_by(max_level, version) => {
                 format::exactly(body).ok_or(malformed)
             }
             Some((&version, _)) => Err(NodeLogError::Version(record.lsn, version)),
@@ -132,12 +132,12 @@ impl fmt::Display for NodeLogError {
             NodeLogError::Malformed(lsn) => write!(f, "record {lsn} of the log cannot be decoded"),
             NodeLogError::Gap { lsn, group, expected, found } => write!(
                 f,
-                "record {lsn} of the log has entries of shard {group} from {found} on, and those from {expected} on are missing; \
-                 remove the node from the cluster and let it come back under a new number, with an empty data folder"
+                "WAL record {lsn} continues shard {group} at entry {found}, but the next entry must be {expected}; \
+                 replace this node with `quorate members replace`, using a new node ID and an empty data directory"
             ),
             NodeLogError::UnknownGroup(lsn, group) => write!(
                 f,
-                "record {lsn} of the log is for shard {group}, of which no record or snapshot tells how it began"
+                "WAL record {lsn} refers to shard {group}, which no earlier record or snapshot created"
             ),
             NodeLogError::SnapshotMalformed => f.write_str("the snapshot of the node cannot be decoded"),
             NodeLogError::Directory(why) => write!(f, "the directory of the cluster cannot be used: {why}"),

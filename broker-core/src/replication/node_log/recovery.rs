@@ -18,17 +18,17 @@ const BOOT_EPOCH_MAX: u64 = u64::MAX / 2;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RecoveredNodeState {
     /// The last recorded boot epoch; 0 on the first start.
-    pub(super) life: u64,
+    pub(super) boot_epoch: u64,
     /// The node's replicas, by shard.
     pub(super) replicas: BTreeMap<ShardId, Replica>,
     /// The hard state of replicas that were removed from this node.
-    pub(super) given_up: BTreeMap<ShardId, HardState>,
+    pub(super) removed_replicas: BTreeMap<ShardId, HardState>,
     /// The last recorded cluster directory; `None` on the first start.
     pub(super) directory: Option<Directory>,
     /// The ID of the data directory; `None` on the first start.
-    pub(super) folder: Option<u64>,
+    pub(super) data_dir_id: Option<u64>,
     /// The latest introduction (data directory and process identity) received from each member.
-    pub(super) met: BTreeMap<NodeId, Introduction>,
+    pub(super) introductions: BTreeMap<NodeId, Introduction>,
     /// The offset of the node's wall clock from the time of each shard.
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
     /// The LSN of the last record.
@@ -38,28 +38,33 @@ pub(super) struct RecoveredNodeState {
 }
 
 /// Loads the snapshot and replays the records after it, as a binary whose highest feature level is
-/// `program` would.
-pub(super) fn read(program: FeatureLevel, recovered: &Recovered) -> Result<RecoveredNodeState, NodeLogError> {
+/// `max_level` would.
+pub(super) fn read(
+    max_level: FeatureLevel,
+    recovered: &Recovered,
+) -> Result<RecoveredNodeState, NodeLogError> {
     let mut found = RecoveredNodeState::default();
     if let Some(snapshot) = &recovered.snapshot {
-        let held = snapshot::decode(program, &snapshot.chunks)?;
-        if held.life > BOOT_EPOCH_MAX || snapshot.upto.0 > COUNTER_MAX {
+        let node_state = snapshot::decode(max_level, &snapshot.chunks)?;
+        if node_state.boot_epoch > BOOT_EPOCH_MAX || snapshot.upto.0 > COUNTER_MAX {
             return Err(NodeLogError::SnapshotMalformed);
         }
-        (found.life, found.replicas) = (held.life, held.replicas);
-        (found.given_up, found.directory) = (held.given_up, held.directory);
-        (found.folder, found.met) = (held.folder, held.met);
-        found.clocks = held.clocks;
+        (found.boot_epoch, found.replicas) = (node_state.boot_epoch, node_state.replicas);
+        (found.removed_replicas, found.directory) = (node_state.removed_replicas, node_state.directory);
+        (found.data_dir_id, found.introductions) = (node_state.data_dir_id, node_state.introductions);
+        found.clocks = node_state.clocks;
         found.last = snapshot.upto;
     }
     // Snapshot pieces whose `Base` record has not been read yet. A crash can leave an incomplete
     // snapshot, followed by the pieces of a later one.
     let mut pieces: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
     for record in &recovered.records {
-        match Body::decode(program, record)? {
-            Body::Life(life) if life > BOOT_EPOCH_MAX => return Err(NodeLogError::Malformed(record.lsn)),
-            Body::Life(life) => found.life = life,
-            Body::Machine { group, piece } => pieces.entry(group).or_default().push(piece),
+        match Body::decode(max_level, record)? {
+            Body::BootEpoch(boot_epoch) if boot_epoch > BOOT_EPOCH_MAX => {
+                return Err(NodeLogError::Malformed(record.lsn));
+            }
+            Body::BootEpoch(boot_epoch) => found.boot_epoch = boot_epoch,
+            Body::SnapshotPiece { group, piece } => pieces.entry(group).or_default().push(piece),
             Body::Base { group, base, pieces: count } => {
                 let mut all = pieces.remove(&group).unwrap_or_default();
                 let machine = usize::try_from(count)
@@ -70,26 +75,28 @@ pub(super) fn read(program: FeatureLevel, recovered: &Recovered) -> Result<Recov
                 let mut replica = Replica::at(base, machine);
                 // Keep the previous hard state, unless the snapshot's term is higher: the record of
                 // that term may be lost.
-                let before = found.given_up.remove(&group);
+                let before = found.removed_replicas.remove(&group);
                 let before = found.replicas.get(&group).map(|old| old.hard).or(before);
                 if let Some(hard) = before.filter(|hard| hard.term >= replica.hard.term) {
                     replica.hard = hard;
                 }
                 found.replicas.insert(group, replica);
             }
-            Body::GivenUp { group } => {
+            Body::ReplicaRemoved { group } => {
                 let replica = found.replicas.remove(&group);
                 let replica = replica.ok_or(NodeLogError::UnknownGroup(record.lsn, group))?;
-                found.given_up.insert(group, replica.hard);
+                found.removed_replicas.insert(group, replica.hard);
             }
             Body::Directory(directory) => found.directory = Some(directory),
             Body::Cluster(directory) => {
                 found.directory = Some(Directory::decode(&directory).map_err(NodeLogError::Directory)?);
             }
-            Body::Folder(folder) => found.folder = Some(folder),
-            Body::Met { member, as_whom } => drop(found.met.insert(member, as_whom)),
+            Body::DataDirId(data_dir_id) => found.data_dir_id = Some(data_dir_id),
+            Body::PeerIntroduced { member, introduction } => {
+                found.introductions.insert(member, introduction);
+            }
             Body::Clocks(clocks) => found.clocks = clocks,
-            Body::Turn { group, hard, first, entries } => {
+            Body::GroupUpdate { group, hard, first, entries } => {
                 let replica = found.replicas.get_mut(&group);
                 let replica = replica.ok_or(NodeLogError::UnknownGroup(record.lsn, group))?;
                 replica.hard = hard.unwrap_or(replica.hard);

@@ -17,12 +17,12 @@ use std::collections::BTreeMap;
 /// The header chunk, after a version byte. Clusters at feature level 1 use [`SnapshotHeaderV7`] instead.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SnapshotHeader {
-    pub(super) life: u64,
+    pub(super) boot_epoch: u64,
     /// The cluster directory, encoded by [`Directory::encode`].
     pub(super) directory: Option<Bytes>,
-    pub(super) given_up: BTreeMap<ShardId, HardState>,
-    pub(super) folder: Option<u64>,
-    pub(super) met: BTreeMap<NodeId, Introduction>,
+    pub(super) removed_replicas: BTreeMap<ShardId, HardState>,
+    pub(super) data_dir_id: Option<u64>,
+    pub(super) introductions: BTreeMap<NodeId, Introduction>,
     pub(super) groups: Vec<SnapshotGroup>,
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
 }
@@ -30,11 +30,11 @@ pub(super) struct SnapshotHeader {
 /// The persistent state of a node, as stored in its snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct NodeRecord {
-    pub(super) life: u64,
+    pub(super) boot_epoch: u64,
     pub(super) directory: Option<Directory>,
-    pub(super) given_up: BTreeMap<ShardId, HardState>,
-    pub(super) folder: Option<u64>,
-    pub(super) met: BTreeMap<NodeId, Introduction>,
+    pub(super) removed_replicas: BTreeMap<ShardId, HardState>,
+    pub(super) data_dir_id: Option<u64>,
+    pub(super) introductions: BTreeMap<NodeId, Introduction>,
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
     pub(super) replicas: BTreeMap<ShardId, Replica>,
 }
@@ -43,7 +43,7 @@ pub(super) struct NodeRecord {
 #[derive(Debug)]
 pub struct NodeSnapshot {
     pub(super) upto: Lsn,
-    pub(super) held: NodeRecord,
+    pub(super) node_state: NodeRecord,
 }
 
 impl NodeSnapshot {
@@ -55,11 +55,11 @@ impl NodeSnapshot {
     /// Adds the missing shard states and encodes the complete snapshot.
     pub fn complete(mut self, machines: impl IntoIterator<Item = (ShardId, Vec<Bytes>)>) -> Snapshot {
         for (group, machine) in machines {
-            if let Some(replica) = self.held.replicas.get_mut(&group) {
+            if let Some(replica) = self.node_state.replicas.get_mut(&group) {
                 replica.machine = machine;
             }
         }
-        Snapshot { upto: self.upto, chunks: encode(self.held) }
+        Snapshot { upto: self.upto, chunks: encode(self.node_state) }
     }
 }
 
@@ -74,8 +74,9 @@ pub(super) struct SnapshotGroup {
 }
 
 /// Encodes the node's state as chunks.
-pub(super) fn encode(held: NodeRecord) -> Vec<Bytes> {
-    let NodeRecord { life, directory, given_up, folder, met, clocks, replicas } = held;
+pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
+    let NodeRecord { boot_epoch, directory, removed_replicas, data_dir_id, introductions, clocks, replicas } =
+        node_state;
     let level = directory.as_ref().map_or(FeatureLevel::FIRST, Directory::level);
     let mut groups = Vec::new();
     // Reserve a slot for the header, which can only be built after all groups.
@@ -95,19 +96,33 @@ pub(super) fn encode(held: NodeRecord) -> Vec<Bytes> {
     }
     let version = VERSIONS.of(level);
     chunks[0] = if level == FeatureLevel::FIRST {
-        format::encode(version, &SnapshotHeaderV7 { life, directory, given_up, folder, met, groups })
+        format::encode(
+            version,
+            &SnapshotHeaderV7 { boot_epoch, directory, removed_replicas, data_dir_id, introductions, groups },
+        )
     } else {
         let directory = directory.as_ref().map(Directory::encode);
-        format::encode(version, &SnapshotHeader { life, directory, given_up, folder, met, groups, clocks })
+        format::encode(
+            version,
+            &SnapshotHeader {
+                boot_epoch,
+                directory,
+                removed_replicas,
+                data_dir_id,
+                introductions,
+                groups,
+                clocks,
+            },
+        )
     };
     chunks
 }
 
-/// Decodes a node snapshot, as a binary whose highest feature level is `program` would.
-pub(super) fn decode(program: FeatureLevel, chunks: &[Bytes]) -> Result<NodeRecord, NodeLogError> {
+/// Decodes a node snapshot, as a binary whose highest feature level is `max_level` would.
+pub(super) fn decode(max_level: FeatureLevel, chunks: &[Bytes]) -> Result<NodeRecord, NodeLogError> {
     let (first, rest) = chunks.split_first().ok_or(NodeLogError::SnapshotMalformed)?;
     let contents: Option<SnapshotHeader> = match first.split_first() {
-        Some((&version, _)) if !VERSIONS.is_readable_by(program, version) => {
+        Some((&version, _)) if !VERSIONS.is_readable_by(max_level, version) => {
             return Err(NodeLogError::SnapshotVersion(version));
         }
         Some((&version, contents)) if version == VERSIONS.of(FeatureLevel::FIRST) => {
@@ -116,14 +131,29 @@ pub(super) fn decode(program: FeatureLevel, chunks: &[Bytes]) -> Result<NodeReco
         Some((_, contents)) => format::exactly(contents),
         None => None,
     };
-    let SnapshotHeader { life, directory, given_up, folder, met, groups, clocks } =
-        contents.ok_or(NodeLogError::SnapshotMalformed)?;
+    let SnapshotHeader {
+        boot_epoch,
+        directory,
+        removed_replicas,
+        data_dir_id,
+        introductions,
+        groups,
+        clocks,
+    } = contents.ok_or(NodeLogError::SnapshotMalformed)?;
     let directory =
         directory.as_deref().map(Directory::decode).transpose().map_err(NodeLogError::Directory)?;
     let mut rest = rest.iter();
     let replicas = groups.into_iter().map(|group| replica(group, &mut rest)).collect::<Option<_>>();
     match (replicas, rest.next()) {
-        (Some(replicas), None) => Ok(NodeRecord { life, directory, given_up, folder, met, clocks, replicas }),
+        (Some(replicas), None) => Ok(NodeRecord {
+            boot_epoch,
+            directory,
+            removed_replicas,
+            data_dir_id,
+            introductions,
+            clocks,
+            replicas,
+        }),
         _ => Err(NodeLogError::SnapshotMalformed),
     }
 }
@@ -145,9 +175,9 @@ fn replica<'a>(
 }
 
 fn count(chunks: usize) -> u32 {
-    u32::try_from(chunks).expect("fewer than 2^32 chunks of a megabyte")
+    u32::try_from(chunks).expect("the chunk count fits u32")
 }
 
 fn index(count: u32) -> usize {
-    usize::try_from(count).expect("32 bits fit")
+    usize::try_from(count).expect("u32 fits usize")
 }

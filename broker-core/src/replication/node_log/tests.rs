@@ -31,21 +31,21 @@ fn hard(term: u64, commit: u64) -> HardState {
 }
 
 /// A log together with the simulated disk that holds its records.
-struct Written {
+struct TestLog {
     log: NodeLog,
     disk: Recovered,
 }
 
-impl Written {
+impl TestLog {
     fn new() -> Self {
         let Opened { log, replicas, .. } =
-            NodeLog::open(&Recovered::default(), Instant::ZERO).expect("nothing to read");
+            NodeLog::open(&Recovered::default(), Instant::ZERO).expect("an empty log opens");
         assert!(replicas.is_empty());
-        Written { log, disk: Recovered::default() }
+        TestLog { log, disk: Recovered::default() }
     }
 
     fn store(&mut self) {
-        let write = self.log.take_write(Instant::ZERO).expect("something was recorded");
+        let write = self.log.take_write(Instant::ZERO).expect("a write is pending");
         self.disk.records.extend(write.records);
         self.log.persisted(write.id);
     }
@@ -57,17 +57,22 @@ impl Written {
 
 #[test]
 fn group_records_are_recovered() {
-    let mut written = Written::new();
-    written.log.begin_life();
-    written.log.base(GROUP, &base(), &[]);
-    written.log.base(ShardId(4), &base(), &[Bytes::from_static(b"machine")]);
-    written.log.turn(GROUP, Some(hard(2, 1)), Index(2), &[entry(2, "a"), entry(2, "b"), entry(2, "c")]);
-    written.store();
+    let mut stored = TestLog::new();
+    stored.log.increment_boot_epoch();
+    stored.log.append_snapshot(GROUP, &base(), &[]);
+    stored.log.append_snapshot(ShardId(4), &base(), &[Bytes::from_static(b"machine")]);
+    stored.log.append_update(
+        GROUP,
+        Some(hard(2, 1)),
+        Index(2),
+        &[entry(2, "a"), entry(2, "b"), entry(2, "c")],
+    );
+    stored.store();
     // A new leader's entries overwrite the uncommitted ones.
-    written.log.turn(GROUP, Some(hard(5, 2)), Index(3), &[entry(5, "B")]);
-    written.store();
-    let (log, replicas) = written.read().expect("it can be read");
-    assert_eq!((log.life(), log.durable(), log.is_idle()), (1, Lsn(6), true));
+    stored.log.append_update(GROUP, Some(hard(5, 2)), Index(3), &[entry(5, "B")]);
+    stored.store();
+    let (log, replicas) = stored.read().expect("the log is readable");
+    assert_eq!((log.boot_epoch(), log.durable(), log.is_idle()), (1, Lsn(6), true));
     let expected = Replica {
         hard: hard(5, 2),
         base: base(),
@@ -80,39 +85,47 @@ fn group_records_are_recovered() {
 
 #[test]
 fn only_synced_records_are_durable() {
-    let mut written = Written::new();
-    let (first, _) = (written.log.base(GROUP, &base(), &[]), written.log.base(ShardId(1), &base(), &[]));
-    let write = written.log.take_write(Instant::from_millis(5)).expect("two records");
-    let later = written.log.turn(GROUP, Some(hard(2, 1)), Index(2), &[]);
-    assert!(written.log.durable() < first && !written.log.is_idle());
-    assert_eq!(written.log.stalled_since(), Some(Instant::ZERO));
-    assert_eq!(Vec::from_iter(written.log.persisted(write.id)), [ShardId(1), GROUP]);
-    assert!((first..later).contains(&written.log.durable()), "the later record is not handed out");
-    let write = written.log.take_write(Instant::from_millis(6)).expect("one record");
+    let mut stored = TestLog::new();
+    let (first, _) = (
+        stored.log.append_snapshot(GROUP, &base(), &[]),
+        stored.log.append_snapshot(ShardId(1), &base(), &[]),
+    );
+    let write = stored.log.take_write(Instant::from_millis(5)).expect("two records");
+    let later = stored.log.append_update(GROUP, Some(hard(2, 1)), Index(2), &[]);
+    assert!(stored.log.durable() < first && !stored.log.is_idle());
+    assert_eq!(stored.log.stalled_since(), Some(Instant::ZERO));
+    assert_eq!(Vec::from_iter(stored.log.persisted(write.id)), [ShardId(1), GROUP]);
+    assert!((first..later).contains(&stored.log.durable()), "the later record is not submitted yet");
+    let write = stored.log.take_write(Instant::from_millis(6)).expect("one record");
     assert_eq!(write.records.len(), 1);
-    assert_eq!(Vec::from_iter(written.log.persisted(write.id)), [GROUP]);
-    assert!(written.log.is_idle() && written.log.stalled_since().is_none());
+    assert_eq!(Vec::from_iter(stored.log.persisted(write.id)), [GROUP]);
+    assert!(stored.log.is_idle() && stored.log.stalled_since().is_none());
 }
 
 #[test]
 fn node_snapshot_replaces_earlier_records() {
-    let mut written = Written::new();
-    written.log.begin_life();
-    written.log.base(GROUP, &base(), &[]);
-    written.log.turn(GROUP, Some(hard(2, 3)), Index(2), &[entry(2, "a"), entry(2, "b"), entry(2, "c")]);
-    written.store();
+    let mut stored = TestLog::new();
+    stored.log.increment_boot_epoch();
+    stored.log.append_snapshot(GROUP, &base(), &[]);
+    stored.log.append_update(
+        GROUP,
+        Some(hard(2, 3)),
+        Index(2),
+        &[entry(2, "a"), entry(2, "b"), entry(2, "c")],
+    );
+    stored.store();
     let at = SnapshotMeta { index: Index(3), term: Term(2), ..base() };
     let machine = vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")];
     let now = Replica { hard: hard(2, 3), base: at, machine, entries: vec![entry(2, "c")] };
     let other = Replica::at(base(), vec![]);
     let replicas = BTreeMap::from([(GROUP, now.clone()), (ShardId(9), other.clone())]);
-    written.disk.snapshot = Some(written.log.snapshot(replicas));
-    written.disk.records.clear();
-    assert_eq!(written.log.log_bytes(), 0);
-    written.log.turn(GROUP, None, Index(5), &[entry(2, "d")]);
-    written.store();
-    let (log, replicas) = written.read().expect("it can be read");
-    assert_eq!((log.life(), log.durable()), (1, Lsn(4)));
+    stored.disk.snapshot = Some(stored.log.snapshot(replicas));
+    stored.disk.records.clear();
+    assert_eq!(stored.log.log_bytes(), 0);
+    stored.log.append_update(GROUP, None, Index(5), &[entry(2, "d")]);
+    stored.store();
+    let (log, replicas) = stored.read().expect("the log is readable");
+    assert_eq!((log.boot_epoch(), log.durable()), (1, Lsn(4)));
     assert_eq!(replicas[&GROUP].entries, [entry(2, "c"), entry(2, "d")]);
     assert_eq!(Replica { entries: now.entries.clone(), ..replicas[&GROUP].clone() }, now);
     assert_eq!(replicas[&ShardId(9)], other);
@@ -121,48 +134,48 @@ fn node_snapshot_replaces_earlier_records() {
 
 #[test]
 fn large_append_spans_records_and_may_be_torn() {
-    let mut written = Written::new();
-    written.log.base(GROUP, &base(), &[]);
+    let mut stored = TestLog::new();
+    stored.log.append_snapshot(GROUP, &base(), &[]);
     let large = LogEntry { term: Term(2), kind: EntryKind::Machine, data: Bytes::from(vec![7; 400_000]) };
-    written.log.turn(GROUP, Some(hard(2, 6)), Index(2), &vec![large; 5]);
-    written.store();
-    let (_, replicas) = written.read().expect("it can be read");
+    stored.log.append_update(GROUP, Some(hard(2, 6)), Index(2), &vec![large; 5]);
+    stored.store();
+    let (_, replicas) = stored.read().expect("the log is readable");
     assert_eq!((replicas[&GROUP].hard, replicas[&GROUP].entries.len()), (hard(2, 6), 5));
-    assert_eq!(written.disk.records.len(), 4, "two entries a record");
-    written.disk.records.truncate(2);
-    let (_, replicas) = written.read().expect("what is left can be read");
-    assert_eq!(replicas[&GROUP].hard, hard(2, 3), "no more is committed than is there");
+    assert_eq!(stored.disk.records.len(), 4, "two entries per record");
+    stored.disk.records.truncate(2);
+    let (_, replicas) = stored.read().expect("the truncated log is readable");
+    assert_eq!(replicas[&GROUP].hard, hard(2, 3), "the commit index is clamped to the log");
 }
 
 #[test]
 fn incomplete_snapshot_is_ignored_on_recovery() {
-    let mut written = Written::new();
-    written.log.base(GROUP, &base(), &[]);
+    let mut stored = TestLog::new();
+    stored.log.append_snapshot(GROUP, &base(), &[]);
     let later = SnapshotMeta { index: Index(9), term: Term(4), ..base() };
     let pieces = [Bytes::from_static(b"left"), Bytes::from_static(b"right")];
-    written.log.base(GROUP, &later, &pieces);
-    written.store();
-    written.disk.records.truncate(2);
-    let (mut log, replicas) = written.read().expect("what is left can be read");
+    stored.log.append_snapshot(GROUP, &later, &pieces);
+    stored.store();
+    stored.disk.records.truncate(2);
+    let (mut log, replicas) = stored.read().expect("the truncated log is readable");
     assert_eq!(replicas[&GROUP], Replica::at(base(), vec![]));
-    log.base(GROUP, &later, &pieces);
-    written.log = log;
-    written.store();
-    let (_, replicas) = written.read().expect("it can be read");
+    log.append_snapshot(GROUP, &later, &pieces);
+    stored.log = log;
+    stored.store();
+    let (_, replicas) = stored.read().expect("the log is readable");
     assert_eq!((&replicas[&GROUP].base, &replicas[&GROUP].machine[..]), (&later, &pieces[..]));
 }
 
 #[test]
 fn unreadable_log_is_rejected_with_specific_error() {
-    let mut written = Written::new();
-    written.log.base(GROUP, &base(), &[]);
-    written.log.turn(GROUP, None, Index(2), &[entry(2, "a")]);
-    written.log.turn(GROUP, None, Index(3), &[entry(2, "b")]);
-    written.store();
-    let whole = written.disk.records.clone();
+    let mut stored = TestLog::new();
+    stored.log.append_snapshot(GROUP, &base(), &[]);
+    stored.log.append_update(GROUP, None, Index(2), &[entry(2, "a")]);
+    stored.log.append_update(GROUP, None, Index(3), &[entry(2, "b")]);
+    stored.store();
+    let whole = stored.disk.records.clone();
     let mut refused = |records: Vec<Record>| {
-        written.disk.records = records;
-        written.read().err()
+        stored.disk.records = records;
+        stored.read().err()
     };
     let gap = NodeLogError::Gap { lsn: Lsn(3), group: GROUP, expected: Index(2), found: Index(3) };
     assert_eq!(refused(vec![whole[0].clone(), whole[2].clone()]), Some(gap));
@@ -182,62 +195,62 @@ fn unreadable_log_is_rejected_with_specific_error() {
             .to_string()
             .contains("without one")
     );
-    assert!(gap.to_string().contains("new number"));
+    assert!(gap.to_string().contains("new node ID"));
 }
 
 #[test]
 fn peer_identities_are_recovered_and_mismatches_rejected() {
-    let mut written = Written::new();
-    let folder = written.log.folder(77);
-    assert_eq!((folder, written.log.folder(78)), (77, 77));
-    let (met, peer) = (|folder, life, start| Introduction { folder, life, start }, NodeId(2));
-    assert_eq!(written.log.meet(peer, met(5, 3, 10)), Ok(()));
-    written.store();
-    let snapshot = written.log.snapshot(BTreeMap::new());
+    let mut stored = TestLog::new();
+    let folder = stored.log.data_dir_id(77);
+    assert_eq!((folder, stored.log.data_dir_id(78)), (77, 77));
+    let (introduction, peer) = (|folder, life, start| Introduction { folder, life, start }, NodeId(2));
+    assert_eq!(stored.log.record_introduction(peer, introduction(5, 3, 10)), Ok(()));
+    stored.store();
+    let snapshot = stored.log.snapshot(BTreeMap::new());
     let disks = [
-        Recovered { records: written.disk.records.clone(), snapshot: None },
+        Recovered { records: stored.disk.records.clone(), snapshot: None },
         Recovered { records: Vec::new(), snapshot: Some(snapshot) },
     ];
     for disk in disks {
-        let mut log = NodeLog::open(&disk, Instant::ZERO).expect("it can be read").log;
-        assert_eq!(log.folder(79), 77);
-        assert_eq!(log.meet(peer, met(6, 9, 11)), Err(IdentityMismatch::OtherFolder));
-        assert_eq!(log.meet(peer, met(5, 2, 11)), Err(IdentityMismatch::OlderFolder));
+        let mut log = NodeLog::open(&disk, Instant::ZERO).expect("the log is readable").log;
+        assert_eq!(log.data_dir_id(79), 77);
+        assert_eq!(log.record_introduction(peer, introduction(6, 9, 11)), Err(IdentityMismatch::OtherFolder));
+        assert_eq!(log.record_introduction(peer, introduction(5, 2, 11)), Err(IdentityMismatch::OlderFolder));
         assert_eq!(
-            log.meet(peer, met(5, 3, 11)),
+            log.record_introduction(peer, introduction(5, 3, 11)),
             Err(IdentityMismatch::OlderFolder),
-            "a copy, started again"
+            "a restarted copy of the data directory"
         );
-        assert!(log.is_idle(), "nothing is recorded of strangers");
-        assert_eq!(log.meet(peer, met(5, 3, 10)), Ok(()));
-        assert!(log.is_idle(), "nor of who is known");
-        assert_eq!(log.meet(peer, met(5, 4, 12)), Ok(()));
-        assert_eq!(log.meet(peer, met(5, 3, 10)), Err(IdentityMismatch::OlderFolder));
+        assert!(log.is_idle(), "a rejected introduction is not recorded");
+        assert_eq!(log.record_introduction(peer, introduction(5, 3, 10)), Ok(()));
+        assert!(log.is_idle(), "a known introduction is not recorded again");
+        assert_eq!(log.record_introduction(peer, introduction(5, 4, 12)), Ok(()));
+        assert_eq!(log.record_introduction(peer, introduction(5, 3, 10)), Err(IdentityMismatch::OlderFolder));
     }
 }
 
 #[test]
 fn removed_replica_keeps_its_hard_state() {
-    let mut written = Written::new();
+    let mut stored = TestLog::new();
     let directory = Directory::unknown(4, 3);
-    written.log.directory(&directory);
-    written.log.base(GROUP, &base(), &[]);
-    written.log.turn(GROUP, Some(hard(5, 1)), Index(2), &[]);
-    written.log.give_up(GROUP, hard(5, 1));
-    written.store();
-    let reopen = |disk: &Recovered| NodeLog::open(disk, Instant::ZERO).expect("it can be read");
-    let Opened { log, replicas, directory: found } = reopen(&written.disk);
+    stored.log.directory(&directory);
+    stored.log.append_snapshot(GROUP, &base(), &[]);
+    stored.log.append_update(GROUP, Some(hard(5, 1)), Index(2), &[]);
+    stored.log.remove_replica(GROUP, hard(5, 1));
+    stored.store();
+    let reopen = |disk: &Recovered| NodeLog::open(disk, Instant::ZERO).expect("the log is readable");
+    let Opened { log, replicas, directory: found } = reopen(&stored.disk);
     assert_eq!((replicas.len(), found), (0, Some(directory.clone())));
-    assert_eq!((log.has_given_up(GROUP), log.voted(GROUP)), (true, hard(5, 1)));
+    assert_eq!((log.was_replica_removed(GROUP), log.voted(GROUP)), (true, hard(5, 1)));
     // The vote is also recovered from a snapshot.
-    let snapshot = written.log.snapshot(BTreeMap::new());
+    let snapshot = stored.log.snapshot(BTreeMap::new());
     let disk = Recovered { snapshot: Some(snapshot), ..Recovered::default() };
     let Opened { mut log, directory: found, .. } = reopen(&disk);
     assert_eq!((log.voted(GROUP), found), (hard(5, 1), Some(directory)));
     // A recreated replica has no entries, but keeps its vote.
-    log.base(GROUP, &SnapshotMeta::of_joining(), &[]);
-    assert!(!log.has_given_up(GROUP));
-    let records = log.take_write(Instant::ZERO).expect("something was recorded").records;
+    log.append_snapshot(GROUP, &SnapshotMeta::of_joining(), &[]);
+    assert!(!log.was_replica_removed(GROUP));
+    let records = log.take_write(Instant::ZERO).expect("a write is pending").records;
     let Opened { replicas, .. } = reopen(&Recovered { records, ..disk });
     let joining = &replicas[&GROUP];
     assert_eq!((joining.hard, &joining.base), (hard(5, 0), &SnapshotMeta::of_joining()));
@@ -245,38 +258,38 @@ fn removed_replica_keeps_its_hard_state() {
 
 #[test]
 fn clock_offsets_are_recovered() {
-    let mut written = Written::new();
-    written.log.directory(&raised());
-    written.log.set_clocks(BTreeMap::from([(GROUP, ClockOffset::default())]));
-    written.log.set_clocks(clocks());
-    written.store();
-    let records = written.read().expect("it can be read").0;
-    let snapshot = written.log.snapshot(BTreeMap::new());
+    let mut stored = TestLog::new();
+    stored.log.directory(&raised());
+    stored.log.set_clocks(BTreeMap::from([(GROUP, ClockOffset::default())]));
+    stored.log.set_clocks(clocks());
+    stored.store();
+    let records = stored.read().expect("the log is readable").0;
+    let snapshot = stored.log.snapshot(BTreeMap::new());
     let disk = Recovered { snapshot: Some(snapshot), ..Recovered::default() };
-    let snapshot = NodeLog::open(&disk, Instant::ZERO).expect("it can be read").log;
+    let snapshot = NodeLog::open(&disk, Instant::ZERO).expect("the log is readable").log;
     assert_eq!([records.clocks(), snapshot.clocks()], [&clocks(), &clocks()]);
 }
 
 #[test]
 fn log_is_idle_once_synced() {
-    let mut log = Written::new().log;
-    assert_eq!((log.life(), log.log_bytes(), log.is_idle()), (0, 0, true));
-    log.begin_life();
+    let mut log = TestLog::new().log;
+    assert_eq!((log.boot_epoch(), log.log_bytes(), log.is_idle()), (0, 0, true));
+    log.increment_boot_epoch();
     let one = log.log_bytes();
-    assert!(one > 0 && !log.is_idle(), "it is to be written");
-    log.begin_life();
-    assert_eq!((log.life(), log.log_bytes()), (2, 2 * one));
+    assert!(one > 0 && !log.is_idle(), "the record is not written yet");
+    log.increment_boot_epoch();
+    assert_eq!((log.boot_epoch(), log.log_bytes()), (2, 2 * one));
     let write = log.take_write(Instant::ZERO).expect("two records");
-    assert!(!log.is_idle(), "it is being written");
+    assert!(!log.is_idle(), "the write is in flight");
     log.persisted(write.id);
     assert!(log.is_idle());
 }
 
 fn raised() -> Directory {
     let members = [1, 2].map(|node| (NodeId(node), Member::plain(NodeId(node), "192.0.2.1:7001")));
-    let mut directory = Directory::found(2, 2, BTreeMap::from(members));
+    let mut directory = Directory::bootstrap(2, 2, BTreeMap::from(members));
     let raise = MetaOp::Raise { version: directory.version(), level: FeatureLevel::OWNED_SESSIONS };
-    directory.apply(&raise).expect("a rise is never refused");
+    directory.apply(&raise).expect("raising the feature level is never refused");
     assert_eq!(directory.level(), FeatureLevel::OWNED_SESSIONS);
     directory
 }
@@ -300,53 +313,53 @@ fn record_encoding_is_stable() {
 #[test]
 fn snapshot_encoding_is_stable_and_preserves_feature_level() {
     let read = |chunks: &[Bytes]| snapshot::decode(FeatureLevel::NEWEST, chunks).ok();
-    let write = |held: &NodeRecord| snapshot::encode(held.clone());
-    let held = NodeRecord {
-        life: 3,
+    let write = |node_state: &NodeRecord| snapshot::encode(node_state.clone());
+    let node_state = NodeRecord {
+        boot_epoch: 3,
         directory: Some(raised()),
-        folder: Some(77),
+        data_dir_id: Some(77),
         clocks: clocks(),
         ..NodeRecord::default()
     };
-    hold("NodeSnapshot", read, write, &[("Held", held)]);
+    hold("NodeSnapshot", read, write, &[("Held", node_state)]);
 }
 
 #[test]
 fn older_binary_rejects_log_of_upgraded_cluster() {
-    let mut written = Written::new();
-    written.log.directory(&raised());
-    written.store();
-    let opened = NodeLog::open(&written.disk, Instant::ZERO).expect("this program knows the level");
+    let mut stored = TestLog::new();
+    stored.log.directory(&raised());
+    stored.store();
+    let opened = NodeLog::open(&stored.disk, Instant::ZERO).expect("this binary supports the feature level");
     assert_eq!(opened.directory, Some(raised()));
     let refused =
-        NodeLog::open_as(FeatureLevel::FIRST, &written.disk, Instant::ZERO).map(|opened| opened.directory);
+        NodeLog::open_as(FeatureLevel::FIRST, &stored.disk, Instant::ZERO).map(|opened| opened.directory);
     assert_eq!(refused, Err(NodeLogError::Version(Lsn(1), VERSIONS.newest(FeatureLevel::NEWEST))));
 }
 
 #[test]
 fn boot_epoch_near_overflow_is_rejected() {
-    let held = |life| snapshot::encode(NodeRecord { life, ..NodeRecord::default() });
+    let node_state = |life| snapshot::encode(NodeRecord { boot_epoch: life, ..NodeRecord::default() });
     let open = |snapshot, records| {
         let snapshot = Option::map(snapshot, |chunks| Snapshot { upto: Lsn(0), chunks });
         NodeLog::open(&Recovered { snapshot, records }, Instant::ZERO).map(|mut opened| {
-            opened.log.begin_life();
-            opened.log.life()
+            opened.log.increment_boot_epoch();
+            opened.log.boot_epoch()
         })
     };
-    let record = |life| vec![Record { lsn: Lsn(1), body: Body::Life(life).encode() }];
-    assert_eq!((open(Some(held(7)), vec![]), open(None, record(7))), (Ok(8), Ok(8)));
-    assert_eq!(open(Some(held(u64::MAX)), vec![]), Err(NodeLogError::SnapshotMalformed));
+    let record = |life| vec![Record { lsn: Lsn(1), body: Body::BootEpoch(life).encode() }];
+    assert_eq!((open(Some(node_state(7)), vec![]), open(None, record(7))), (Ok(8), Ok(8)));
+    assert_eq!(open(Some(node_state(u64::MAX)), vec![]), Err(NodeLogError::SnapshotMalformed));
     assert_eq!(open(None, record(u64::MAX - 1)), Err(NodeLogError::Malformed(Lsn(1))));
 }
 
 #[test]
 fn snapshot_index_near_overflow_is_rejected() {
     let read = |index| {
-        let mut written = Written::new();
-        written.log.base(GROUP, &SnapshotMeta { index: Index(index), ..base() }, &[]);
-        written.store();
-        written.read().map(|(_, replicas)| replicas[&GROUP].last())
+        let mut stored = TestLog::new();
+        stored.log.append_snapshot(GROUP, &SnapshotMeta { index: Index(index), ..base() }, &[]);
+        stored.store();
+        stored.read().map(|(_, replicas)| replicas[&GROUP].last())
     };
-    assert_eq!(read(u64::MAX / 2).expect("there is room for entries"), Index(u64::MAX / 2));
+    assert_eq!(read(u64::MAX / 2).expect("the index is in range"), Index(u64::MAX / 2));
     assert_eq!(read(u64::MAX).err(), Some(NodeLogError::Malformed(Lsn(1))));
 }

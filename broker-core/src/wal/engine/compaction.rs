@@ -9,7 +9,7 @@ use crate::wal::disk::{Disk, DiskError};
 use crate::wal::segment::DATA_START;
 use crate::wal::snapshot;
 use crate::wal::snapshot::SnapshotJob;
-use crate::wal::space::no_room;
+use crate::wal::space::disk_full_error;
 
 /// The fallback is kept only while the free space is at least this multiple of its size.
 const FREE_PER_FALLBACK: u64 = 4;
@@ -26,14 +26,14 @@ impl<D: Disk> Wal<D> {
         if self.snapshots.last().is_none_or(|newest| *newest < upto) {
             self.space.estimate.on_snapshot(upto, bytes);
         }
-        self.space.look(&mut self.disk);
+        self.space.refresh_free_space(&mut self.disk);
         self.release_fallback_if_low()?;
         let may_use_reserve = is_mostly_garbage
             || (self.space.is_low() && self.obsoleted_bytes(upto)? >= bytes + self.space.reserve_bytes());
         if self.space.free_for_snapshot(&mut self.disk, bytes, may_use_reserve)? {
             Ok(())
         } else {
-            Err(no_room(snapshot::TEMPORARY))
+            Err(disk_full_error(snapshot::TEMPORARY))
         }
     }
 
@@ -63,7 +63,7 @@ impl<D: Disk> Wal<D> {
             self.space.recycle(&mut self.disk, older)?;
         }
         self.disk.sync_dir()?;
-        self.space.look(&mut self.disk);
+        self.space.refresh_free_space(&mut self.disk);
         self.compact()
     }
 
@@ -81,7 +81,10 @@ impl<D: Disk> Wal<D> {
         self.space.allocate_reserve(&mut self.disk)?;
         // Seal the segment early: only sealed segments can be released, and a node with a full disk
         // writes too little to fill one.
-        if self.space.is_low() && self.end - DATA_START > self.rest() && !self.space.is_write_refused() {
+        if self.space.is_low()
+            && self.end - DATA_START > self.segment_bytes_left()
+            && !self.space.is_write_refused()
+        {
             self.sync_frames()?;
             self.begin_segment(self.last.next(), 0)?;
             self.release_fallback()?;
@@ -119,7 +122,7 @@ impl<D: Disk> Wal<D> {
         }
         self.space.recycle(&mut self.disk, newest)?;
         self.disk.sync_dir()?;
-        self.space.look(&mut self.disk);
+        self.space.refresh_free_space(&mut self.disk);
         Ok(())
     }
 }

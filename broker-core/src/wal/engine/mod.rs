@@ -77,11 +77,11 @@ impl<D: Disk> Wal<D> {
     /// in these cases. Also if a disk operation fails.
     pub fn open(disk: D, options: WalOptions) -> Result<(Wal<D>, Recovered), WalError> {
         let (found, recovered) = Wal::read(disk, options)?;
-        Ok((found.settle()?, recovered))
+        Ok((found.repair()?, recovered))
     }
 
     /// Reads the log on `disk` without modifying it. The returned records may still be lost in a
-    /// power failure, so their effects must not be exposed before [`ScannedWal::settle`].
+    /// power failure, so their effects must not be exposed before [`ScannedWal::repair`].
     ///
     /// # Errors
     /// If the data is corrupt, belongs to another node or has a newer format, or if a disk
@@ -100,11 +100,11 @@ impl<D: Disk> Wal<D> {
     /// If the LSNs do not continue consecutively from [`Wal::last_lsn`].
     pub fn append(&mut self, records: &[Record]) -> Result<(), WalError> {
         self.guard(|wal| {
-            wal.space.obstacle = None;
+            wal.space.last_refusal = None;
             if wal.append_frames(records)? == records.len() {
                 return Ok(());
             }
-            Err(wal.space.obstacle.clone().expect("what does not fit was refused by the disk"))
+            Err(wal.space.last_refusal.clone().expect("a partial append implies a disk error"))
         })
     }
 
@@ -122,20 +122,24 @@ impl<D: Disk> Wal<D> {
     }
 
     /// The remaining capacity of the log.
-    pub fn room(&self) -> DiskSpace {
-        self.space.room(if self.space.is_write_refused() { 0 } else { self.rest() as u64 })
+    pub fn disk_space(&self) -> DiskSpace {
+        self.space.disk_space(if self.space.is_write_refused() {
+            0
+        } else {
+            self.segment_bytes_left() as u64
+        })
     }
 
-    /// Refreshes the disk's free space, which other programs also affect. [`Wal::room`] uses the
+    /// Refreshes the disk's free space, which other programs also affect. [`Wal::disk_space`] uses the
     /// result.
-    pub fn look(&mut self) {
-        self.space.look(&mut self.disk);
+    pub fn refresh_free_space(&mut self) {
+        self.space.refresh_free_space(&mut self.disk);
     }
 
     /// Whether the disk lacks space for the next segment, or has little space for new data. If so,
     /// call [`Wal::prepare`] again after a delay.
-    pub fn is_cramped(&self) -> bool {
-        self.space.is_cramped() || !self.room().has_margin()
+    pub fn is_low_on_space(&self) -> bool {
+        self.space.is_low_on_space() || !self.disk_space().has_margin()
     }
 
     /// Makes all records durable.
@@ -164,7 +168,7 @@ impl<D: Disk> Wal<D> {
     /// If a disk operation fails.
     pub fn prepare(&mut self) -> Result<(), WalError> {
         self.guard(|wal| {
-            wal.look();
+            wal.refresh_free_space();
             wal.release_fallback_if_low()?;
             if wal.is_writable()? { wal.space.prepare(&mut wal.disk) } else { Ok(()) }
         })
@@ -198,7 +202,7 @@ impl<D: Disk> Wal<D> {
     pub fn begin_snapshot(&mut self, snapshot: Snapshot) -> Result<SnapshotJob, WalError> {
         assert!(
             snapshot.upto <= self.last,
-            "a snapshot of records that were not appended: {}",
+            "the snapshot covers record {}, which was not appended",
             snapshot.upto
         );
         self.snapshot_job += 1;
@@ -217,14 +221,14 @@ impl<D: Disk> Wal<D> {
     /// # Panics
     /// If `job` was abandoned, for example because another snapshot was started.
     pub fn step_snapshot(&mut self, job: &mut SnapshotJob) -> Result<bool, WalError> {
-        assert_eq!(job.number(), self.snapshot_job, "this snapshot was abandoned for another one");
+        assert_eq!(job.number(), self.snapshot_job, "this snapshot job was superseded by a later one");
         self.guard_snapshot(|wal| {
             let written = job.step(&mut wal.disk)?;
             if written {
                 wal.finalize_snapshot(job)?;
             } else {
                 wal.space.temporary_bytes = job.bytes();
-                wal.look();
+                wal.refresh_free_space();
             }
             Ok(written)
         })
@@ -282,7 +286,7 @@ impl<D: Disk> Wal<D> {
                 snapshot::discard(&mut wal.disk)?;
                 wal.snapshot_job += 1;
                 wal.space.temporary_bytes = 0;
-                wal.look();
+                wal.refresh_free_space();
                 Ok(Err(error.into()))
             }
             result => result.map(Ok),
@@ -295,9 +299,9 @@ impl<D: Disk> Wal<D> {
         let begun = self.last;
         let mut written = begun;
         for record in records {
-            assert_eq!(record.lsn, self.last.next(), "records are numbered on");
+            assert_eq!(record.lsn, self.last.next(), "LSNs must be consecutive");
             let frame = frame::frame_bytes(record.body.len());
-            if self.rest() < self.frames.len() + frame {
+            if self.segment_bytes_left() < self.frames.len() + frame {
                 self.write_records(&mut written)?;
                 self.sync_frames()?;
                 if written.next() != record.lsn || !self.begin_segment(record.lsn, frame)? {
@@ -309,7 +313,7 @@ impl<D: Disk> Wal<D> {
             self.last = record.lsn;
         }
         self.write_records(&mut written)?;
-        Ok(usize::try_from(written.0 - begun.0).expect("as many as records"))
+        Ok(usize::try_from(written.0 - begun.0).expect("the count is at most the number of records"))
     }
 
     /// Rolls over to a new segment that can hold a frame of `frame` bytes. Returns false if the
@@ -336,7 +340,7 @@ impl<D: Disk> Wal<D> {
             Err(error) if error.is_refusal() => {
                 self.frames.clear();
                 self.last = *written;
-                self.space.obstacle = Some(error);
+                self.space.last_refusal = Some(error);
             }
             Err(error) => return Err(error),
         }
@@ -349,7 +353,7 @@ impl<D: Disk> Wal<D> {
         if !self.space.is_write_refused() {
             return Ok(true);
         }
-        let zeros = vec![0; self.rest().min(PROBE_BYTES)];
+        let zeros = vec![0; self.segment_bytes_left().min(PROBE_BYTES)];
         match self.disk.write_at(&self.space.active().name, self.end as u64, &zeros) {
             Ok(()) => Ok(true),
             Err(error) if error.is_refusal() => Ok(false),
@@ -382,7 +386,10 @@ impl<D: Disk> Wal<D> {
         self.sync_frames()?;
         // Skip the attestation if it does not fit. The existence of the next segment will prove
         // durability.
-        if self.attested < self.durable && self.rest() >= ATTEST_BYTES && !self.space.is_write_refused() {
+        if self.attested < self.durable
+            && self.segment_bytes_left() >= ATTEST_BYTES
+            && !self.space.is_write_refused()
+        {
             let salt = self.space.active().salt;
             frame::put_attest(&mut self.frames, salt, self.durable);
             let mut last = self.last;
@@ -396,7 +403,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// The bytes left in the active segment.
-    fn rest(&self) -> usize {
+    fn segment_bytes_left(&self) -> usize {
         usize::try_from(self.space.active().bytes).expect("a segment fits into memory") - self.end
     }
 }

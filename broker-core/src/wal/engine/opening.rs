@@ -47,9 +47,9 @@ impl<D: Disk> ScannedWal<D> {
             let content = Content::Nothing(files);
             return Ok((ScannedWal { disk, options, content }, Recovered::default()));
         }
-        let mut survey = recovery::survey(&mut disk, options.node, files)?;
-        let recovered = std::mem::take(&mut survey.recovered);
-        Ok((ScannedWal { disk, options, content: Content::Log(Box::new(survey)) }, recovered))
+        let mut scan = recovery::scan_directory(&mut disk, options.node, files)?;
+        let recovered = std::mem::take(&mut scan.recovered);
+        Ok((ScannedWal { disk, options, content: Content::Log(Box::new(scan)) }, recovered))
     }
 
     /// The underlying disk.
@@ -62,11 +62,11 @@ impl<D: Disk> ScannedWal<D> {
     ///
     /// # Errors
     /// If a disk operation fails.
-    pub fn settle(self) -> Result<Wal<D>, WalError> {
+    pub fn repair(self) -> Result<Wal<D>, WalError> {
         let ScannedWal { disk, options, content } = self;
         match content {
             Content::Nothing(files) => begin(disk, options, files).map_err(WalError::from),
-            Content::Log(survey) => resume(disk, options, *survey),
+            Content::Log(scan) => resume(disk, options, *scan),
         }
     }
 }
@@ -75,7 +75,7 @@ fn begin<D: Disk>(mut disk: D, options: WalOptions, files: Files) -> Result<Wal<
     let identity = Identity { data: options.data_id, node: options.node };
     let mut space = clean(&mut disk, identity, options.segment_bytes, files)?;
     if !space.add_segment(&mut disk, Lsn(1), 0)? {
-        return Err(space.obstacle.expect("a segment that cannot be made was refused by the disk"));
+        return Err(space.last_refusal.expect("a failed segment allocation implies a disk error"));
     }
     let report = RecoveryReport { segments: 1, ..RecoveryReport::default() };
     Ok(Wal {
@@ -93,30 +93,30 @@ fn begin<D: Disk>(mut disk: D, options: WalOptions, files: Files) -> Result<Wal<
     })
 }
 
-fn resume<D: Disk>(mut disk: D, options: WalOptions, survey: RecoveryScan) -> Result<Wal<D>, WalError> {
-    let identity = Identity { data: survey.data, node: options.node };
-    let mut space = clean(&mut disk, identity, options.segment_bytes, survey.files)?;
-    space.segments.extend(survey.segments);
-    if let Some(newest) = survey.kept.last() {
+fn resume<D: Disk>(mut disk: D, options: WalOptions, scan: RecoveryScan) -> Result<Wal<D>, WalError> {
+    let identity = Identity { data: scan.data, node: options.node };
+    let mut space = clean(&mut disk, identity, options.segment_bytes, scan.files)?;
+    space.segments.extend(scan.segments);
+    if let Some(newest) = scan.kept.last() {
         space.estimate.on_snapshot(*newest, disk.len(&snapshot::name(*newest))?);
     }
-    space.estimate.on_append(survey.last, survey.log_bytes);
-    space.look(&mut disk);
-    let end = survey.tail.unproven_at + survey.tail.unproven.len();
+    space.estimate.on_append(scan.last, scan.log_bytes);
+    space.refresh_free_space(&mut disk);
+    let end = scan.tail.unproven_at + scan.tail.unproven.len();
     let mut wal = Wal {
         disk,
         space,
         end,
-        last: survey.last,
-        durable: survey.last,
-        attested: survey.proven,
-        snapshots: survey.kept,
+        last: scan.last,
+        durable: scan.last,
+        attested: scan.proven,
+        snapshots: scan.kept,
         snapshot_job: 0,
         failed: None,
         frames: Vec::new(),
-        report: survey.report,
+        report: scan.report,
     };
-    wal.rewrite_tail(survey.tail.unproven_at, &survey.tail.unproven)?;
+    wal.rewrite_tail(scan.tail.unproven_at, &scan.tail.unproven)?;
     wal.write_attest()?;
     wal.release_fallback_if_low()?;
     wal.space.allocate_reserve(&mut wal.disk)?;
@@ -139,7 +139,7 @@ impl<D: Disk> Wal<D> {
         let mut zero_at = self.end as u64;
         while zero_at < *bytes {
             let len = (*bytes - zero_at).min(ZEROS.len() as u64);
-            let zeros = &ZEROS[..usize::try_from(len).expect("at most the array's length")];
+            let zeros = &ZEROS[..usize::try_from(len).expect("the length is at most that of ZEROS")];
             self.disk.write_at(name, zero_at, zeros)?;
             zero_at += len;
         }

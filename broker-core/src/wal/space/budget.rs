@@ -22,16 +22,16 @@ pub(super) const BLOCK_BYTES: u64 = 4096;
 
 impl Space {
     /// The remaining capacity of the log, given that the active segment has `rest` bytes left.
-    pub(in crate::wal) fn room(&self, rest: u64) -> DiskSpace {
-        if self.free_bytes.is_none() && self.obstacle.is_none() {
+    pub(in crate::wal) fn disk_space(&self, rest: u64) -> DiskSpace {
+        if self.free_bytes.is_none() && self.last_refusal.is_none() {
             return DiskSpace::AMPLE;
         }
-        let unallocated = self.free().saturating_sub(self.shortest());
-        let unallocated = if unallocated < self.shortest() { 0 } else { unallocated };
+        let unallocated = self.free().saturating_sub(self.segment_bytes_min());
+        let unallocated = if unallocated < self.segment_bytes_min() { 0 } else { unallocated };
         let spares = self.all_spares().map(|spare| spare.bytes - DATA_START as u64).sum::<u64>();
         let bytes = rest + spares + unallocated;
         let reserve = u64::try_from(i128::from(bytes) - self.growth(rest)).unwrap_or(0);
-        DiskSpace { bytes, reserve: reserve.max(self.shortest()) }
+        DiskSpace { bytes, reserve: reserve.max(self.segment_bytes_min()) }
     }
 
     /// How many bytes the state may still grow by. Negative if it is too large already.
@@ -45,7 +45,7 @@ impl Space {
             _ => rest + (slack - for_rest) * 4 / 9,
         };
         // The first segment is allocated regardless of the budget, and may take most of a small disk.
-        if self.active().seq == 1 { growth.max(rest - i128::from(self.shortest())) } else { growth }
+        if self.active().seq == 1 { growth.max(rest - i128::from(self.segment_bytes_min())) } else { growth }
     }
 
     /// Whether a snapshot still fits after a new segment of `bytes` has been filled with new state.
@@ -79,7 +79,7 @@ impl Space {
             disk.remove(&short.name)?;
         }
         disk.sync_dir()?;
-        self.look(disk);
+        self.refresh_free_space(disk);
         Ok(())
     }
 
@@ -113,11 +113,11 @@ impl Space {
 
     /// The part of the pool that must remain after the state has grown by `growth` bytes.
     fn headroom(&self, growth: u64) -> u64 {
-        with_margin(self.estimate.bytes() + growth) + self.reserve_bytes() + self.shortest()
+        with_margin(self.estimate.bytes() + growth) + self.reserve_bytes() + self.segment_bytes_min()
     }
 
     fn free(&self) -> u64 {
-        self.free_bytes.filter(|_| self.obstacle.is_none()).unwrap_or(0)
+        self.free_bytes.filter(|_| self.last_refusal.is_none()).unwrap_or(0)
     }
 
     fn all_spares(&self) -> impl Iterator<Item = &Spare> {
@@ -126,7 +126,9 @@ impl Space {
 
     /// The full size of the reserve file.
     pub(in crate::wal) fn reserve_bytes(&self) -> u64 {
-        self.shortest().max(RESERVE_BYTES_MIN.min(4 * self.segment_bytes)).next_multiple_of(BLOCK_BYTES)
+        self.segment_bytes_min()
+            .max(RESERVE_BYTES_MIN.min(4 * self.segment_bytes))
+            .next_multiple_of(BLOCK_BYTES)
     }
 }
 

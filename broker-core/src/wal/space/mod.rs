@@ -46,7 +46,7 @@ pub(super) struct Space {
     pub(super) free_bytes: Option<u64>,
     /// The last recoverable error from creating or writing a segment. While it is set, no new
     /// segment file is created; [`Space::prepare`] clears it and retries.
-    pub(super) obstacle: Option<DiskError>,
+    pub(super) last_refusal: Option<DiskError>,
 }
 
 /// A file that can become a segment.
@@ -69,7 +69,7 @@ impl Space {
             estimate: SnapshotEstimate::new(segment_bytes / SAMPLES_PER_SEGMENT),
             temporary_bytes: 0,
             free_bytes: None,
-            obstacle: None,
+            last_refusal: None,
         }
     }
 
@@ -94,11 +94,11 @@ impl Space {
     /// # Panics
     /// If no segment has been added yet.
     pub(super) fn active(&self) -> &Segment {
-        self.segments.back().expect("a log has a segment")
+        self.segments.back().expect("a log has at least one segment")
     }
 
     /// Adds a segment that starts at record `first` and can hold a frame of `frame` bytes. Returns
-    /// false after a recoverable error such as a full disk, which is stored in [`Space::obstacle`].
+    /// false after a recoverable error such as a full disk, which is stored in [`Space::last_refusal`].
     ///
     /// All records of the previous segment must be durable, because recovery relies on that.
     pub(super) fn add_segment<D: Disk>(
@@ -116,7 +116,7 @@ impl Space {
         sector[..header.len()].copy_from_slice(&header);
         match disk.write_at(&spare.name, 0, &sector) {
             Err(error) if error.is_refusal() => {
-                self.obstacle = Some(error);
+                self.last_refusal = Some(error);
                 self.spares.push(spare);
                 return Ok(false);
             }
@@ -126,7 +126,7 @@ impl Space {
         disk.rename(&spare.name, &segment.name)?;
         disk.sync_dir()?;
         self.segments.push_back(segment);
-        self.look(disk);
+        self.refresh_free_space(disk);
         self.allocate_reserve(disk)?;
         Ok(true)
     }
@@ -141,15 +141,15 @@ impl Space {
         }
         // The budget counts the long spare as free space, so delete it to make space for a short
         // file.
-        let least = needed.max(self.shortest());
-        let must_split = self.obstacle.is_none() && !self.has_free(least) && self.can_afford(0);
-        if let Some(place) =
-            fitting.take_if(|place| must_split && self.spares[*place].bytes >= least + self.shortest())
+        let least = needed.max(self.segment_bytes_min());
+        let must_split = self.last_refusal.is_none() && !self.has_free(least) && self.can_afford(0);
+        if let Some(place) = fitting
+            .take_if(|place| must_split && self.spares[*place].bytes >= least + self.segment_bytes_min())
         {
             disk.remove(&self.spares.remove(place).name)?;
-            self.look(disk);
+            self.refresh_free_space(disk);
         }
-        if self.obstacle.is_none()
+        if self.last_refusal.is_none()
             && let Some(spare) = self.create_spare(disk, needed)?
         {
             return Ok(Some(spare));
@@ -160,12 +160,12 @@ impl Space {
 
     /// Preallocates the next segment if the disk has space, so that an append need not wait for it.
     pub(super) fn prepare<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
-        self.look(disk);
-        self.obstacle = None;
+        self.refresh_free_space(disk);
+        self.last_refusal = None;
         self.allocate_reserve(disk)?;
         let longest = self.spares.iter().map(|spare| spare.bytes).max();
         let least = match longest {
-            None if self.can_afford(self.shortest()) => self.shortest(),
+            None if self.can_afford(self.segment_bytes_min()) => self.segment_bytes_min(),
             // A short spare exists, so only a full-size one is worth creating.
             Some(bytes) if bytes < self.segment_bytes && self.may_create(self.segment_bytes) => {
                 self.segment_bytes
@@ -176,7 +176,7 @@ impl Space {
             disk.sync(&spare.name)?;
             disk.sync_dir()?;
             self.spares.push(spare);
-            self.look(disk);
+            self.refresh_free_space(disk);
         }
         Ok(())
     }
@@ -193,7 +193,7 @@ impl Space {
             } else {
                 disk.remove(&old.name)?;
             }
-            self.obstacle = None;
+            self.last_refusal = None;
         }
         Ok(())
     }
@@ -205,30 +205,30 @@ impl Space {
     }
 
     /// Refreshes the cached free space of the disk.
-    pub(super) fn look<D: Disk>(&mut self, disk: &mut D) {
+    pub(super) fn refresh_free_space<D: Disk>(&mut self, disk: &mut D) {
         self.free_bytes = disk.free_bytes();
     }
 
     /// Whether a write to an existing file failed because the disk is full.
     pub(super) fn is_write_refused(&self) -> bool {
-        self.obstacle.as_ref().is_some_and(|refused| refused.call == "write_at")
+        self.last_refusal.as_ref().is_some_and(|refused| refused.call == "write_at")
     }
 
     /// Whether a full-size segment cannot be allocated, because of a disk error or the space
     /// budget.
-    pub(super) fn is_cramped(&self) -> bool {
-        self.obstacle.is_some() || !self.can_afford(self.segment_bytes)
+    pub(super) fn is_low_on_space(&self) -> bool {
+        self.last_refusal.is_some() || !self.can_afford(self.segment_bytes)
     }
 
     /// The minimum length of a newly created segment.
-    pub(super) fn shortest(&self) -> u64 {
+    pub(super) fn segment_bytes_min(&self) -> u64 {
         (self.segment_bytes / SEGMENT_SHRINK_FACTOR_MAX).next_multiple_of(SECTOR)
     }
 
     /// Creates a file for a full-size segment or, if space is low, for a shorter one of at least
     /// `least` bytes.
     fn create_spare<D: Disk>(&mut self, disk: &mut D, least: u64) -> Result<Option<Spare>, DiskError> {
-        let least = least.max(self.shortest());
+        let least = least.max(self.segment_bytes_min());
         let mut bytes = self.segment_bytes.max(least);
         loop {
             let name = self.spare_name();
@@ -241,7 +241,7 @@ impl Space {
                     Err(error) => return Err(error),
                 }
             } else {
-                no_room(&name)
+                disk_full_error(&name)
             };
             // Fail instead of retrying: an oversized record could block smaller later records
             // forever.
@@ -249,7 +249,7 @@ impl Space {
                 return Err(refused);
             }
             if bytes == least {
-                self.obstacle = Some(refused);
+                self.last_refusal = Some(refused);
                 return Ok(None);
             }
             bytes = (bytes / 2).next_multiple_of(SECTOR).max(least);
@@ -264,7 +264,7 @@ impl Space {
     /// Whether the disk has space for a segment of `bytes` and a small snapshot. True if its free
     /// space is unknown.
     fn has_free(&self, bytes: u64) -> bool {
-        self.free_bytes.is_none_or(|free| free >= bytes + self.shortest())
+        self.free_bytes.is_none_or(|free| free >= bytes + self.segment_bytes_min())
     }
 
     fn spare_name(&mut self) -> String {
@@ -275,7 +275,7 @@ impl Space {
 }
 
 /// Builds a disk-full error for the creation of the file `name`.
-pub(super) fn no_room(name: &str) -> DiskError {
+pub(super) fn disk_full_error(name: &str) -> DiskError {
     let (file, reason) = (name.to_owned(), "no space left on device".to_owned());
     DiskError { call: "create", file, kind: DiskErrorKind::Full, reason }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// One action of a client's script.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Act {
+pub(super) enum Action {
     /// CONNECT, possibly taking over the session from another connection.
     Connect { gateway: usize, clean_start: bool, will: bool },
     /// DISCONNECT.
@@ -23,12 +23,12 @@ pub(super) enum Act {
     Retain { moves: Option<usize> },
     /// PUBLISH with QoS 1 and RETAIN to the client's will topic, announcing that it is online
     /// again.
-    SayBack,
+    AnnounceOnline,
 }
 
 /// A client's action in progress.
 #[derive(Debug)]
-pub(super) enum Doing {
+pub(super) enum InProgress {
     Connect {
         gateway: usize,
         clean_start: bool,
@@ -85,11 +85,11 @@ impl Conn {
 pub(super) struct Client {
     pub(super) name: ByteString,
     pub(super) durable: bool,
-    pub(super) script: VecDeque<Act>,
+    pub(super) script: VecDeque<Action>,
     pub(super) conn: Option<Conn>,
     /// The connection number and gateway of a CONNECT in flight.
     pub(super) connecting: Option<(u64, usize)>,
-    pub(super) doing: Option<Doing>,
+    pub(super) in_progress: Option<InProgress>,
     /// Whether the client is waiting for a response.
     pub(super) waits: bool,
     pub(super) conns: u64,
@@ -99,14 +99,14 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(index: usize, name: String, durable: bool, script: &[Act]) -> Self {
+    pub(super) fn new(index: usize, name: String, durable: bool, script: &[Action]) -> Self {
         Client {
             name: ByteString::from(name),
             durable,
             script: script.iter().copied().collect(),
             conn: None,
             connecting: None,
-            doing: None,
+            in_progress: None,
             waits: false,
             conns: 0,
             publishes: 0,
@@ -121,7 +121,7 @@ impl Client {
 
     /// Whether the client can take its next step.
     pub(super) fn is_ready(&self) -> bool {
-        !self.waits && (self.doing.is_some() || !self.script.is_empty())
+        !self.waits && (self.in_progress.is_some() || !self.script.is_empty())
     }
 
     /// The gateway that the client is connected or connecting to.

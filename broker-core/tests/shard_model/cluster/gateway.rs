@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The recipient of a response: a client and its connection number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     pub(super) client: usize,
     pub(super) conn: u64,
 }
@@ -14,7 +14,7 @@ pub(super) struct Asker {
 struct Request {
     sequence: u64,
     op: Op,
-    asker: Option<Asker>,
+    requester: Option<Requester>,
 }
 
 #[derive(Default)]
@@ -37,10 +37,10 @@ impl Gateway {
         Gateway { id, alive: true, streams: BTreeMap::new() }
     }
 
-    pub(super) fn ask(&mut self, shard: ShardId, op: Op, asker: Option<Asker>) {
+    pub(super) fn request(&mut self, shard: ShardId, op: Op, requester: Option<Requester>) {
         let stream = self.streams.entry(shard).or_default();
         stream.last += 1;
-        stream.unanswered.push_back(Request { sequence: stream.last, op: op.clone(), asker });
+        stream.unanswered.push_back(Request { sequence: stream.last, op: op.clone(), requester });
         let stamp = stream.stamp(self.id, stream.last);
         stream.link.push_back((stamp, op));
     }
@@ -72,11 +72,11 @@ impl Gateway {
     /// Crashes the gateway. Requests in flight may still arrive, but only up to a CONNECT with
     /// clean start: its client has reconnected elsewhere and could lose state acknowledged since
     /// then.
-    pub(super) fn crash(&mut self, letters_arrive: bool) {
+    pub(super) fn crash(&mut self, in_flight_arrives: bool) {
         self.alive = false;
         for stream in self.streams.values_mut() {
             let keeps = |(_, op): &(Stamp, Op)| {
-                letters_arrive && !matches!(op, Op::Attach(attach) if attach.clean_start)
+                in_flight_arrives && !matches!(op, Op::Attach(attach) if attach.clean_start)
             };
             let end = stream.link.iter().position(|sent| !keeps(sent)).unwrap_or(stream.link.len());
             stream.link.truncate(end);
@@ -85,11 +85,11 @@ impl Gateway {
 
     /// Completes a request, and returns its operation and requester. `None` for a duplicate
     /// response.
-    pub(super) fn answered(&mut self, shard: ShardId, sequence: u64) -> Option<(Op, Option<Asker>)> {
+    pub(super) fn answered(&mut self, shard: ShardId, sequence: u64) -> Option<(Op, Option<Requester>)> {
         let stream = self.streams.get_mut(&shard)?;
         let at = stream.unanswered.iter().position(|request| request.sequence == sequence)?;
-        let request = stream.unanswered.remove(at).expect("just found");
-        Some((request.op, request.asker))
+        let request = stream.unanswered.remove(at).expect("the request was just found");
+        Some((request.op, request.requester))
     }
 
     pub(super) fn is_idle(&self) -> bool {

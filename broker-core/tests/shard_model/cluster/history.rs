@@ -51,7 +51,7 @@ pub(super) struct History {
 
 impl History {
     /// Checks the whole history at the end of a run.
-    pub(super) fn judge(&self, seen: &Seen, placement: &Placement) {
+    pub(super) fn check_invariants(&self, seen: &Seen, placement: &Placement) {
         for message in &self.published {
             for subscribed in &self.subscribed {
                 self.check_delivery(message, subscribed, seen, placement.topic_shard(&message.topic));

@@ -2,15 +2,15 @@
 //! delayed, duplicated, or lost and retransmitted. Acknowledged operations must still take effect,
 //! with the same result for four shards as for one.
 
+mod actions;
 mod client;
-mod doing;
-mod ending;
+mod final_state;
 mod gateway;
 mod history;
 mod shards;
 mod world;
 
-use client::Act;
+use client::Action;
 use proptest::prelude::*;
 use world::World;
 
@@ -24,23 +24,23 @@ const GATEWAYS: usize = 3;
 const FILTERS: [&str; 6] = ["t/#", "t/1", "#", "+/0", "own/#", "u"];
 const TOPICS: [&str; 4] = ["t/0", "t/1", "t/2", "u"];
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = Action> {
     let filter = 0..FILTERS.len();
     let publish = (0..TOPICS.len(), any::<bool>(), proptest::option::weighted(0.3, 0..GATEWAYS));
     prop_oneof![
         2 => (0..GATEWAYS, proptest::bool::weighted(0.2), any::<bool>())
-            .prop_map(|(gateway, clean_start, will)| Act::Connect { gateway, clean_start, will }),
-        1 => any::<bool>().prop_map(|discard_will| Act::Disconnect { discard_will }),
-        4 => (filter.clone(), any::<bool>()).prop_map(|(filter, retained)| Act::Subscribe { filter, retained }),
-        1 => filter.prop_map(|filter| Act::Unsubscribe { filter }),
-        8 => publish.prop_map(|(topic, exactly_once, moves)| Act::Publish { topic, exactly_once, moves }),
-        2 => proptest::option::weighted(0.3, 0..GATEWAYS).prop_map(|moves| Act::Retain { moves }),
-        1 => Just(Act::SayBack),
+            .prop_map(|(gateway, clean_start, will)| Action::Connect { gateway, clean_start, will }),
+        1 => any::<bool>().prop_map(|discard_will| Action::Disconnect { discard_will }),
+        4 => (filter.clone(), any::<bool>()).prop_map(|(filter, retained)| Action::Subscribe { filter, retained }),
+        1 => filter.prop_map(|filter| Action::Unsubscribe { filter }),
+        8 => publish.prop_map(|(topic, exactly_once, moves)| Action::Publish { topic, exactly_once, moves }),
+        2 => proptest::option::weighted(0.3, 0..GATEWAYS).prop_map(|moves| Action::Retain { moves }),
+        1 => Just(Action::AnnounceOnline),
     ]
 }
 
 /// Generates a script for each client, and the seed for all other random choices.
-fn run() -> impl Strategy<Value = (Vec<Vec<Act>>, u64)> {
+fn run() -> impl Strategy<Value = (Vec<Vec<Action>>, u64)> {
     let script = proptest::collection::vec(act(), 1..14);
     (proptest::collection::vec(script, DURABLE + CLEAN), any::<u64>())
 }
@@ -52,6 +52,6 @@ proptest! {
     fn acknowledged_operations_survive_stream_faults((scripts, seed) in run()) {
         let one = World::run(&scripts, 1, seed);
         let four = World::run(&scripts, 4, seed);
-        prop_assert_eq!(one.ending(), four.ending());
+        prop_assert_eq!(one.final_state(), four.final_state());
     }
 }

@@ -18,13 +18,13 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A message in a gateway's queue for clean sessions: its number, and its retained-message tag.
-pub(super) type Heard = (u64, Option<u64>);
+pub(super) type HubMessage = (u64, Option<u64>);
 
 /// Every message that was ever queued, by position, and the wills of all attachments.
 #[derive(Default)]
 pub(super) struct Seen {
     pub(super) queued: BTreeMap<(Incarnation, ShardId), Vec<u64>>,
-    pub(super) hubs: BTreeMap<(GatewayId, ShardId), Vec<Heard>>,
+    pub(super) hubs: BTreeMap<(GatewayId, ShardId), Vec<HubMessage>>,
     /// The message number of each attachment's will.
     pub(super) wills: BTreeMap<Attachment, u64>,
     /// Attachments whose DISCONNECT discarded the will.
@@ -32,7 +32,7 @@ pub(super) struct Seen {
 }
 
 pub(super) struct Shards {
-    pub(super) machines: Vec<ShardState>,
+    pub(super) states: Vec<ShardState>,
     pub(super) placement: Placement,
     pub(super) seen: Seen,
     pub(super) clock: WallTime,
@@ -52,7 +52,7 @@ impl Shards {
         let placement = Placement::new(count);
         let all = || (0..count).map(ShardId);
         let mut shards = Shards {
-            machines: all().map(|shard| ShardState::new(shard, placement)).collect(),
+            states: all().map(|shard| ShardState::new(shard, placement)).collect(),
             placement,
             seen: Seen::default(),
             clock: WallTime::from_millis(1_000),
@@ -75,8 +75,8 @@ impl Shards {
         }
     }
 
-    pub(super) fn machine(&self, shard: ShardId) -> &ShardState {
-        &self.machines[usize::from(shard.0)]
+    pub(super) fn state(&self, shard: ShardId) -> &ShardState {
+        &self.states[usize::from(shard.0)]
     }
 
     /// Appends an entry to the shard's log, decodes it again and applies it.
@@ -86,11 +86,11 @@ impl Shards {
         let entry = Entry { at: self.clock, stamp, op };
         self.logs[at].propose(entry.clone(), (), true);
         let write = self.logs[at].take_write(Instant::ZERO).expect("a record");
-        let read = decode(&write.records[0]).expect("what was written can be read");
+        let read = decode(&write.records[0]).expect("the written record is readable");
         assert_eq!(read, entry);
         let mut effects = Vec::new();
-        let verdict = self.machines[at].apply(&read, &mut effects);
-        self.machines[at].check();
+        let verdict = self.states[at].apply(&read, &mut effects);
+        self.states[at].check();
         self.note(shard, &read, &verdict);
         self.entries[at].push(read);
         (verdict, effects)
@@ -98,13 +98,13 @@ impl Shards {
 
     /// Simulates a leader change: the new leader restores its state from a snapshot.
     pub(super) fn change_leader(&mut self, shard: ShardId) {
-        let old = self.machine(shard);
+        let old = self.state(shard);
         let new = ShardState::restore(&old.snapshot(), self.placement).expect("a snapshot can be read");
         assert_eq!(new.snapshot(), old.snapshot(), "a snapshot holds everything");
         if let Some((frozen, then)) = self.frozen.insert(shard, (new.freeze(), new.snapshot())) {
-            assert_eq!(frozen.into_chunks(), then, "a copy stays as it was");
+            assert_eq!(frozen.into_chunks(), then, "a frozen copy is unaffected by later entries");
         }
-        self.machines[usize::from(shard.0)] = new;
+        self.states[usize::from(shard.0)] = new;
         self.lead(shard);
     }
 
@@ -114,21 +114,21 @@ impl Shards {
 
     /// Whether the outbox of `from` holds an operation that `to` has not applied.
     pub(super) fn may_forward(&self, from: ShardId, to: ShardId) -> bool {
-        let applied = self.machine(to).last_sequence(Producer::Shard(from));
-        self.machine(from).outbox(to, applied + 1).next().is_some()
+        let applied = self.state(to).last_sequence(Producer::Shard(from));
+        self.state(from).outbox(to, applied + 1).next().is_some()
     }
 
     /// Delivers one operation from the outbox of `from` to `to`: usually the next one, but
     /// sometimes a duplicate or one out of order.
     pub(super) fn forward(&mut self, from: ShardId, to: ShardId, rng: &mut Rng) -> Vec<Effect> {
         let producer = Producer::Shard(from);
-        let applied = self.machine(to).last_sequence(producer);
+        let applied = self.state(to).last_sequence(producer);
         let first = match rng.below(8) {
             0 => applied.saturating_sub(2),
             1 => applied + 2,
             _ => applied + 1,
         };
-        let Some((sequence, op)) = self.machine(from).outbox(to, first).next() else { return Vec::new() };
+        let Some((sequence, op)) = self.state(from).outbox(to, first).next() else { return Vec::new() };
         let op = Op::Peer(op.clone());
         let (verdict, effects) = self.apply(to, Some(Stamp { producer, sequence, answered: 0 }), op);
         let expected = match sequence {
@@ -138,43 +138,43 @@ impl Shards {
         };
         assert_eq!(verdict, expected, "{sequence} after {applied}");
         let last = if sequence == applied + 1 { sequence } else { applied };
-        assert_eq!(self.machine(to).last_sequence(producer), last);
+        assert_eq!(self.state(to).last_sequence(producer), last);
         effects
     }
 
     /// Whether the outbox of `from` holds an operation that `to` has applied but not confirmed.
     pub(super) fn may_confirm(&self, from: ShardId, to: ShardId) -> bool {
-        let applied = self.machine(to).last_sequence(Producer::Shard(from));
-        self.machine(from).outbox(to, 0).next().is_some_and(|(first, _)| first <= applied)
+        let applied = self.state(to).last_sequence(Producer::Shard(from));
+        self.state(from).outbox(to, 0).next().is_some_and(|(first, _)| first <= applied)
     }
 
     pub(super) fn confirm(&mut self, from: ShardId, to: ShardId) {
-        let upto = self.machine(to).last_sequence(Producer::Shard(from));
+        let upto = self.state(to).last_sequence(Producer::Shard(from));
         self.apply(from, None, Op::StreamConfirmed { shard: to, upto });
     }
 
     /// Checks that replaying each shard's log reproduces its state.
     pub(super) fn check_replicas(&self) {
-        for (machine, entries) in self.machines.iter().zip(&self.entries) {
-            let mut replica = ShardState::new(machine.shard(), self.placement);
+        for (state, entries) in self.states.iter().zip(&self.entries) {
+            let mut replica = ShardState::new(state.shard(), self.placement);
             for entry in entries {
                 replica.apply(entry, &mut Vec::new());
             }
-            assert_eq!(replica.snapshot(), machine.snapshot(), "a replica of shard {}", machine.shard());
+            assert_eq!(replica.snapshot(), state.snapshot(), "a replica of shard {}", state.shard());
         }
     }
 
     /// Records the messages that an entry added to queues, and its effect on wills.
     fn note(&mut self, shard: ShardId, entry: &Entry, verdict: &Verdict) {
-        let machine = &self.machines[usize::from(shard.0)];
-        for (session, held) in machine.participants() {
+        let state = &self.states[usize::from(shard.0)];
+        for (session, participant) in state.participants() {
             let seen = self.seen.queued.entry((session, shard)).or_default();
-            while (seen.len() as u64) < held.queue.tail().0 {
+            while (seen.len() as u64) < participant.queue.tail().0 {
                 let position = Position(seen.len() as u64);
-                let Some(Slot::Waiting(queued)) = held.queue.get(position) else {
-                    panic!("what was just queued waits");
+                let Some(Slot::Waiting(queued)) = participant.queue.get(position) else {
+                    panic!("a newly queued message is still pending");
                 };
-                seen.push(number(machine.message(queued.offset)));
+                seen.push(number(state.message(queued.offset)));
             }
         }
         let producers: BTreeSet<GatewayId> = entry
@@ -184,11 +184,12 @@ impl Shards {
             .chain(self.seen.hubs.keys().map(|(gateway, _)| *gateway))
             .collect();
         for gateway in producers {
-            let Some(hub) = machine.hub(gateway) else { continue };
+            let Some(hub) = state.hub(gateway) else { continue };
             let seen = self.seen.hubs.entry((gateway, shard)).or_default();
             while (seen.len() as u64) < hub.tail().0 {
-                let entry = hub.get(Position(seen.len() as u64)).expect("what was just queued waits");
-                seen.push((number(machine.message(entry.offset)), entry.tag));
+                let entry =
+                    hub.get(Position(seen.len() as u64)).expect("a newly queued message is still pending");
+                seen.push((number(state.message(entry.offset)), entry.tag));
             }
         }
         match (&entry.op, verdict) {

@@ -1,6 +1,6 @@
 //! The simulation loop, which picks each step with a seeded RNG.
 
-use super::client::{Act, Client, Conn};
+use super::client::{Action, Client, Conn};
 use super::gateway::{Gateway, is_answer};
 use super::history::History;
 use super::shards::{Shards, number};
@@ -32,7 +32,7 @@ enum Move {
     Answer(usize),
     Forward(ShardId, ShardId),
     Confirm(ShardId, ShardId),
-    Act(usize),
+    Action(usize),
     Notice(usize),
     Lose(usize),
     // Faults and background activity, chosen only before `FAULTS_UNTIL_STEP`.
@@ -45,13 +45,13 @@ enum Move {
 
 pub(super) struct World {
     pub(super) rng: Rng,
-    pub(super) moment: u64,
+    pub(super) step: u64,
     pub(super) shards: Shards,
     pub(super) gateways: Vec<Gateway>,
     /// For each node, the index in `gateways` of its running gateway.
     pub(super) slots: Vec<usize>,
     /// Responses that leaders have yet to send: shard, gateway and request sequence number.
-    pub(super) owed: Vec<(ShardId, GatewayId, u64)>,
+    pub(super) pending_responses: Vec<(ShardId, GatewayId, u64)>,
     /// Evictions that have not been reported to their gateway yet.
     pub(super) notices: Vec<Attachment>,
     /// Crashed gateways that a shard has not dropped yet.
@@ -59,7 +59,7 @@ pub(super) struct World {
     pub(super) clients: Vec<Client>,
     pub(super) history: History,
     /// For each client, the attachment and message number of its last retained "online" message.
-    pub(super) back: BTreeMap<usize, (Attachment, u64)>,
+    pub(super) online: BTreeMap<usize, (Attachment, u64)>,
     pub(super) crashes_left: u32,
     /// The node whose requests are delayed.
     pub(super) slow: NodeId,
@@ -69,8 +69,8 @@ pub(super) struct World {
 
 impl World {
     /// Runs the scripts to completion and checks the invariants.
-    pub(super) fn run(scripts: &[Vec<Act>], shards: u16, seed: u64) -> World {
-        let client = |(index, script): (usize, &Vec<Act>)| {
+    pub(super) fn run(scripts: &[Vec<Action>], shards: u16, seed: u64) -> World {
+        let client = |(index, script): (usize, &Vec<Action>)| {
             let durable = index < DURABLE;
             Client::new(
                 index,
@@ -87,27 +87,27 @@ impl World {
         let slow_towards = ShardId(u16::try_from(rng.below(2 * u64::from(shards))).expect("small"));
         let mut world = World {
             rng,
-            moment: 0,
+            step: 0,
             shards: Shards::new(shards),
             gateways,
             slots: (0..GATEWAYS).collect(),
-            owed: Vec::new(),
+            pending_responses: Vec::new(),
             notices: Vec::new(),
             lost: Vec::new(),
             clients,
             history: History::default(),
-            back: BTreeMap::new(),
+            online: BTreeMap::new(),
             crashes_left: 2,
             slow,
             slow_towards,
         };
         world.watch_wills();
         while let Some(next) = world.choose() {
-            world.moment += 1;
-            assert!(world.moment < STEPS_MAX, "nothing comes to an end: {:?}", world.clients);
-            world.carry_out(next);
+            world.step += 1;
+            assert!(world.step < STEPS_MAX, "the run does not terminate: {:?}", world.clients);
+            world.execute(next);
         }
-        world.judge();
+        world.check_invariants();
         world
     }
 
@@ -142,7 +142,7 @@ impl World {
             let moves = if gateway.id.node == self.slow { &mut late } else { &mut moves };
             moves.extend(gateway.sending().map(|shard| Move::Arrive(index, shard)));
         }
-        moves.extend((0..self.owed.len()).filter(|at| self.may_answer(*at)).map(Move::Answer));
+        moves.extend((0..self.pending_responses.len()).filter(|at| self.may_answer(*at)).map(Move::Answer));
         for from in &all {
             let others = all.iter().filter(|to| *to != from);
             for to in others {
@@ -155,7 +155,7 @@ impl World {
                 }
             }
         }
-        moves.extend((0..WATCHER).filter(|client| self.clients[*client].is_ready()).map(Move::Act));
+        moves.extend((0..WATCHER).filter(|client| self.clients[*client].is_ready()).map(Move::Action));
         moves.extend((0..self.notices.len()).map(Move::Notice));
         moves.extend((0..self.lost.len()).map(Move::Lose));
         if moves.is_empty() || self.rng.chance(1, 25) {
@@ -164,25 +164,25 @@ impl World {
         if moves.is_empty() {
             return None;
         }
-        if self.moment < FAULTS_UNTIL_STEP {
+        if self.step < FAULTS_UNTIL_STEP {
             moves.push(Move::Read(self.draw(DURABLE)));
-            let trouble = (self.draw(GATEWAYS), all[self.draw(all.len())]);
+            let target = (self.draw(GATEWAYS), all[self.draw(all.len())]);
             match self.rng.below(8) {
-                0 => moves.push(Move::SendAgain(self.slots[trouble.0], trouble.1)),
-                1 => moves.push(Move::ChangeLeader(trouble.1)),
-                2 => moves.push(Move::Trim(self.slots[trouble.0], trouble.1)),
-                3 if self.crashes_left > 0 && self.rng.chance(1, 4) => moves.push(Move::Crash(trouble.0)),
+                0 => moves.push(Move::SendAgain(self.slots[target.0], target.1)),
+                1 => moves.push(Move::ChangeLeader(target.1)),
+                2 => moves.push(Move::Trim(self.slots[target.0], target.1)),
+                3 if self.crashes_left > 0 && self.rng.chance(1, 4) => moves.push(Move::Crash(target.0)),
                 _ => {}
             }
         }
         Some(moves[self.draw(moves.len())])
     }
 
-    fn carry_out(&mut self, next: Move) {
+    fn execute(&mut self, next: Move) {
         match next {
             Move::Arrive(gateway, shard) => self.arrive(gateway, shard),
             Move::Answer(at) => {
-                let (shard, gateway, sequence) = self.owed.swap_remove(at);
+                let (shard, gateway, sequence) = self.pending_responses.swap_remove(at);
                 self.answer(shard, gateway, sequence);
             }
             Move::Forward(from, to) => {
@@ -190,7 +190,7 @@ impl World {
                 self.take(effects);
             }
             Move::Confirm(from, to) => self.shards.confirm(from, to),
-            Move::Act(client) => self.act(client),
+            Move::Action(client) => self.act(client),
             Move::Notice(at) => {
                 let evicted = self.notices.swap_remove(at);
                 if self.rng.chance(3, 4) {
@@ -208,7 +208,7 @@ impl World {
             }
             Move::ChangeLeader(shard) => {
                 self.shards.change_leader(shard);
-                self.owed.retain(|(owing, ..)| *owing != shard);
+                self.pending_responses.retain(|(responder, ..)| *responder != shard);
                 for slot in 0..GATEWAYS {
                     self.gateways[self.slots[slot]].send_again(shard, true);
                 }
@@ -226,8 +226,8 @@ impl World {
         let (verdict, effects) = self.shards.apply(shard, Some(stamp), op);
         self.take(effects);
         if self.gateways[gateway].alive {
-            assert!(is_answer(&verdict), "a gateway that is alive asks in turn: {verdict:?}");
-            self.owed.push((shard, self.gateways[gateway].id, stamp.sequence));
+            assert!(is_answer(&verdict), "a running gateway's requests are in sequence: {verdict:?}");
+            self.pending_responses.push((shard, self.gateways[gateway].id, stamp.sequence));
         }
     }
 
@@ -240,24 +240,24 @@ impl World {
     }
 
     fn may_answer(&self, at: usize) -> bool {
-        let (shard, gateway, sequence) = self.owed[at];
-        let answer = self.shards.machine(shard).cached_response(Producer::Gateway(gateway), sequence);
+        let (shard, gateway, sequence) = self.pending_responses[at];
+        let answer = self.shards.state(shard).cached_response(Producer::Gateway(gateway), sequence);
         answer.is_none_or(|answer| {
-            let applied = |to| self.shards.machine(to).last_sequence(Producer::Shard(shard));
+            let applied = |to| self.shards.state(to).last_sequence(Producer::Shard(shard));
             answer.awaits.iter().all(|(to, upto)| applied(*to) >= *upto)
         })
     }
 
     pub(super) fn answer(&mut self, shard: ShardId, gateway: GatewayId, sequence: u64) {
-        let machine = self.shards.machine(shard);
-        let Some(answer) = machine.cached_response(Producer::Gateway(gateway), sequence) else { return };
+        let state = self.shards.state(shard);
+        let Some(answer) = state.cached_response(Producer::Gateway(gateway), sequence) else { return };
         let verdict = answer.verdict.clone();
         let Some(gateway) = self.gateways.iter_mut().find(|other| other.id == gateway && other.alive) else {
             return;
         };
-        let Some((op, Some(asker))) = gateway.answered(shard, sequence) else { return };
-        if self.clients[asker.client].current() == Some(asker.conn) {
-            self.on_answer(asker.client, shard, &op, verdict);
+        let Some((op, Some(requester))) = gateway.answered(shard, sequence) else { return };
+        if self.clients[requester.client].current() == Some(requester.conn) {
+            self.on_answer(requester.client, shard, &op, verdict);
         }
     }
 
@@ -271,18 +271,19 @@ impl World {
         let step = if self.rng.chance(1, 3) { DeliveryStep::Received } else { DeliveryStep::Done };
         let Some(conn) = &mut self.clients[client].conn else { return };
         let session = conn.attachment;
-        let machine = self.shards.machine(shard);
-        let Some(held) = machine.participant(session.incarnation).filter(|held| held.is_bound(session))
+        let state = self.shards.state(shard);
+        let Some(participant) =
+            state.participant(session.incarnation).filter(|participant| participant.is_bound(session))
         else {
             return;
         };
-        let next = conn.read.entry(shard).or_insert(held.queue.base());
+        let next = conn.read.entry(shard).or_insert(participant.queue.base());
         let position = *next;
-        if position >= held.send_end() {
+        if position >= participant.send_end() {
             return;
         }
         let seen = &self.shards.seen.queued[&(session.incarnation, shard)];
-        match machine.pending(held, position) {
+        match state.pending(participant, position) {
             None => return,
             Some(Pending::Message { message, .. }) => {
                 let index = usize::try_from(position.0).expect("small");
@@ -293,14 +294,14 @@ impl World {
         *next = position.next();
         let gateway = conn.gateway;
         let steps = vec![(position, step)];
-        self.gateways[gateway].ask(shard, Op::Progress { session, steps }, None);
+        self.gateways[gateway].request(shard, Op::Progress { session, steps }, None);
     }
 
     fn trim(&mut self, gateway: usize, shard: ShardId) {
-        let Some(hub) = self.shards.machine(shard).hub(self.gateways[gateway].id) else { return };
+        let Some(hub) = self.shards.state(shard).hub(self.gateways[gateway].id) else { return };
         let (base, tail) = (hub.base().0, hub.tail().0);
         let upto = Position(self.rng.between(base, tail));
-        self.gateways[gateway].ask(shard, Op::Heard { upto }, None);
+        self.gateways[gateway].request(shard, Op::Heard { upto }, None);
     }
 
     pub(super) fn home(&self, client: usize) -> ShardId {

@@ -11,7 +11,7 @@ const LEADER: NodeId = NODES[0];
 
 /// The report of a node that is linked to `linked`, and names the same leader for all groups.
 fn report(node: NodeId, linked: &[NodeId], leader: Option<NodeId>) -> Health {
-    let directory = Directory::found(1, 3, NODES.map(|node| (node, Member::plain(node, ""))).into());
+    let directory = Directory::bootstrap(1, 3, NODES.map(|node| (node, Member::plain(node, ""))).into());
     let mut health = Health::from_links(node, &directory, |peer| linked.contains(&peer));
     for group in &mut health.groups {
         (group.leader, group.state) = (leader, leader.map_or(GroupState::NoLeader, |_| GroupState::Led));

@@ -40,7 +40,7 @@ async fn try_reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) -> Result<(), 
     let directory = client.settled(version, |_| Ok(())).await?;
     let replicas = directory.replicas();
     let held = |node: &NodeId| {
-        print_line(&format!("node {node} holds {} of {replicas} replicas", directory.held(*node)))
+        print_line(&format!("node {node} holds {} of {replicas} replicas", directory.replicas_on(*node)))
     };
     joined.iter().try_for_each(held)?;
     let smallest_group = directory.assignments().values().map(|held| held.replicas.len()).min();
@@ -66,7 +66,7 @@ mod tests {
     fn only_a_default_count_follows_the_size_of_the_cluster() {
         let count = |nodes: u32, replicas, joined| {
             let members = (1..=nodes).map(|node| (NodeId(node), Member::plain(NodeId(node), ""))).collect();
-            count_after_growth(&Directory::found(1, replicas, members), joined)
+            count_after_growth(&Directory::bootstrap(1, replicas, members), joined)
         };
         assert_eq!([count(3, 3, 1), count(3, 3, 2), count(4, 3, 3)], [3, 5, 5]);
         assert_eq!([count(5, 3, 0), count(5, 3, 1), count(3, 1, 2)], [3, 3, 1]);

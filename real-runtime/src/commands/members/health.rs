@@ -172,7 +172,7 @@ mod tests {
         let members = (1..=3).map(NodeId).map(|node| (node, Member::plain(node, "127.0.0.1:1"))).collect();
         let responses =
             (1..).map(NodeId).zip(responses).filter_map(|(node, response)| Some((node, response?)));
-        HealthReport::merge(&Directory::found(16, 3, members), &responses.collect())
+        HealthReport::merge(&Directory::bootstrap(16, 3, members), &responses.collect())
     }
 
     /// The response of a version that reports only its lost links.

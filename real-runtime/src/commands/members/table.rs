@@ -35,7 +35,7 @@ fn row(directory: &Directory, report: &HealthReport, node: NodeId, member: &Memb
         report.status(node, member.standing).to_owned(),
         member.weight.0.to_string(),
         domain.to_owned(),
-        directory.held(node).to_string(),
+        directory.replicas_on(node).to_string(),
         share(directory, member),
     ]
 }
@@ -63,7 +63,7 @@ mod tests {
         let mut members: BTreeMap<_, _> = [member(1), member(2), member(10)].into();
         let heavy = members.get_mut(&NodeId(10)).expect("a cluster member");
         (heavy.weight, heavy.domain) = (Weight(2), "cellar".to_owned());
-        let text = table(&Directory::found(16, 1, members), &HealthReport::default());
+        let text = table(&Directory::bootstrap(16, 1, members), &HealthReport::default());
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "node  address          standing  weight  domain  replicas  share");
         assert!(lines[1].starts_with("1     192.0.2.1:7001   serves    1       -       "), "{text}");

@@ -106,7 +106,7 @@ pub(super) fn open<S: Stream>(
         broker.offer_auth_methods(&[SCRAM]);
     }
     identity.put(scanned.disk_mut())?;
-    let wal = scanned.settle().map_err(|error| data_failure(config, &error))?;
+    let wal = scanned.repair().map_err(|error| data_failure(config, &error))?;
     tracing::info!(
         name: "log_opened", target: "storage",
         data = %config.data.display(), report = %wal.report(), "log opened"

@@ -98,8 +98,8 @@ impl Ownership {
 
     /// Whether both this node and `peer` understand [`Frame::Identity`].
     pub(in crate::architecture::ownership) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
-        self.program >= FeatureLevel::THIRD
-            && self.programs.get(&peer).is_some_and(|level| *level >= FeatureLevel::THIRD)
+        self.max_level >= FeatureLevel::THIRD
+            && self.peer_levels.get(&peer).is_some_and(|level| *level >= FeatureLevel::THIRD)
     }
 
     /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
@@ -108,7 +108,7 @@ impl Ownership {
         id: ClusterId,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        if self.program < FeatureLevel::THIRD || self.log.affiliation().is_some() {
+        if self.max_level < FeatureLevel::THIRD || self.log.affiliation().is_some() {
             return;
         }
         self.log.set_affiliation(Affiliation::Member(id));
@@ -142,7 +142,7 @@ impl Ownership {
     /// once had other data. Together with other empty members it would otherwise found a second
     /// cluster.
     pub(in crate::architecture::ownership) fn fence_if_empty(&mut self, by: NodeId, gateway: &mut Gateway) {
-        if self.program < FeatureLevel::THIRD || self.fenced_by.is_some() || !self.is_empty() {
+        if self.max_level < FeatureLevel::THIRD || self.fenced_by.is_some() || !self.is_empty() {
             return;
         }
         self.fenced_by = Some(by);
@@ -156,10 +156,10 @@ impl Ownership {
     /// Whether this node's Raft timers are suspended: during the founding grace period, or when it
     /// is fenced.
     pub(in crate::architecture::ownership) fn suspends_elections(&self, now: Instant) -> bool {
-        let is_unheard = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
-        let is_in_grace = self.program >= FeatureLevel::THIRD
+        let is_missing = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
+        let is_in_grace = self.max_level >= FeatureLevel::THIRD
             && now < self.founding.until
-            && self.directory.members().keys().any(is_unheard)
+            && self.directory.members().keys().any(is_missing)
             && self.is_empty();
         is_in_grace || self.fenced_by.is_some()
     }

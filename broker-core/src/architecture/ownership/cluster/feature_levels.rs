@@ -16,13 +16,13 @@ use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::membership::{Directory, FeatureLevels, META};
 use crate::raft::Reader;
-use crate::replication::replica::Replica as OnDisk;
+use crate::replication::replica::Replica as StoredReplica;
 use std::collections::BTreeMap;
 
 impl Ownership {
     /// The feature levels that this node announces in the handshake.
     pub(in crate::architecture::ownership) fn levels(&self) -> FeatureLevels {
-        FeatureLevels::of(self.program, self.directory.level())
+        FeatureLevels::of(self.max_level, self.directory.level())
     }
 
     /// Checks that this node and `peer` have compatible feature levels. If not, emits an event that
@@ -34,12 +34,12 @@ impl Ownership {
         gateway: &mut Gateway,
     ) -> bool {
         // Binaries of feature level 1 do not perform this check.
-        if self.program == FeatureLevel::FIRST {
+        if self.max_level == FeatureLevel::FIRST {
             return true;
         }
         let used = self.directory.level();
-        if theirs.used > self.program {
-            gateway.event(Event::ProgramTooOld { level: theirs.used, newest: self.program });
+        if theirs.used > self.max_level {
+            gateway.event(Event::ProgramTooOld { level: theirs.used, newest: self.max_level });
             return false;
         }
         if !theirs.include(used) {
@@ -47,19 +47,20 @@ impl Ownership {
             gateway.output(Output::SendPeer { peer, frame: Frame::OutOfLevel(used).encode() });
             return false;
         }
-        self.programs.insert(peer, theirs.newest);
+        self.peer_levels.insert(peer, theirs.newest);
         true
     }
 
     /// The highest feature level that all members support. `None` while any member is disconnected.
-    pub(in crate::architecture::ownership) fn able(
-        program: FeatureLevel,
+    pub(in crate::architecture::ownership) fn common_level(
+        max_level: FeatureLevel,
         node: NodeId,
-        programs: &BTreeMap<NodeId, FeatureLevel>,
+        peer_levels: &BTreeMap<NodeId, FeatureLevel>,
         directory: &Directory,
     ) -> Option<FeatureLevel> {
-        let known =
-            |member: &NodeId| if *member == node { Some(program) } else { programs.get(member).copied() };
+        let known = |member: &NodeId| {
+            if *member == node { Some(max_level) } else { peer_levels.get(member).copied() }
+        };
         directory.members().keys().map(known).collect::<Option<Vec<FeatureLevel>>>()?.into_iter().min()
     }
 
@@ -67,14 +68,14 @@ impl Ownership {
     /// changed.
     pub(in crate::architecture::ownership) fn apply_feature_level(&mut self, gateway: &mut Gateway) {
         let level = self.directory.level();
-        if level > self.edge.level {
-            let began = std::mem::replace(&mut self.edge.level, level);
+        if level > self.shard_client.level {
+            let began = std::mem::replace(&mut self.shard_client.level, level);
             gateway.event(Event::LevelRisen { level });
             if began < FeatureLevel::OWNED_SESSIONS && level >= FeatureLevel::OWNED_SESSIONS {
                 // Record the owners of connected sessions. Otherwise the next user to connect with
                 // such a client identifier would become the owner.
                 for (session, user) in gateway.users() {
-                    self.edge.own(session, user, gateway.now());
+                    self.shard_client.record_owner(session, user, gateway.now());
                 }
             }
             if began < FeatureLevel::THIRD && level >= FeatureLevel::THIRD {
@@ -82,27 +83,27 @@ impl Ownership {
             }
         }
         if level >= FeatureLevel::OWNED_SESSIONS {
-            gateway.own_sessions();
+            gateway.enable_session_ownership();
         }
     }
 }
 
-/// The validator for a group's entries and snapshots, for a binary of feature level `program`.
-pub(in crate::architecture::ownership) fn reader(program: FeatureLevel, group: ShardId) -> Reader {
-    if group == META { meta_group::reader(program) } else { replica::reader(program) }
+/// The validator for a group's entries and snapshots, for a binary of feature level `max_level`.
+pub(in crate::architecture::ownership) fn reader(max_level: FeatureLevel, group: ShardId) -> Reader {
+    if group == META { meta_group::reader(max_level) } else { replica::reader(max_level) }
 }
 
-/// Checks that a binary of feature level `program` can use the data on disk.
+/// Checks that a binary of feature level `max_level` can use the data on disk.
 pub(in crate::architecture::ownership) fn check(
-    program: FeatureLevel,
+    max_level: FeatureLevel,
     directory: Option<&Directory>,
-    replicas: &BTreeMap<ShardId, OnDisk>,
+    replicas: &BTreeMap<ShardId, StoredReplica>,
 ) -> Result<(), MemberOpenError> {
-    if let Some(level) = directory.map(Directory::level).filter(|level| *level > program) {
-        return Err(MemberOpenError::Level { used: level, newest: program });
+    if let Some(level) = directory.map(Directory::level).filter(|level| *level > max_level) {
+        return Err(MemberOpenError::Level { used: level, newest: max_level });
     }
     for (group, replica) in replicas {
-        reader(program, *group)
+        reader(max_level, *group)
             .check(replica)
             .map_err(|why| MemberOpenError::Group { group: *group, why })?;
     }

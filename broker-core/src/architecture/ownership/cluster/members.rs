@@ -12,60 +12,63 @@ use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::membership::{Change, Directory, META, MemberState, Refusal};
 use crate::raft::{GroupSetup, RaftGroup};
-use crate::replication::replica::Replica as OnDisk;
+use crate::replication::replica::Replica as StoredReplica;
 use std::collections::BTreeMap;
 
 impl Ownership {
     /// Opens the replicas that were found on disk.
-    pub(in crate::architecture::ownership) fn open_replicas(&mut self, found: BTreeMap<ShardId, OnDisk>) {
-        for (group, replica) in found {
+    pub(in crate::architecture::ownership) fn open_replicas(
+        &mut self,
+        recovered: BTreeMap<ShardId, StoredReplica>,
+    ) {
+        for (group, replica) in recovered {
             let opened = RaftGroup::open(self.group_setup(group), replica, &self.log);
-            self.hold(group, opened);
+            self.add_replica(group, opened);
         }
     }
 
     /// Creates and removes local replicas to match the assignments in the directory.
     pub(in crate::architecture::ownership) fn reconcile_replicas(&mut self, gateway: Option<&mut Gateway>) {
         let mut changed = Vec::new();
-        for (group, held) in self.directory.assignments().clone() {
-            let (mine, has) = (held.replicas.contains(&self.node), self.holds(group));
-            if mine && !has {
+        for (group, assignment) in self.directory.assignments().clone() {
+            let (is_assigned, exists) = (assignment.replicas.contains(&self.node), self.has_replica(group));
+            if is_assigned && !exists {
                 let setup = self.group_setup(group);
                 // The initial replicas bootstrap the group. Replicas added later receive a
                 // snapshot.
-                let begins = held.epoch == 0 && !self.log.has_given_up(group);
-                let replica = if begins {
-                    let machine =
+                let bootstraps = assignment.epoch == 0 && !self.log.was_replica_removed(group);
+                let replica = if bootstraps {
+                    let snapshot =
                         if group == META { MetaReplica::chunks(&self.directory) } else { Vec::new() };
-                    RaftGroup::found(setup, &held.replicas, machine, &mut self.log)
+                    RaftGroup::bootstrap(setup, &assignment.replicas, snapshot, &mut self.log)
                 } else {
                     RaftGroup::join(setup, &mut self.log)
                 };
-                self.hold(group, replica);
+                self.add_replica(group, replica);
                 changed.push(Event::ReplicaBegun { shard: group });
             }
             // The assignment has settled, so the group's committed configuration excludes this
             // node.
-            if !mine && has && held.settled {
-                self.give_up(group);
+            if !is_assigned && exists && assignment.settled {
+                self.remove_replica(group);
                 changed.push(Event::ReplicaGivenUp { shard: group });
             }
         }
         let Some(gateway) = gateway else { return };
         changed.into_iter().for_each(|event| gateway.event(event));
-        self.tell_driver(gateway);
+        self.report_membership(gateway);
     }
 
     /// Reports the member list to the driver, and configures the gateway: its feature level, and
     /// whether it accepts clients.
-    pub fn tell_driver(&mut self, gateway: &mut Gateway) {
+    pub fn report_membership(&mut self, gateway: &mut Gateway) {
         self.apply_feature_level(gateway);
         let members = self.directory.members();
         let standing = members.get(&self.node).map(|member| member.standing);
         // A node that is not in the directory yet is about to join, so it accepts clients.
         let serves =
-            standing.map_or(!self.directory.is_former(self.node), |held| held == MemberState::Serving);
-        gateway.turn_away(!serves);
+            standing.map_or(!self.directory.is_former(self.node), |state| state == MemberState::Serving);
+        gateway.set_draining(!serves);
         let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect();
         gateway.output(Output::Members { version: self.directory.version(), members });
     }
@@ -135,15 +138,15 @@ impl Ownership {
             else {
                 continue;
             };
-            let is_there = replica.group().is_at(&wanted.replicas, wanted.epoch)
-                || self.replicas.get_mut(shard).is_some_and(|replica| replica.steer(wanted));
-            if is_there && !wanted.settled {
+            let is_reached = replica.group().is_at(&wanted.replicas, wanted.epoch)
+                || self.replicas.get_mut(shard).is_some_and(|replica| replica.reconfigure_towards(wanted));
+            if is_reached && !wanted.settled {
                 settled.push((shard, wanted.epoch));
             }
         }
         if let (Some(meta), Some(wanted)) = (&mut self.meta, self.directory.assignments().get(&META))
             && meta.serving_since().is_some()
-            && meta.group.steer(&wanted.replicas, wanted.epoch)
+            && meta.group.reconfigure_towards(&wanted.replicas, wanted.epoch)
             && !wanted.settled
         {
             settled.push((META, wanted.epoch));
@@ -156,26 +159,26 @@ impl Ownership {
         );
     }
 
-    fn holds(&self, group: ShardId) -> bool {
+    fn has_replica(&self, group: ShardId) -> bool {
         if group == META { self.meta.is_some() } else { self.replicas.contains(group) }
     }
 
-    fn hold(&mut self, group: ShardId, mut replica: RaftGroup) {
-        replica.take_only(feature_levels::reader(self.program, group));
+    fn add_replica(&mut self, group: ShardId, mut replica: RaftGroup) {
+        replica.set_reader(feature_levels::reader(self.max_level, group));
         if group == META {
             let (shards, replicas) = self.directory.shape();
-            self.meta_stirred = true;
+            self.is_meta_dirty = true;
             self.meta = Some(MetaReplica::new(replica, Directory::unknown(shards, replicas)));
         } else {
             self.replicas.insert(group, ShardReplica::new(group, self.placement, replica, self.limits));
         }
     }
 
-    fn give_up(&mut self, group: ShardId) {
+    fn remove_replica(&mut self, group: ShardId) {
         if group == META {
-            self.meta.take().into_iter().for_each(|meta| meta.group.give_up(&mut self.log));
+            self.meta.take().into_iter().for_each(|meta| meta.group.destroy(&mut self.log));
         } else {
-            self.replicas.remove(group).into_iter().for_each(|replica| replica.give_up(&mut self.log));
+            self.replicas.remove(group).into_iter().for_each(|replica| replica.destroy(&mut self.log));
         }
     }
 
@@ -197,7 +200,7 @@ pub(in crate::architecture::ownership) fn first_directory(
         Some(directory) => Err(MemberOpenError::OtherShape { recorded: directory.shape(), configured }),
         None if cluster.founders.is_empty() => Ok(Directory::unknown(cluster.shards, cluster.replicas)),
         None if cluster.founders.contains_key(&node) => {
-            Ok(Directory::found(cluster.shards, cluster.replicas, cluster.founders.clone()))
+            Ok(Directory::bootstrap(cluster.shards, cluster.replicas, cluster.founders.clone()))
         }
         None => Err(MemberOpenError::NotFounder(node)),
     }

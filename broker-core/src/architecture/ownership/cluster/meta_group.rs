@@ -22,9 +22,9 @@ pub(in crate::architecture::ownership) struct MetaReplica {
     pub(in crate::architecture::ownership) group: RaftGroup,
     /// The directory as of the last applied entry.
     directory: Directory,
-    lead: Option<MetaLeader>,
+    leader: Option<MetaLeader>,
     /// The target of the leadership transfer at the last check.
-    handing_over_to: Option<NodeId>,
+    transfer_target: Option<NodeId>,
     pub(in crate::architecture::ownership) identity: IdentityLog,
 }
 
@@ -59,9 +59,9 @@ impl MetaEntry {
         format::encode_marked(VERSIONS.of(self.op.level()), self)
     }
 
-    fn decode(program: FeatureLevel, bytes: &[u8]) -> Result<Self, FormatError> {
+    fn decode(max_level: FeatureLevel, bytes: &[u8]) -> Result<Self, FormatError> {
         let (version, value) = format::split_marked(bytes)?;
-        if !VERSIONS.is_readable_by(program, version) {
+        if !VERSIONS.is_readable_by(max_level, version) {
             return Err(FormatError::Version(version));
         }
         format::exactly(value).ok_or(FormatError::Malformed)
@@ -69,21 +69,21 @@ impl MetaEntry {
 }
 
 /// The validator for the meta group's entries and snapshots, for a binary of feature level
-/// `program`.
-pub(in crate::architecture::ownership) fn reader(program: FeatureLevel) -> Reader {
+/// `max_level`.
+pub(in crate::architecture::ownership) fn reader(max_level: FeatureLevel) -> Reader {
     Reader {
-        program,
-        entry: |program, bytes| MetaEntry::decode(program, bytes).map(drop),
-        machine: |program, chunks| check_directory(program, &Directory::decode(&chunks.concat())?),
+        program: max_level,
+        entry: |max_level, bytes| MetaEntry::decode(max_level, bytes).map(drop),
+        machine: |max_level, chunks| check_directory(max_level, &Directory::decode(&chunks.concat())?),
     }
 }
 
-/// Checks that `directory` is valid, and that a binary of feature level `program` supports it.
-fn check_directory(program: FeatureLevel, directory: &Directory) -> Result<(), FormatError> {
+/// Checks that `directory` is valid, and that a binary of feature level `max_level` supports it.
+fn check_directory(max_level: FeatureLevel, directory: &Directory) -> Result<(), FormatError> {
     if !is_valid_directory(directory) {
         return Err(FormatError::Malformed);
     }
-    if directory.level() <= program { Ok(()) } else { Err(FormatError::Level(directory.level())) }
+    if directory.level() <= max_level { Ok(()) } else { Err(FormatError::Level(directory.level())) }
 }
 
 impl MetaReplica {
@@ -92,8 +92,8 @@ impl MetaReplica {
         MetaReplica {
             group,
             directory: unknown,
-            lead: None,
-            handing_over_to: None,
+            leader: None,
+            transfer_target: None,
             identity: IdentityLog::default(),
         }
     }
@@ -104,13 +104,13 @@ impl MetaReplica {
     }
 
     /// This replica's applied state, as the chunks of a Raft snapshot.
-    pub(in crate::architecture::ownership) fn machine(&self) -> Vec<Bytes> {
+    pub(in crate::architecture::ownership) fn snapshot(&self) -> Vec<Bytes> {
         MetaReplica::chunks(&self.directory)
     }
 
     /// The current term, if this replica leads and serves.
     pub(in crate::architecture::ownership) fn serving_since(&self) -> Option<Term> {
-        self.lead.as_ref().filter(|lead| lead.serves).map(|lead| lead.term)
+        self.leader.as_ref().filter(|leader| leader.serves).map(|leader| leader.term)
     }
 
     /// Proposes an operator's membership change, if this replica leads and serves.
@@ -130,18 +130,18 @@ impl MetaReplica {
     /// Proposes to mark a group as settled, after its leader has reported that it matches the
     /// assignment of `epoch`.
     pub(in crate::architecture::ownership) fn on_settled(&mut self, group: ShardId, epoch: u64) {
-        let held = self.directory.assignments().get(&group);
-        let open = held.is_some_and(|held| held.epoch == epoch && !held.settled);
+        let assignment = self.directory.assignments().get(&group);
+        let open = assignment.is_some_and(|assignment| assignment.epoch == epoch && !assignment.settled);
         if open && self.serving_since().is_some() {
             self.propose(MetaOp::Settled { group, epoch }, None);
         }
     }
 
-    /// Applies committed entries, and returns the directory if it has changed. `able` returns the
+    /// Applies committed entries, and returns the directory if it has changed. `common_level` returns the
     /// highest feature level that every member supports, if known.
     pub(in crate::architecture::ownership) fn advance(
         &mut self,
-        able: impl FnOnce(&Directory) -> Option<FeatureLevel>,
+        common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>,
         linked: &[NodeId],
         gateway: &mut Gateway,
         out: &mut Vec<OutgoingFrame>,
@@ -149,7 +149,7 @@ impl MetaReplica {
         // Discard the appended ranges: the meta group does not track arrival times.
         self.group.take_appended();
         self.follow_role();
-        self.follow_hand_over(linked, gateway, out);
+        self.track_leadership_transfer(linked, gateway, out);
         let before = self.directory.version();
         while let Some(commit) = self.group.next_committed() {
             match commit {
@@ -160,34 +160,39 @@ impl MetaReplica {
                 Commit::Entry { term, data, .. } => self.apply(term, &data, linked, gateway, out),
             }
         }
-        if self.group.wants_machine() {
-            self.group.offer_machine(&self.machine());
+        if self.group.needs_snapshot() {
+            self.group.provide_snapshot(&self.snapshot());
         }
         self.plan(linked);
-        self.raise(able);
+        self.raise(common_level);
         (self.directory.version() != before).then(|| self.directory.clone())
     }
 
     fn follow_role(&mut self) {
         let Role::Leader { term } = self.group.role() else {
-            self.lead = None;
+            self.leader = None;
             return;
         };
-        if self.lead.as_ref().is_none_or(|lead| lead.term != term) {
-            self.lead =
+        if self.leader.as_ref().is_none_or(|leader| leader.term != term) {
+            self.leader =
                 Some(MetaLeader { term, proposed: false, serves: false, planned: None, raised: None });
         }
-        if self.lead.as_ref().is_some_and(|lead| !lead.proposed) {
+        if self.leader.as_ref().is_some_and(|leader| !leader.proposed) {
             let proposed = self.propose(MetaOp::Lead, None);
-            self.lead.as_mut().expect("just set").proposed = proposed;
+            self.leader.as_mut().expect("the leader state was just created").proposed = proposed;
         }
     }
 
     /// Detects the start or the failure of a leadership transfer. After a failure, announces this
     /// leader again so that nodes resend the refused changes.
-    fn follow_hand_over(&mut self, linked: &[NodeId], gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
-        let to = self.group.handing_over_to();
-        let before = std::mem::replace(&mut self.handing_over_to, to);
+    fn track_leadership_transfer(
+        &mut self,
+        linked: &[NodeId],
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let to = self.group.transfer_target();
+        let before = std::mem::replace(&mut self.transfer_target, to);
         match (to, self.serving_since()) {
             (Some(to), _) if before != Some(to) => gateway.event(Event::HandingOver { shard: META, to }),
             (None, Some(term)) if before.is_some() => announce(term, linked, out),
@@ -199,8 +204,8 @@ impl MetaReplica {
         if chunks.is_empty() {
             return;
         }
-        // The snapshot was validated before it was stored.
-        self.directory = Directory::decode(&chunks.concat()).expect("a directory that is here can be read");
+        self.directory =
+            Directory::decode(&chunks.concat()).expect("the snapshot was validated before it was stored");
     }
 
     fn apply(
@@ -211,15 +216,14 @@ impl MetaReplica {
         gateway: &mut Gateway,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        // The entry was validated before it was stored.
-        let MetaEntry { op, asked } =
-            MetaEntry::decode(FeatureLevel::NEWEST, data).expect("an entry that is here can be read");
+        let MetaEntry { op, asked } = MetaEntry::decode(FeatureLevel::NEWEST, data)
+            .expect("the entry was validated before it was stored");
         let level = self.directory.level();
         let result = self.directory.apply(&op).map(|()| self.directory.version());
         self.identity.on_entry(asked, (level, self.directory.level()));
-        let Some(lead) = self.lead.as_mut() else { return };
-        if op == MetaOp::Lead && lead.term == term {
-            lead.serves = true;
+        let Some(leader) = self.leader.as_mut() else { return };
+        if op == MetaOp::Lead && leader.term == term {
+            leader.serves = true;
             gateway.event(Event::Leading { shard: META, term: term.0 });
             announce(term, linked, out);
         }
@@ -231,8 +235,8 @@ impl MetaReplica {
     /// Proposes the planner's next step, at most once per directory version.
     fn plan(&mut self, linked: &[NodeId]) {
         let version = self.directory.version();
-        let due = |lead: &&MetaLeader| lead.serves && lead.planned != Some(version);
-        if self.lead.as_ref().filter(due).is_none() {
+        let due = |leader: &&MetaLeader| leader.serves && leader.planned != Some(version);
+        if self.leader.as_ref().filter(due).is_none() {
             return;
         }
         let planned = match self.directory.next_op_with(&|node| linked.contains(&node)) {
@@ -240,21 +244,21 @@ impl MetaReplica {
             None => true,
         };
         if planned {
-            self.lead.as_mut().expect("it was asked").planned = Some(version);
+            self.leader.as_mut().expect("the leader state was checked above").planned = Some(version);
         }
     }
 
     /// Proposes a higher feature level once every member supports it.
-    fn raise(&mut self, able: impl FnOnce(&Directory) -> Option<FeatureLevel>) {
+    fn raise(&mut self, common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>) {
         if self.serving_since().is_none() {
             return;
         }
         let (version, now) = (self.directory.version(), self.directory.level());
-        let Some(level) = able(&self.directory).filter(|level| *level > now) else { return };
-        if self.lead.as_ref().is_some_and(|lead| lead.raised != Some((version, level)))
+        let Some(level) = common_level(&self.directory).filter(|level| *level > now) else { return };
+        if self.leader.as_ref().is_some_and(|leader| leader.raised != Some((version, level)))
             && self.propose(MetaOp::Raise { version, level }, None)
         {
-            self.lead.as_mut().expect("it serves").raised = Some((version, level));
+            self.leader.as_mut().expect("a serving replica has leader state").raised = Some((version, level));
         }
     }
 
@@ -283,14 +287,14 @@ mod tests {
         let replicas = MetaEntry { op: MetaOp::Change(Change::Replicas(5)), asked: Some((NodeId(2), 7)) };
         assert!(
             MetaEntry::decode(FeatureLevel::OWNED_SESSIONS, &replicas.encode()).is_err(),
-            "it needs level 3"
+            "the entry needs feature level 3"
         );
         check_golden_bytes("MetaEntry", read, MetaEntry::encode, &[("Raise", raise), ("Change", replicas)]);
         let raise =
             MetaEntry { op: MetaOp::Raise { version: 1, level: FeatureLevel::OWNED_SESSIONS }, asked: None };
         assert!(
             MetaEntry::decode(FeatureLevel::FIRST, &raise.encode()).is_err(),
-            "an older program cannot apply it"
+            "an older binary cannot apply the entry"
         );
     }
 }

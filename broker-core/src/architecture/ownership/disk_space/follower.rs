@@ -35,18 +35,18 @@ impl Ownership {
             DiskDemand::Entries | DiskDemand::Snapshot { is_last_piece: false, .. } => message.len() as u64,
             DiskDemand::Snapshot { bytes, is_last_piece: true } => bytes,
         };
-        let Some(held_bytes) = self.replicas.get(shard).map(|replica| replica.machine.size()) else {
+        let Some(state_bytes) = self.replicas.get(shard).map(|replica| replica.state.size()) else {
             return shard != META || self.take_disk_space(bytes);
         };
         let fits = match demand {
-            DiskDemand::Snapshot { bytes, .. } => self.snapshot_fits(bytes, held_bytes),
+            DiskDemand::Snapshot { bytes, .. } => self.snapshot_fits(bytes, state_bytes),
             _ => bytes <= self.growth_bytes() || !self.adds_messages(shard, message),
         };
         let is_kept = (fits || self.is_needed_for_quorum(shard)) && self.take_disk_space(bytes);
         if is_kept {
             self.disks.own.stalled.remove(&shard);
         } else {
-            self.disks.own.stalled.insert(shard, held_bytes);
+            self.disks.own.stalled.insert(shard, state_bytes);
         }
         is_kept
     }
@@ -57,7 +57,7 @@ impl Ownership {
             return;
         }
         for (shard, replica) in self.replicas.iter_mut_untracked() {
-            let bytes = replica.machine.size();
+            let bytes = replica.state.size();
             let larger =
                 self.disks.peers.iter().filter(|(_, status)| status.stalled.get(&shard) > Some(&bytes));
             let followers: Vec<NodeId> = larger.map(|(node, _)| *node).collect();
@@ -69,8 +69,8 @@ impl Ownership {
 
     /// By how many bytes this follower's state may still grow.
     fn growth_bytes(&self) -> u64 {
-        let room = self.allowance.room().less(self.pending_bytes());
-        room.bytes.saturating_sub(room.reserve - room.reserve / GRACE_SHARE)
+        let space = self.disk_quota.space().less(self.pending_bytes());
+        space.bytes.saturating_sub(space.reserve - space.reserve / GRACE_SHARE)
     }
 
     /// Whether accepting an append would store MQTT messages. This is always true for a stalled
@@ -84,17 +84,17 @@ impl Ownership {
             })
     }
 
-    /// Whether there is space to replace a shard state of `held_bytes` with a snapshot of `bytes`.
+    /// Whether there is space to replace a shard state of `state_bytes` with a snapshot of `bytes`.
     /// The snapshot is written to the WAL first, and the node's next snapshot must still fit
     /// afterwards.
-    fn snapshot_fits(&self, bytes: u64, held_bytes: u64) -> bool {
+    fn snapshot_fits(&self, bytes: u64, state_bytes: u64) -> bool {
         // A snapshot of at most half the current size frees more space than it uses.
-        if bytes <= held_bytes / 2 || bytes <= self.growth_bytes() {
+        if bytes <= state_bytes / 2 || bytes <= self.growth_bytes() {
             return true;
         }
-        let next_snapshot = (size_of(&self.replicas) - held_bytes).saturating_add(bytes);
-        bytes <= held_bytes
-            && self.allowance.for_clients(self.pending_bytes()) >= next_snapshot.saturating_add(bytes)
+        let next_snapshot = (size_of(&self.replicas) - state_bytes).saturating_add(bytes);
+        bytes <= state_bytes
+            && self.disk_quota.for_clients(self.pending_bytes()) >= next_snapshot.saturating_add(bytes)
     }
 
     /// Whether the other connected, unstalled replicas of `shard` fall short of a majority. Always

@@ -76,16 +76,16 @@ impl Disks {
 
 impl Ownership {
     /// Handles the driver's report of the free disk space for the WAL.
-    pub fn set_room(&mut self, now: Instant, room: DiskSpace, gateway: &mut Gateway) {
-        self.allowance.set(room).into_iter().for_each(|event| gateway.event(event));
-        let is_full = self.allowance.is_short();
+    pub fn set_disk_space(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway) {
+        self.disk_quota.set(space).into_iter().for_each(|event| gateway.event(event));
+        let is_full = self.disk_quota.is_short();
         let credit_bytes =
-            credit(room.unreserved().saturating_add(self.allowance.for_clients(0) / OVERSHOOT_SHARE));
+            credit(space.unreserved().saturating_add(self.disk_quota.for_clients(0) / OVERSHOOT_SHARE));
         if (is_full, credit_bytes) == (self.disks.own.is_full, self.disks.own.credit_bytes) {
             return;
         }
         if is_full != self.disks.own.is_full {
-            self.edge.admission.full_leaders.extend(is_full.then_some((self.node, now)));
+            self.shard_client.admission.full_leaders.extend(is_full.then_some((self.node, now)));
             self.avoid_leading(is_full.then_some(now));
         }
         (self.disks.own.is_full, self.disks.own.credit_bytes) = (is_full, credit_bytes);
@@ -93,14 +93,16 @@ impl Ownership {
     }
 
     /// Handles the report that the last snapshot was abandoned for lack of disk space.
-    pub fn on_snapshot_given_up(&mut self) {
+    pub fn on_snapshot_discarded(&mut self) {
         self.snapshots.end(false);
     }
 
     /// Handles a peer's disk status.
     pub(super) fn on_disk_status(&mut self, peer: NodeId, status: DiskStatus, now: Instant) {
         match (self.disks.of_peer(peer).is_full, status.is_full) {
-            (false, true) => drop(self.edge.admission.full_leaders.insert(peer, now + TRANSFER_GRACE)),
+            (false, true) => {
+                self.shard_client.admission.full_leaders.insert(peer, now + TRANSFER_GRACE);
+            }
             // Retry the leadership transfers, which the peer may have declined while it was full.
             (true, false) if self.disks.own.is_full => self.avoid_leading(Some(now)),
             _ => {}
@@ -124,8 +126,9 @@ impl Ownership {
             self.update_limits();
         }
         let Disks { own, sent, .. } = &mut self.disks;
-        own.stalled
-            .retain(|shard, _| self.replicas.get(*shard).is_some_and(|held| held.serving_since().is_none()));
+        own.stalled.retain(|shard, _| {
+            self.replicas.get(*shard).is_some_and(|replica| replica.serving_since().is_none())
+        });
         if self.directory.level() < FeatureLevel::THIRD || (*own == AMPLE && sent.is_empty()) {
             return;
         }
@@ -150,25 +153,25 @@ impl Ownership {
             let limit = shard_limit(assigned.replicas.len(), linked.map(|node| status(*node)).collect())?;
             Some((*shard, limit))
         });
-        self.edge.admission.limits = limits.collect();
-        self.edge.admission.full_leaders.retain(|node, _| status(*node).is_full);
+        self.shard_client.admission.limits = limits.collect();
+        self.shard_client.admission.full_leaders.retain(|node, _| status(*node).is_full);
     }
 
     /// Whether the leader of `shard` has disk space for a CONNECT of this client.
     pub(super) fn may_connect(&self, shard: ShardId, client_id: &str) -> bool {
         self.replicas.get(shard).is_none_or(|replica| {
-            self.allowance.may_connect(&replica.machine, client_id, 2 * ENTRY_BYTES, self.pending_bytes())
+            self.disk_quota.may_connect(&replica.state, client_id, 2 * ENTRY_BYTES, self.pending_bytes())
         })
     }
 
     /// Claims `bytes` of disk space for work in progress, which may use the reserve. Returns false
     /// if the reserve is exhausted too.
     pub(super) fn take_disk_space(&mut self, bytes: u64) -> bool {
-        let has_room = self.allowance.may_go_on(bytes, self.pending_bytes());
-        if has_room {
+        let has_space = self.disk_quota.has_space_to_continue(bytes, self.pending_bytes());
+        if has_space {
             self.disks.accepted_bytes = self.disks.accepted_bytes.saturating_add(bytes);
         }
-        has_room
+        has_space
     }
 
     /// Accepted bytes that have not been passed to the driver yet.

@@ -2,7 +2,7 @@
 //! to other nodes.
 
 use super::outbox::is_confirmed;
-use super::{Lead, LeaderContext};
+use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::Term;
 use crate::base::time::Instant;
@@ -11,23 +11,23 @@ use crate::gateway::Gateway;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::{Attachment, Effect, Entry, GatewayId, Op, Producer, ShardState, Stamp, Verdict};
 
-impl Lead {
+impl ShardLeader {
     /// Handles an applied entry: answers the gateway or shard that requested it, and sends its
     /// effects.
-    #[expect(clippy::too_many_arguments, reason = "an entry, what came of it, and who is to be told")]
+    #[expect(clippy::too_many_arguments, reason = "the entry, its results, and the context for sending them")]
     pub(in crate::architecture::ownership) fn on_applied(
         &mut self,
         term: Term,
         entry: &Entry,
         verdict: Verdict,
         effects: &mut Vec<Effect>,
-        machine: &ShardState,
+        state: &ShardState,
         gateway: &mut Gateway,
-        around: &LeaderContext<'_>,
+        context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
         if matches!(entry.op, Op::Lead(_)) && term == self.term {
-            self.begin(machine, gateway.now(), around, out);
+            self.begin(state, gateway.now(), context, out);
             gateway.event(Event::Leading { shard: self.shard, term: self.term.0 });
         }
         match &entry.op {
@@ -37,7 +37,7 @@ impl Lead {
             }
             // Progress moves the send window forward, so more of the queue can be pushed.
             Op::Progress { session, .. } => drop(self.ready.insert(session.incarnation)),
-            Op::Hear { .. } => self.passing.note_subscription(),
+            Op::Hear { .. } => self.unlogged.note_subscription(),
             Op::Heard { .. } => {
                 self.hubs_ready.extend(entry.stamp.and_then(|stamp| stamp.producer.gateway()));
             }
@@ -45,10 +45,10 @@ impl Lead {
         }
         // Evict the old connection before answering the new one.
         for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Evicted { .. })) {
-            self.carry_out(effect, machine, gateway, out);
+            self.dispatch_effect(effect, state, gateway, out);
         }
-        let again = self.is_late(entry) || term != self.term;
-        if again {
+        let is_outdated = self.is_stale_publish(entry) || term != self.term;
+        if is_outdated {
             // Drop QoS 0 messages that an earlier leader may have delivered, or that would arrive
             // after newer messages of the same publisher.
             effects.retain(|effect| !matches!(effect, Effect::Live { .. } | Effect::Volatile { .. }));
@@ -56,48 +56,53 @@ impl Lead {
         // Send QoS 0 messages before the answer. Otherwise a subscriber that this entry adds would
         // receive them both live and as retained messages.
         for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Live { .. })) {
-            self.carry_out(effect, machine, gateway, out);
+            self.dispatch_effect(effect, state, gateway, out);
         }
         match entry.stamp {
             Some(Stamp { producer: Producer::Gateway(from), sequence, .. }) => {
-                self.answer(from, sequence, verdict, machine, out);
+                self.answer(from, sequence, verdict, state, out);
             }
-            Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, machine, out),
+            Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, state, out),
             None => {}
         }
         for effect in effects.drain(..) {
-            self.carry_out(effect, machine, gateway, out);
+            self.dispatch_effect(effect, state, gateway, out);
         }
     }
 
     /// Whether the entry is a stale publish: a later connection of the same client has already
     /// published here, possibly with QoS 0, which the log does not show.
-    fn is_late(&mut self, entry: &Entry) -> bool {
+    fn is_stale_publish(&mut self, entry: &Entry) -> bool {
         let Some(publish) = entry.op.publish() else { return false };
-        let late = !self.authors.admit(&publish.message.publisher, publish.session, entry.at, TOMBSTONE_TTL);
-        if !late {
-            self.passing.know(publish.session);
+        let is_stale = !self.publisher_fencing.admit(
+            &publish.message.publisher,
+            publish.session,
+            entry.at,
+            TOMBSTONE_TTL,
+        );
+        if !is_stale {
+            self.unlogged.admit_publisher(publish.session);
         }
-        late
+        is_stale
     }
 
     /// Starts serving, once the first entry of the term is applied.
     fn begin(
         &mut self,
-        machine: &ShardState,
+        state: &ShardState,
         now: Instant,
-        around: &LeaderContext<'_>,
+        context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
         self.serves = true;
         self.since = now;
-        self.outbox_ready.extend(machine.outbox_shards());
-        self.announce(around, out);
+        self.outbox_ready.extend(state.outbox_shards());
+        self.announce(context, out);
     }
 
     /// Announces this leader to all connected nodes, itself included.
-    pub(super) fn announce(&self, around: &LeaderContext<'_>, out: &mut Vec<OutgoingFrame>) {
-        for member in around.linked {
+    pub(super) fn announce(&self, context: &LeaderContext<'_>, out: &mut Vec<OutgoingFrame>) {
+        for member in context.linked {
             out.push(OutgoingFrame {
                 to: *member,
                 frame: Frame::Leads { shard: self.shard, term: self.term.0 },
@@ -110,15 +115,14 @@ impl Lead {
         gateway: GatewayId,
         sequence: u64,
         verdict: Verdict,
-        machine: &ShardState,
+        state: &ShardState,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let awaits = machine
-            .cached_response(Producer::Gateway(gateway), sequence)
-            .map_or(&[][..], |kept| &kept.awaits);
-        let is_met = |condition| is_confirmed(&self.confirmed, condition, machine);
+        let awaits =
+            state.cached_response(Producer::Gateway(gateway), sequence).map_or(&[][..], |kept| &kept.awaits);
+        let is_met = |condition| is_confirmed(&self.confirmed, condition, state);
         if !self.waiting.hold((gateway, sequence), awaits.to_vec(), &is_met) {
-            self.push_answer(gateway, sequence, verdict, machine, out);
+            self.push_answer(gateway, sequence, verdict, state, out);
         }
     }
 
@@ -130,7 +134,7 @@ impl Lead {
         gateway: GatewayId,
         sequence: u64,
         verdict: Verdict,
-        machine: &ShardState,
+        state: &ShardState,
         out: &mut Vec<OutgoingFrame>,
     ) {
         let attached = match &verdict {
@@ -142,25 +146,27 @@ impl Lead {
             to,
             frame: Frame::Answer { shard: self.shard, gateway, sequence, verdict },
         });
-        if let Some(session) = attached.filter(|session| !is_current_attachment(gateway, *session, machine)) {
+        if let Some(session) = attached.filter(|session| !is_current_attachment(gateway, *session, state)) {
             out.push(OutgoingFrame { to, frame: Frame::Evicted { session } });
         }
     }
 
-    fn carry_out(
+    fn dispatch_effect(
         &mut self,
         effect: Effect,
-        machine: &ShardState,
+        state: &ShardState,
         gateway: &mut Gateway,
         out: &mut Vec<OutgoingFrame>,
     ) {
         match effect {
-            // `hearers` is empty for QoS 1 and 2, which are delivered through the queues.
-            Effect::Live { message, hearers } => self.push_live(&message, &hearers, machine.time(), out),
+            // `subscribers` is empty for QoS 1 and 2, which are delivered through the queues.
+            Effect::Live { message, hearers: subscribers } => {
+                self.push_live(&message, &subscribers, state.time(), out);
+            }
             Effect::Ready(session) => drop(self.ready.insert(session)),
             Effect::Bound(session) => drop(self.ready.insert(session.incarnation)),
             Effect::Unbound { session, gateway: left } => {
-                self.late.on_connection_left(session, left, gateway.now());
+                self.reconnect_buffer.on_connection_left(session, left, gateway.now());
                 if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session <= session) {
                     self.feeds.remove(&session.incarnation);
                 }
@@ -169,7 +175,7 @@ impl Lead {
             Effect::Forward { to } => drop(self.outbox_ready.insert(to)),
             Effect::Volatile { session, message, retain, subscription_ids } => {
                 let target = (session, retain, subscription_ids);
-                self.push_volatile(target, message, machine, gateway.now(), out);
+                self.push_volatile(target, message, state, gateway.now(), out);
             }
             Effect::Evicted { session, gateway } => {
                 out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });
@@ -184,7 +190,7 @@ impl Lead {
 
 /// Whether the attachment `session` is its session's current connection, and that connection is on
 /// `gateway`.
-fn is_current_attachment(gateway: GatewayId, session: Attachment, machine: &ShardState) -> bool {
-    let record = machine.session(session.incarnation);
+fn is_current_attachment(gateway: GatewayId, session: Attachment, state: &ShardState) -> bool {
+    let record = state.session(session.incarnation);
     record.is_some_and(|record| record.attachment() == session && record.gateway == Some(gateway))
 }

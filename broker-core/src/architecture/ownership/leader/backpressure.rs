@@ -10,7 +10,7 @@
 //! are not appended either: each would be rejected as out of order and trigger a full resend, and
 //! the resends would keep the log at its limit forever.
 
-use super::{Lead, LeaderContext};
+use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::raft::RaftGroup;
 use crate::shard::{GatewayId, Verdict};
@@ -85,7 +85,7 @@ impl Refused {
     /// Checks whether requests can be accepted again. This happens only once per tick. Otherwise
     /// requests could be resent and refused endlessly within one event-loop turn.
     pub(super) fn on_timer(&mut self, group: &RaftGroup) {
-        self.over |= self.all && group.handing_over_to().is_none() && group.has_room();
+        self.over |= self.all && group.transfer_target().is_none() && group.has_capacity();
     }
 
     /// Whether requests can be accepted again, and the gateways must be notified.
@@ -94,13 +94,13 @@ impl Refused {
     }
 }
 
-impl Lead {
+impl ShardLeader {
     /// Resumes accepting requests after a failed leadership transfer or backpressure. Makes each
     /// gateway resend from its first refused request, and other shards resend their unconfirmed
     /// outbox entries.
-    pub(in crate::architecture::ownership) fn go_on(
+    pub(in crate::architecture::ownership) fn resume_requests(
         &mut self,
-        around: &LeaderContext<'_>,
+        context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
         for (gateway, expected) in self.refused.resume() {
@@ -109,7 +109,7 @@ impl Lead {
             out.push(OutgoingFrame { to: gateway.node, frame });
         }
         if self.serves {
-            self.announce(around, out);
+            self.announce(context, out);
         }
     }
 }

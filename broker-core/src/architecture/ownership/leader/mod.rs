@@ -9,11 +9,11 @@ mod push;
 mod qos0;
 mod reconnect_buffer;
 mod request;
-mod retry_barrier;
 mod takeover;
 mod timers;
 mod unlogged_publish;
 
+use crate::architecture::ownership::unlogged_publish::UnloggedTracker;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, NodeId, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
@@ -26,8 +26,6 @@ pub(super) use request::propose;
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use takeover::SessionQuery;
 use takeover::Takeovers;
-use unlogged_publish::Passing;
-pub(super) use unlogged_publish::portions;
 
 /// A leader's view of the rest of the cluster.
 pub(super) struct LeaderContext<'a> {
@@ -40,7 +38,7 @@ pub(super) struct LeaderContext<'a> {
 /// The volatile state of a shard's leader. It starts empty in each term, because everything durable
 /// is in the replicated shard state.
 #[derive(Debug)]
-pub(super) struct Lead {
+pub(super) struct ShardLeader {
     shard: ShardId,
     term: Term,
     since: Instant,
@@ -55,7 +53,7 @@ pub(super) struct Lead {
     outbox_ready: BTreeSet<ShardId>,
     /// When the outbox to each shard last made progress, was retransmitted, or was found fully
     /// confirmed.
-    outbox_moved: BTreeMap<ShardId, Instant>,
+    outbox_progress_at: BTreeMap<ShardId, Instant>,
     confirmed: BTreeMap<ShardId, u64>,
     /// For each shard, the confirmed sequence number up to which trimming the outbox has been
     /// proposed.
@@ -63,7 +61,7 @@ pub(super) struct Lead {
     /// For each other shard, the node that last forwarded an entry of its outbox.
     forwarders: BTreeMap<ShardId, NodeId>,
     waiting: WaitingAnswers,
-    heard: BTreeMap<GatewayId, Instant>,
+    last_seen: BTreeMap<GatewayId, Instant>,
     lost: BTreeSet<GatewayId>,
     last_entry_at: Instant,
     tick_proposed: bool,
@@ -74,20 +72,20 @@ pub(super) struct Lead {
     rotation: u64,
     /// The latest connection of each recent publisher. It fences QoS 0 publishes without RETAIN,
     /// which are not logged.
-    authors: PublisherFencing,
+    publisher_fencing: PublisherFencing,
     takeovers: Takeovers,
     /// The number of QoS 0 messages sent or buffered in this term.
-    handed_out: u64,
+    qos0_sent: u64,
     /// QoS 0 messages buffered for sessions whose new connection is not ready yet.
-    late: ReconnectBuffer,
+    reconnect_buffer: ReconnectBuffer,
     refused: Refused,
     /// The state of unlogged QoS 1 and 2 publishes.
-    passing: Passing,
+    unlogged: UnloggedTracker,
 }
 
-impl Lead {
+impl ShardLeader {
     pub(super) fn new(shard: ShardId, term: Term, now: Instant) -> Self {
-        Lead {
+        ShardLeader {
             shard,
             term,
             since: now,
@@ -99,24 +97,24 @@ impl Lead {
             hubs_ready: BTreeSet::new(),
             outbox_next: BTreeMap::new(),
             outbox_ready: BTreeSet::new(),
-            outbox_moved: BTreeMap::new(),
+            outbox_progress_at: BTreeMap::new(),
             confirmed: BTreeMap::new(),
             trimmed: BTreeMap::new(),
             forwarders: BTreeMap::new(),
             waiting: WaitingAnswers::default(),
-            heard: BTreeMap::new(),
+            last_seen: BTreeMap::new(),
             lost: BTreeSet::new(),
             last_entry_at: now,
             tick_proposed: false,
             follower_needs_time: false,
             raised: FeatureLevel::FIRST,
             rotation: 0,
-            authors: PublisherFencing::default(),
+            publisher_fencing: PublisherFencing::default(),
             takeovers: Takeovers::default(),
-            handed_out: 0,
-            late: ReconnectBuffer::default(),
+            qos0_sent: 0,
+            reconnect_buffer: ReconnectBuffer::default(),
             refused: Refused::default(),
-            passing: Passing::default(),
+            unlogged: UnloggedTracker::default(),
         }
     }
 
@@ -132,16 +130,16 @@ impl Lead {
 
     /// Whether the next tick can be skipped: the leader serves normally, and no shard timer expires
     /// by `soon`.
-    pub(super) fn is_calm(&self, machine: &ShardState, soon: WallTime) -> bool {
-        let is_due = machine.next_deadline().is_some_and(|at| at <= soon);
-        self.serves && !is_due && !self.refused.is_all() && !self.passing.is_closed()
+    pub(super) fn is_idle(&self, state: &ShardState, soon: WallTime) -> bool {
+        let is_due = state.next_deadline().is_some_and(|at| at <= soon);
+        self.serves && !is_due && !self.refused.is_all() && !self.unlogged.is_closed()
     }
 
     /// Whether the leader has frames to send.
     pub(super) fn has_work(&self) -> bool {
         let has_ready =
             !self.ready.is_empty() || !self.hubs_ready.is_empty() || !self.outbox_ready.is_empty();
-        has_ready || self.refused.is_over() || self.takeovers.has_ended() || self.passing.has_work()
+        has_ready || self.refused.is_over() || self.takeovers.has_ended() || self.unlogged.has_work()
     }
 
     /// Whether the first entry of the term is still to be proposed.
@@ -158,9 +156,9 @@ impl Lead {
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.feeds.retain(|_, feed| feed.to != peer);
         self.hub_feeds.retain(|_, feed| feed.to != peer);
-        self.ready.extend(self.late.on_peer_down(peer));
+        self.ready.extend(self.reconnect_buffer.on_peer_down(peer));
         self.takeovers.on_peer_down(peer);
-        self.passing.on_peer_down(peer);
+        self.unlogged.on_peer_down(peer);
     }
 
     /// Handles a new leader of `shard` by resending the unconfirmed part of the outbox to it.

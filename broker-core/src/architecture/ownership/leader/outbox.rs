@@ -1,7 +1,7 @@
 //! Forwards a shard's replicated outbox to other shards, and receives their outbox entries.
 
 use super::pending_answers::Condition;
-use super::{Lead, LeaderContext};
+use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Instant, WallTime};
@@ -18,17 +18,17 @@ const IN_FLIGHT_MAX: u64 = 64;
 pub(super) fn is_confirmed(
     confirmed: &BTreeMap<ShardId, u64>,
     (shard, upto): Condition,
-    machine: &ShardState,
+    state: &ShardState,
 ) -> bool {
-    let told = confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
+    let is_acknowledged = confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
     // Entries whose confirmation is committed have been removed from the outbox.
-    told || machine.outbox(shard, 0).next().is_none_or(|(first, _)| first > upto)
+    is_acknowledged || state.outbox(shard, 0).next().is_none_or(|(first, _)| first > upto)
 }
 
-impl Lead {
+impl ShardLeader {
     /// Reports to the leader of shard `from` how far its outbox has been applied here.
-    pub(super) fn confirm(&mut self, from: ShardId, machine: &ShardState, out: &mut Vec<OutgoingFrame>) {
-        let upto = machine.last_sequence(Producer::Shard(from));
+    pub(super) fn confirm(&mut self, from: ShardId, state: &ShardState, out: &mut Vec<OutgoingFrame>) {
+        let upto = state.last_sequence(Producer::Shard(from));
         if let Some(to) = self.forwarders.get(&from) {
             out.push(OutgoingFrame { to: *to, frame: Frame::Confirmed { from, to: self.shard, upto } });
         }
@@ -39,7 +39,7 @@ impl Lead {
     pub(in crate::architecture::ownership) fn on_forward(
         &mut self,
         group: &mut RaftGroup,
-        machine: &ShardState,
+        state: &ShardState,
         sender: NodeId,
         from: ShardId,
         sequence: u64,
@@ -49,8 +49,8 @@ impl Lead {
     ) {
         self.forwarders.insert(from, sender);
         let producer = Producer::Shard(from);
-        if machine.last_sequence(producer) >= sequence {
-            self.confirm(from, machine, out);
+        if state.last_sequence(producer) >= sequence {
+            self.confirm(from, state, out);
             return;
         }
         let stamp = Stamp { producer, sequence, answered: sequence };
@@ -66,22 +66,22 @@ impl Lead {
         &mut self,
         by: ShardId,
         upto: u64,
-        machine: &ShardState,
+        state: &ShardState,
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
         let confirmed = self.confirmed.entry(by).or_default();
         if *confirmed < upto {
             *confirmed = upto;
-            self.outbox_moved.insert(by, now);
+            self.outbox_progress_at.insert(by, now);
             // The in-flight window has moved forward.
             self.outbox_ready.insert(by);
         }
-        let is_met = |condition| is_confirmed(&self.confirmed, condition, machine);
+        let is_met = |condition| is_confirmed(&self.confirmed, condition, state);
         for (gateway, sequence) in self.waiting.release(by, &is_met) {
-            if let Some(kept) = machine.cached_response(Producer::Gateway(gateway), sequence) {
+            if let Some(kept) = state.cached_response(Producer::Gateway(gateway), sequence) {
                 let verdict = kept.verdict.clone();
-                self.push_answer(gateway, sequence, verdict, machine, out);
+                self.push_answer(gateway, sequence, verdict, state, out);
             }
         }
     }
@@ -89,15 +89,15 @@ impl Lead {
     pub(super) fn push_outbox(
         &mut self,
         to: ShardId,
-        machine: &ShardState,
-        around: &LeaderContext<'_>,
+        state: &ShardState,
+        context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let Some(leader) = around.leaders[usize::from(to.0)].0 else { return };
+        let Some(leader) = context.leaders[usize::from(to.0)].0 else { return };
         let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
-        let Some((first, _)) = machine.outbox(to, confirmed + 1).next() else { return };
+        let Some((first, _)) = state.outbox(to, confirmed + 1).next() else { return };
         let next = self.outbox_next.entry(to).or_insert(0);
-        let unsent = machine.outbox(to, first.max(*next));
+        let unsent = state.outbox(to, first.max(*next));
         for (sequence, op) in unsent.take_while(|(sequence, _)| sequence - first < IN_FLIGHT_MAX) {
             let frame = Frame::Forward { from: self.shard, to, sequence, op: op.clone() };
             out.push(OutgoingFrame { to: leader, frame });

@@ -1,7 +1,7 @@
 //! Pushes session queues and hub queues (one per gateway, for all its clean sessions) to gateways.
 
-use super::{Lead, LeaderContext};
-use crate::architecture::ownership::peer::frame::{Frame, HubItem, OutgoingFrame};
+use super::{LeaderContext, ShardLeader};
+use crate::architecture::ownership::peer::frame::{Frame, HubItem, OutgoingFrame, PUSH_BYTES};
 use crate::base::ids::{Incarnation, NodeId, Position};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::outbound::queue_cache::Pushed;
@@ -10,8 +10,6 @@ use crate::shard::{Attachment, GatewayId, ShardState};
 
 /// Maximum number of items in one push frame.
 const PUSH_ITEMS: usize = 64;
-/// A push frame is closed once its messages reach this many bytes.
-pub(super) const PUSH_BYTES: u64 = 256 << 10;
 /// Flow control window of a hub queue: the maximum number of positions pushed beyond the gateway's
 /// committed progress.
 const HUB_WINDOW: u64 = 1_024;
@@ -33,7 +31,7 @@ pub(super) struct HubFeed {
     pub(super) next: Position,
 }
 
-impl Lead {
+impl ShardLeader {
     /// Handles a gateway's request for a session's queue. Pushing starts once this shard has bound
     /// the session to that connection.
     pub(in crate::architecture::ownership) fn on_feed(
@@ -64,57 +62,57 @@ impl Lead {
     /// Pushes new items of queues and outboxes, and sends the answers that have become ready.
     pub(in crate::architecture::ownership) fn push_all(
         &mut self,
-        machine: &ShardState,
+        state: &ShardState,
         (time, now): (WallTime, Instant),
-        around: &LeaderContext<'_>,
+        context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
         if self.refused.is_over() {
-            self.go_on(around, out);
+            self.resume_requests(context, out);
         }
-        self.answer_session_queries(machine, out);
+        self.answer_session_queries(state, out);
         for session in std::mem::take(&mut self.ready) {
-            self.push_feed(session, machine, (time, now), around.linked, out);
+            self.push_feed(session, state, (time, now), context.linked, out);
         }
         for gateway in std::mem::take(&mut self.hubs_ready) {
-            self.push_hub(gateway, machine, time, out);
+            self.push_hub(gateway, state, time, out);
         }
         for to in std::mem::take(&mut self.outbox_ready) {
-            self.push_outbox(to, machine, around, out);
+            self.push_outbox(to, state, context, out);
         }
     }
 
     pub(super) fn push_feed(
         &mut self,
         session: Incarnation,
-        machine: &ShardState,
+        state: &ShardState,
         (time, now): (WallTime, Instant),
         linked: &[NodeId],
         out: &mut Vec<OutgoingFrame>,
     ) {
         let Some(feed) = self.feeds.get_mut(&session) else { return };
-        let Some(held) = machine.participant(session) else { return };
-        if held.epoch > feed.session.epoch {
+        let Some(participant) = state.participant(session) else { return };
+        if participant.epoch > feed.session.epoch {
             self.feeds.remove(&session);
             return;
         }
-        if !held.is_bound(feed.session) {
+        if !participant.is_bound(feed.session) {
             return;
         }
         let (shard, session, to) = (self.shard, feed.session, feed.to);
         let mut next = match feed.next {
             Some(next) => next,
             None => {
-                let (base, sent) = (held.queue.base(), held.queue.sent());
+                let (base, sent) = (participant.queue.base(), participant.queue.sent());
                 out.push(OutgoingFrame { to, frame: Frame::FeedStart { shard, session, base, sent } });
                 base
             }
         };
-        let end = held.send_end();
+        let end = participant.send_end();
         loop {
             let (first, mut items, mut bytes) = (next, Vec::new(), 0);
             while next < end && items.len() < PUSH_ITEMS && bytes < PUSH_BYTES {
-                let Some(pending) = machine.pending(held, next) else { break };
+                let Some(pending) = state.pending(participant, next) else { break };
                 items.push(match pending {
                     Pending::Message { queued, message, .. } => {
                         bytes += message.size();
@@ -141,33 +139,34 @@ impl Lead {
     pub(super) fn push_hub(
         &mut self,
         gateway: GatewayId,
-        machine: &ShardState,
+        state: &ShardState,
         time: WallTime,
         out: &mut Vec<OutgoingFrame>,
     ) {
         let Some(feed) = self.hub_feeds.get_mut(&gateway) else { return };
-        let Some(hub) = machine.hub(gateway) else {
+        let Some(hub) = state.hub(gateway) else {
             self.hub_feeds.remove(&gateway);
             return;
         };
         let end = Position(hub.base().0 + HUB_WINDOW).min(hub.tail());
         let (shard, to) = (self.shard, feed.to);
         while feed.next < end {
-            let passage = machine.unlogged_publish_id(gateway, feed.next);
-            if let Some((passage, entry)) = passage.zip(hub.get(feed.next)) {
-                let (position, message) = (feed.next, machine.message(entry.offset).clone());
-                let frame = Frame::HubPushAgain { shard, gateway, wall: time, position, message, passage };
+            let unlogged_id = state.unlogged_publish_id(gateway, feed.next);
+            if let Some((unlogged_id, entry)) = unlogged_id.zip(hub.get(feed.next)) {
+                let (position, message) = (feed.next, state.message(entry.offset).clone());
+                let frame =
+                    Frame::HubPushAgain { shard, gateway, wall: time, position, message, unlogged_id };
                 out.push(OutgoingFrame { to, frame });
                 feed.next = feed.next.next();
                 continue;
             }
             let (first, mut items, mut bytes) = (feed.next, Vec::new(), 0);
             while feed.next < end && items.len() < PUSH_ITEMS && bytes < PUSH_BYTES {
-                if machine.unlogged_publish_id(gateway, feed.next).is_some() {
+                if state.unlogged_publish_id(gateway, feed.next).is_some() {
                     break;
                 }
                 let entry = hub.get(feed.next);
-                let message = entry.map(|entry| machine.message(entry.offset).clone());
+                let message = entry.map(|entry| state.message(entry.offset).clone());
                 bytes += message.as_ref().map_or(0, |message| message.size());
                 items.push(HubItem { message, tag: entry.and_then(|entry| entry.tag) });
                 feed.next = feed.next.next();

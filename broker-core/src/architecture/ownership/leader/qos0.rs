@@ -1,7 +1,7 @@
 //! Delivers QoS 0 messages to connected subscribers, without storing them in a queue.
 
-use super::super::clock::moved;
-use super::Lead;
+use super::super::clock::convert_expiry;
+use super::ShardLeader;
 use super::push::QueuePush;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
 use crate::base::ids::{Incarnation, NodeId};
@@ -12,21 +12,21 @@ use crate::shard::{Attachment, Effect, GatewayId, ShardState};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-impl Lead {
+impl ShardLeader {
     fn next_qos0_sequence(&mut self) -> Qos0Sequence {
-        self.handed_out += 1;
-        Qos0Sequence { term: self.term.0, number: self.handed_out }
+        self.qos0_sent += 1;
+        Qos0Sequence { term: self.term.0, number: self.qos0_sent }
     }
 
     pub(super) fn push_live(
         &mut self,
         message: &Rc<Message>,
-        hearers: &[GatewayId],
+        subscribers: &[GatewayId],
         time: WallTime,
         out: &mut Vec<OutgoingFrame>,
     ) {
         let place = self.next_qos0_sequence();
-        for gateway in hearers {
+        for gateway in subscribers {
             let frame = Frame::VolatilePush {
                 shard: self.shard,
                 place,
@@ -44,20 +44,20 @@ impl Lead {
         &mut self,
         (session, retain, subscription_ids): (Incarnation, bool, Vec<u32>),
         message: Rc<Message>,
-        machine: &ShardState,
+        state: &ShardState,
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let Some((session, to)) = reached(session, machine, &self.feeds) else { return };
+        let Some((session, to)) = locate_session(session, state, &self.feeds) else { return };
         let place = self.next_qos0_sequence();
         let target = VolatileTarget { session, retain, subscription_ids };
-        match to.filter(|_| !self.late.must_buffer(session.incarnation)) {
+        match to.filter(|_| !self.reconnect_buffer.must_buffer(session.incarnation)) {
             Some(to) => {
-                let (shard, wall, targets) = (self.shard, machine.time(), vec![target]);
+                let (shard, wall, targets) = (self.shard, state.time(), vec![target]);
                 let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
                 out.push(OutgoingFrame { to, frame });
             }
-            None => self.late.keep(place, message, target, (machine.time(), now)),
+            None => self.reconnect_buffer.keep(place, message, target, (state.time(), now)),
         }
     }
 
@@ -68,28 +68,28 @@ impl Lead {
         message: Rc<Message>,
         wall: WallTime,
         (time, now): (WallTime, Instant),
-        machine: &ShardState,
+        state: &ShardState,
         out: &mut Vec<OutgoingFrame>,
     ) {
         // Drop a delayed message from an earlier connection of the publisher.
-        if !self.authors.admit(&message.publisher, session, time, TOMBSTONE_TTL) {
+        if !self.publisher_fencing.admit(&message.publisher, session, time, TOMBSTONE_TTL) {
             return;
         }
         self.rotation = self.rotation.wrapping_add(1);
-        let message = moved(message, wall, time);
+        let message = convert_expiry(message, wall, time);
         let place = self.next_qos0_sequence();
         let mut nodes: BTreeMap<NodeId, (bool, Vec<VolatileTarget>)> = BTreeMap::new();
-        let (late, feeds) = (&mut self.late, &self.feeds);
-        machine.route_volatile(&message, self.rotation, |effect| {
+        let (buffer, feeds) = (&mut self.reconnect_buffer, &self.feeds);
+        state.route_volatile(&message, self.rotation, |effect| {
             let Effect::Volatile { session, retain, subscription_ids, .. } = effect else { return };
-            let Some((session, to)) = reached(session, machine, feeds) else { return };
+            let Some((session, to)) = locate_session(session, state, feeds) else { return };
             let target = VolatileTarget { session, retain, subscription_ids };
-            match to.filter(|_| !late.must_buffer(session.incarnation)) {
+            match to.filter(|_| !buffer.must_buffer(session.incarnation)) {
                 Some(to) => nodes.entry(to).or_default().1.push(target),
-                None => late.keep(place, message.clone(), target, (time, now)),
+                None => buffer.keep(place, message.clone(), target, (time, now)),
             }
         });
-        for gateway in machine.subscriber_gateways(&message.topic) {
+        for gateway in state.subscriber_gateways(&message.topic) {
             nodes.entry(gateway.node).or_default().0 = true;
         }
         for (to, (live, targets)) in nodes {
@@ -104,14 +104,14 @@ impl Lead {
 
 /// The session's latest attachment known to this shard, and its node if that gateway has requested
 /// the queue. `None` if the shard does not know the session.
-fn reached(
+fn locate_session(
     session: Incarnation,
-    machine: &ShardState,
+    state: &ShardState,
     feeds: &BTreeMap<Incarnation, QueuePush>,
 ) -> Option<(Attachment, Option<NodeId>)> {
-    let held = machine.participant(session)?;
-    let epoch = held.bound.map_or(held.epoch, |bound| bound.epoch);
+    let participant = state.participant(session)?;
+    let epoch = participant.bound.map_or(participant.epoch, |bound| bound.epoch);
     // Until the gateway requests the queue, it may not have received the answer to its attach.
-    let fed = feeds.get(&session).filter(|feed| held.is_bound(feed.session));
+    let fed = feeds.get(&session).filter(|feed| participant.is_bound(feed.session));
     Some((Attachment { incarnation: session, epoch }, fed.map(|feed| feed.to)))
 }

@@ -5,7 +5,7 @@
 //! are buffered long enough to cover that gap in a healthy cluster. Messages that were sent to an
 //! already closed connection are returned by its gateway, and are delivered first.
 
-use super::Lead;
+use super::ShardLeader;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
 use crate::base::ids::{Incarnation, NodeId};
 use crate::base::time::{Duration, Instant, WallTime};
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 /// How long a message is buffered, and the timeout for the previous gateway's answer to `Recall`.
-const KEPT: Duration = Duration::from_secs(1);
+const BUFFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of buffered messages per session.
 const MESSAGES_PER_SESSION_MAX: usize = 256;
 /// Maximum number of buffered messages over all sessions. The leader cannot tell which few of the
@@ -43,7 +43,7 @@ struct PreviousConnection {
 
 impl PreviousConnection {
     fn is_recent(&self, now: Instant) -> bool {
-        now.saturating_since(self.since) < KEPT
+        now.saturating_since(self.since) < BUFFER_TIMEOUT
     }
 }
 
@@ -158,34 +158,34 @@ impl ReconnectBuffer {
     /// them.
     pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) -> Vec<Incarnation> {
         self.left.retain(|_, earlier| earlier.node != peer);
-        self.give_up(|earlier| earlier.node == peer)
+        self.cancel_recalls(|earlier| earlier.node == peer)
     }
 
-    fn give_up(&mut self, which: impl Fn(&PreviousConnection) -> bool) -> Vec<Incarnation> {
+    fn cancel_recalls(&mut self, which: impl Fn(&PreviousConnection) -> bool) -> Vec<Incarnation> {
         self.recalled.extract_if(.., |_, earlier| which(earlier)).map(|(session, _)| session).collect()
     }
 
     fn take(&mut self, session: Incarnation, now: Instant) -> impl Iterator<Item = BufferedMessage> + use<> {
         let waiting = self.waiting.remove(&session).unwrap_or_default();
         self.count -= waiting.len();
-        waiting.into_iter().filter(move |waiting| now.saturating_since(waiting.since) < KEPT)
+        waiting.into_iter().filter(move |waiting| now.saturating_since(waiting.since) < BUFFER_TIMEOUT)
     }
 
     /// Drops expired messages and times out recalls. Returns the sessions whose recall timed out.
     pub(super) fn on_timer(&mut self, now: Instant) -> Vec<Incarnation> {
         self.drop_expired(now);
         self.left.retain(|_, earlier| earlier.is_recent(now));
-        self.give_up(|earlier| !earlier.is_recent(now))
+        self.cancel_recalls(|earlier| !earlier.is_recent(now))
     }
 
     fn drop_expired(&mut self, now: Instant) {
-        while self.order.front().is_some_and(|(since, _)| now.saturating_since(*since) >= KEPT) {
+        while self.order.front().is_some_and(|(since, _)| now.saturating_since(*since) >= BUFFER_TIMEOUT) {
             self.drop_oldest();
         }
     }
 }
 
-impl Lead {
+impl ShardLeader {
     /// Sends the buffered messages of a session that is connected and whose gateway has requested
     /// its queue. If a previous connection may have undelivered messages, recalls them first.
     pub(super) fn flush_reconnect_buffer(
@@ -197,14 +197,18 @@ impl Lead {
         out: &mut Vec<OutgoingFrame>,
     ) {
         let (shard, incarnation) = (self.shard, session.incarnation);
-        if self.late.is_recalling(incarnation) {
+        if self.reconnect_buffer.is_recalling(incarnation) {
             return;
         }
-        if let Some(PreviousConnection { session, node, .. }) = self.late.recall(incarnation, linked, now) {
+        if let Some(PreviousConnection { session, node, .. }) =
+            self.reconnect_buffer.recall(incarnation, linked, now)
+        {
             out.push(OutgoingFrame { to: node, frame: Frame::Recall { shard, session } });
             return;
         }
-        for BufferedMessage { place, since, at, message, target } in self.late.take(incarnation, now) {
+        for BufferedMessage { place, since, at, message, target } in
+            self.reconnect_buffer.take(incarnation, now)
+        {
             let targets = vec![VolatileTarget { session, ..target }];
             let wall = at + now.saturating_since(since);
             let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
@@ -218,7 +222,7 @@ impl Lead {
         place: Qos0Sequence,
         message: &Rc<Message>,
         targets: Vec<VolatileTarget>,
-        machine: &ShardState,
+        state: &ShardState,
         (time, now): (WallTime, Instant),
     ) {
         if place.term != self.term.0 {
@@ -226,10 +230,10 @@ impl Lead {
         }
         for target in targets {
             let session = target.session;
-            let Some(held) = machine.participant(session.incarnation) else { continue };
-            let bound = held.bound.map(|bound| Attachment { epoch: bound.epoch, ..session });
-            if self.late.accepts_returned(session, bound) {
-                self.late.keep(place, message.clone(), target, (time, now));
+            let Some(participant) = state.participant(session.incarnation) else { continue };
+            let bound = participant.bound.map(|bound| Attachment { epoch: bound.epoch, ..session });
+            if self.reconnect_buffer.accepts_returned(session, bound) {
+                self.reconnect_buffer.keep(place, message.clone(), target, (time, now));
             }
         }
     }
@@ -237,7 +241,7 @@ impl Lead {
     /// Handles `Recalled`: the gateway has returned all messages that this connection did not
     /// receive.
     pub(in crate::architecture::ownership) fn on_recalled(&mut self, from: NodeId, session: Attachment) {
-        if self.late.on_recalled(from, session) {
+        if self.reconnect_buffer.on_recalled(from, session) {
             self.ready.insert(session.incarnation);
         }
     }

@@ -1,19 +1,19 @@
 //! Proposes a gateway's request as an entry of the shard's Raft log.
 
-use super::super::clock::moved;
-use super::Lead;
+use super::super::clock::convert_expiry;
+use super::ShardLeader;
 use crate::base::time::{Instant, WallTime};
 use crate::raft::RaftGroup;
 use crate::replication::local;
 use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
 
-impl Lead {
+impl ShardLeader {
     /// Handles a gateway's request.
     #[expect(clippy::too_many_arguments, reason = "the fields of one frame, and the group")]
     pub(in crate::architecture::ownership) fn on_request(
         &mut self,
         group: &mut RaftGroup,
-        machine: &ShardState,
+        state: &ShardState,
         from: GatewayId,
         (sequence, answered): (u64, u64),
         wall: WallTime,
@@ -21,21 +21,21 @@ impl Lead {
         time: WallTime,
         now: Instant,
     ) {
-        self.heard.insert(from, now);
-        if self.refused.is_before(from, sequence, machine.last_sequence(Producer::Gateway(from))) {
+        self.last_seen.insert(from, now);
+        if self.refused.is_before(from, sequence, state.last_sequence(Producer::Gateway(from))) {
             return;
         }
         let stamp = Stamp { producer: Producer::Gateway(from), sequence, answered };
         let op = match op {
             Op::Publish(mut publish) => {
-                publish.message = moved(publish.message, wall, time);
+                publish.message = convert_expiry(publish.message, wall, time);
                 Op::Publish(publish)
             }
-            Op::PublishAgain { mut publish, passage } => {
-                publish.message = moved(publish.message, wall, time);
-                Op::PublishAgain { publish, passage }
+            Op::PublishAgain { mut publish, passage: unlogged_id } => {
+                publish.message = convert_expiry(publish.message, wall, time);
+                Op::PublishAgain { publish, passage: unlogged_id }
             }
-            Op::Report(message) => Op::Report(moved(message, wall, time)),
+            Op::Report(message) => Op::Report(convert_expiry(message, wall, time)),
             op => op,
         };
         let entry = Entry { at: time, stamp: Some(stamp), op };

@@ -1,7 +1,7 @@
 //! The leader's side of a session takeover. The old connection is closed, and its delivery progress
 //! and detach are committed, before the new connection attaches.
 
-use super::Lead;
+use super::ShardLeader;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use std::ops::RangeBounds;
 
 /// How long a CONNECT waits for the old connection's gateway, if that is connected but does not
 /// answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A query for a client's session, with the connecting user if the gateway sent one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(in crate::architecture::ownership) struct SessionQuery {
 /// The session queries of one gateway that wait for the old connection to close.
 #[derive(Debug)]
 struct BlockedQueries {
-    questions: Vec<SessionQuery>,
+    queries: Vec<SessionQuery>,
     /// The node of the old connection.
     node: NodeId,
     since: Instant,
@@ -36,7 +36,7 @@ pub(super) struct Takeovers {
     /// The blocked queries, by old connection and querying node.
     waiting: BTreeMap<(Attachment, NodeId), BlockedQueries>,
     /// The queries that are ready to be answered, each with the querying node.
-    over: Vec<(NodeId, SessionQuery)>,
+    ready: Vec<(NodeId, SessionQuery)>,
 }
 
 impl Takeovers {
@@ -45,74 +45,74 @@ impl Takeovers {
         among: impl RangeBounds<(Attachment, NodeId)>,
         which: impl Fn(&BlockedQueries) -> bool,
     ) {
-        let ended = self.waiting.extract_if(among, |_, asking| which(asking));
-        let over = ended.flat_map(|((_, asker), asking)| {
-            asking.questions.into_iter().map(move |question| (asker, question))
+        let ended = self.waiting.extract_if(among, |_, blocked| which(blocked));
+        let ready = ended.flat_map(|((_, requester), blocked)| {
+            blocked.queries.into_iter().map(move |query| (requester, query))
         });
-        self.over.extend(over);
+        self.ready.extend(ready);
     }
 
     /// Whether any query is ready to be answered.
     pub(super) fn has_ended(&self) -> bool {
-        !self.over.is_empty()
+        !self.ready.is_empty()
     }
 
     /// Drops the queries from `peer`, and stops waiting for its connections to close. An
     /// unreachable gateway closes them itself when its lease expires, or is evicted after
     /// reconnecting.
     pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
-        self.waiting.retain(|(_, asker), _| *asker != peer);
-        self.end(.., |asking| asking.node == peer);
+        self.waiting.retain(|(_, requester), _| *requester != peer);
+        self.end(.., |blocked| blocked.node == peer);
     }
 
     /// Unblocks the queries that have timed out. Called each tick.
     pub(super) fn on_timer(&mut self, now: Instant) {
-        self.end(.., |asking| now.saturating_since(asking.since) >= PATIENCE);
+        self.end(.., |blocked| now.saturating_since(blocked.since) >= YIELD_TIMEOUT);
     }
 }
 
-impl Lead {
+impl ShardLeader {
     /// Handles a query for the most recent attachment of a client's session. If the session is
     /// connected through a reachable gateway, that gateway is asked to close the connection, and
     /// the answer waits. No connection is closed if the session belongs to another user.
     pub(in crate::architecture::ownership) fn on_ask_session(
         &mut self,
-        asker: NodeId,
-        question: SessionQuery,
-        machine: &ShardState,
+        requester: NodeId,
+        query: SessionQuery,
+        state: &ShardState,
         linked: &[NodeId],
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let SessionQuery { client_id, claim } = &question;
-        let stranger =
-            claim.as_ref().is_some_and(|claim| machine.conflicting_owner(client_id, claim).is_some());
-        let record = machine.session_of(client_id).filter(|_| !stranger);
+        let SessionQuery { client_id, claim } = &query;
+        let is_other_user =
+            claim.as_ref().is_some_and(|claim| state.conflicting_owner(client_id, claim).is_some());
+        let record = state.session_of(client_id).filter(|_| !is_other_user);
         let attached = record.and_then(|record| Some((record.attachment(), record.gateway?.node)));
         let Some((earlier, node)) = attached.filter(|(_, node)| linked.contains(node)) else {
-            self.takeovers.over.push((asker, question));
+            self.takeovers.ready.push((requester, query));
             return;
         };
-        let asking = self.takeovers.waiting.entry((earlier, asker)).or_insert_with(|| {
+        let blocked = self.takeovers.waiting.entry((earlier, requester)).or_insert_with(|| {
             out.push(OutgoingFrame { to: node, frame: Frame::Yield { session: earlier } });
-            BlockedQueries { questions: Vec::new(), node, since: now }
+            BlockedQueries { queries: Vec::new(), node, since: now }
         });
-        if !asking.questions.contains(&question) {
-            asking.questions.push(question);
+        if !blocked.queries.contains(&query) {
+            blocked.queries.push(query);
         }
     }
 
     /// Handles `Yielded`: the old connection is closed, and its last requests are committed.
     pub(in crate::architecture::ownership) fn on_yielded(&mut self, from: NodeId, session: Attachment) {
-        let of_it = (session, NodeId(0))..=(session, NodeId(u32::MAX));
-        self.takeovers.end(of_it, |asking| asking.node == from);
+        let of_session = (session, NodeId(0))..=(session, NodeId(u32::MAX));
+        self.takeovers.end(of_session, |blocked| blocked.node == from);
     }
 
     /// Answers the session queries that are no longer blocked.
-    pub(super) fn answer_session_queries(&mut self, machine: &ShardState, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn answer_session_queries(&mut self, state: &ShardState, out: &mut Vec<OutgoingFrame>) {
         let shard = self.shard;
-        for (to, SessionQuery { client_id, claim }) in std::mem::take(&mut self.takeovers.over) {
-            let last = machine.last_attachment(&client_id);
+        for (to, SessionQuery { client_id, claim }) in std::mem::take(&mut self.takeovers.ready) {
+            let last = state.last_attachment(&client_id);
             let frame = match claim {
                 None => Frame::SessionIs { shard, client_id, last },
                 Some(Claim { user, .. }) => Frame::SessionIsTo { shard, client_id, user, last },

@@ -1,7 +1,7 @@
 //! The leader's periodic work: session expiry and delayed wills, gateway leases, and outbox
 //! retransmission.
 
-use super::Lead;
+use super::ShardLeader;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
@@ -25,20 +25,20 @@ const OUTBOX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 const _: () = assert!(ALIVE_PERIOD.as_nanos() < ALIVE_INTERVAL.as_nanos());
 
-impl Lead {
+impl ShardLeader {
     /// Handles a gateway's lease renewal.
     pub(in crate::architecture::ownership) fn on_renew(
         &mut self,
         gateway: GatewayId,
         at: Instant,
-        machine: &ShardState,
+        state: &ShardState,
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
         // A dropped gateway has no state here. It gets no confirmation, so its lease expires.
-        let last = machine.last_sequence(Producer::Gateway(gateway));
+        let last = state.last_sequence(Producer::Gateway(gateway));
         if last > 0 {
-            self.heard.insert(gateway, now);
+            self.last_seen.insert(gateway, now);
             let frame = Frame::Renewed { shard: self.shard, gateway, at, last };
             out.push(OutgoingFrame { to: gateway.node, frame });
         }
@@ -49,11 +49,11 @@ impl Lead {
         &self,
         from: NodeId,
         sessions: Vec<Attachment>,
-        machine: &ShardState,
+        state: &ShardState,
         out: &mut Vec<OutgoingFrame>,
     ) {
         for session in sessions {
-            let record = machine.session(session.incarnation);
+            let record = state.session(session.incarnation);
             if record.is_none_or(|record| record.attachment() != session) {
                 out.push(OutgoingFrame { to: from, frame: Frame::Evicted { session } });
             }
@@ -70,48 +70,48 @@ impl Lead {
     /// expired leases, outbox trimming, and a rise to the cluster's feature level `level`.
     pub(in crate::architecture::ownership) fn on_timer(
         &mut self,
-        machine: &ShardState,
+        state: &ShardState,
         group: &mut RaftGroup,
         level: FeatureLevel,
         time: WallTime,
         now: Instant,
     ) {
         self.refused.on_timer(group);
-        self.ready.extend(self.late.on_timer(now));
+        self.ready.extend(self.reconnect_buffer.on_timer(now));
         self.takeovers.on_timer(now);
-        self.passing.on_timer(now);
-        let due = machine.next_deadline().is_some_and(|at| at <= time);
-        for to in machine.outbox_shards() {
-            let moved = *self.outbox_moved.entry(to).or_insert(now);
+        self.unlogged.on_timer(now);
+        let due = state.next_deadline().is_some_and(|at| at <= time);
+        for to in state.outbox_shards() {
+            let progress_at = *self.outbox_progress_at.entry(to).or_insert(now);
             let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
-            if machine.outbox(to, confirmed + 1).next().is_none() {
-                self.outbox_moved.insert(to, now);
-            } else if now.saturating_since(moved) >= OUTBOX_RETRANSMIT_TIMEOUT {
-                self.outbox_moved.insert(to, now);
+            if state.outbox(to, confirmed + 1).next().is_none() {
+                self.outbox_progress_at.insert(to, now);
+            } else if now.saturating_since(progress_at) >= OUTBOX_RETRANSMIT_TIMEOUT {
+                self.outbox_progress_at.insert(to, now);
                 self.outbox_next.insert(to, confirmed + 1);
                 self.outbox_ready.insert(to);
             }
         }
-        if machine.level().max(self.raised) < level {
+        if state.level().max(self.raised) < level {
             let entry = Entry { at: time, stamp: None, op: Op::Level(level) };
             if self.propose(group, &entry, now) {
                 self.raised = level;
             }
         }
         let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
-        let timed = machine.timed_sessions().len() > 0;
+        let timed = state.timed_sessions().len() > 0;
         if !self.tick_proposed && (due || (silent && timed) || self.follower_needs_time) {
             self.tick_proposed = self.propose(group, &Entry { at: time, stamp: None, op: Op::Tick }, now);
             self.follower_needs_time &= !self.tick_proposed;
         }
-        for gateway in machine.gateways() {
-            let heard = self
-                .heard
+        for gateway in state.gateways() {
+            let last_seen = self
+                .last_seen
                 .get(&gateway)
                 .copied()
                 .unwrap_or(self.since + TRANSFER_LEASE_GRACE)
                 .max(self.since);
-            if now.saturating_since(heard) > LEASE && !self.lost.contains(&gateway) {
+            if now.saturating_since(last_seen) > LEASE && !self.lost.contains(&gateway) {
                 let entry = Entry { at: time, stamp: None, op: Op::GatewayLost(gateway) };
                 if self.propose(group, &entry, now) {
                     self.lost.insert(gateway);

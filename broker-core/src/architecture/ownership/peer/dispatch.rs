@@ -1,7 +1,7 @@
 //! Sends frames to peers, and dispatches incoming frames to their handlers.
 
-use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, Passed};
-use crate::architecture::ownership::clock::{convert_item_expiry, moved};
+use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, UnloggedMessage};
+use crate::architecture::ownership::clock::{convert_expiry, convert_item_expiry};
 use crate::architecture::ownership::leader::SessionQuery;
 use crate::architecture::ownership::validate::is_valid_directory;
 use crate::architecture::ownership::{Ownership, disk_space};
@@ -22,24 +22,24 @@ impl Ownership {
     /// Handles a frame from a peer. An undecodable or invalid frame is logged and changes nothing.
     /// Before the handshake is complete, all frames except those of the handshake are ignored.
     pub fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
-        match Frame::decode(self.program, bytes) {
-            Ok(Frame::Introduction(as_whom, levels)) => {
-                self.on_introduction(peer, (as_whom, levels), gateway);
+        match Frame::decode(self.max_level, bytes) {
+            Ok(Frame::Introduction(introduction, levels)) => {
+                self.on_introduction(peer, (introduction, levels), gateway);
             }
             Ok(Frame::OutOfLevel(level)) => {
-                gateway.event(Event::ProgramTooOld { level, newest: self.program });
+                gateway.event(Event::ProgramTooOld { level, newest: self.max_level });
             }
             Ok(Frame::Stranger(why)) => self.on_refused(peer, why, gateway),
             Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway),
             Ok(_) if !self.up.contains(&peer) => {}
-            Ok(frame) if frame.is_sound(peer, self.placement) => self.on_frame(peer, frame, gateway),
+            Ok(frame) if frame.is_valid(peer, self.placement) => self.on_frame(peer, frame, gateway),
             _ => gateway.event(Event::PeerFrameRefused { peer }),
         }
     }
 
     /// Takes the reusable buffer for outgoing frames.
     pub(in crate::architecture::ownership) fn take_frame_buffer(&mut self) -> Vec<OutgoingFrame> {
-        std::mem::take(&mut self.room)
+        std::mem::take(&mut self.frame_buffer)
     }
 
     /// Sends `frames`, and keeps the emptied buffer for reuse.
@@ -53,24 +53,24 @@ impl Ownership {
         if !frames.is_empty() {
             self.send_each(&mut frames, gateway);
         }
-        if (self.room.capacity()..=FRAME_BUFFER_CAPACITY_MAX).contains(&frames.capacity()) {
-            self.room = frames;
+        if (self.frame_buffer.capacity()..=FRAME_BUFFER_CAPACITY_MAX).contains(&frames.capacity()) {
+            self.frame_buffer = frames;
         }
     }
 
     /// Encodes frames for peers in place, because they are costly to move, and queues loopback
     /// frames.
     fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
-        let mut has_own = false;
+        let mut has_loopback = false;
         for OutgoingFrame { to, frame } in &*frames {
             if *to == self.node {
-                has_own = true;
+                has_loopback = true;
             } else if self.up.contains(to) {
-                self.unhurried.send(*to, frame, gateway);
+                self.piggyback.send(*to, frame, gateway);
             }
         }
-        if has_own {
-            self.own.extend(frames.drain(..).filter(|one| one.to == self.node).map(|one| one.frame));
+        if has_loopback {
+            self.loopback.extend(frames.drain(..).filter(|one| one.to == self.node).map(|one| one.frame));
         }
         frames.clear();
     }
@@ -101,65 +101,83 @@ impl Ownership {
                 }
             }
             Frame::Leads { shard, term } => self.on_leads(from, shard, term, gateway, &mut out),
-            Frame::Answer { shard, gateway: whose, sequence, verdict } => {
-                self.edge.on_answer(shard, whose, sequence, verdict, gateway, &mut out);
+            Frame::Answer { shard, gateway: addressee, sequence, verdict } => {
+                self.shard_client.on_answer(shard, addressee, sequence, verdict, gateway, &mut out);
             }
-            Frame::FeedStart { shard, session, base, sent } => gateway.open_feed(session, shard, base, sent),
+            Frame::FeedStart { shard, session, base, sent } => {
+                gateway.open_shard_queue(session, shard, base, sent);
+            }
             Frame::Push { shard, session, wall: theirs, first, end, items } => {
                 let items = items.into_iter().map(|item| convert_item_expiry(item, theirs, wall)).collect();
-                gateway.push_feed(session, shard, first, end, items);
+                gateway.cache_queue_items(session, shard, first, end, items);
             }
-            Frame::HubPush { shard, gateway: whose, wall: theirs, first, mut items } => {
+            Frame::HubPush { shard, gateway: addressee, wall: theirs, first, mut items } => {
                 for item in &mut items {
-                    item.message = item.message.take().map(|message| moved(message, theirs, wall));
+                    item.message = item.message.take().map(|message| convert_expiry(message, theirs, wall));
                 }
-                self.edge.on_hub_push(shard, whose, first, items, gateway);
+                self.shard_client.on_hub_push(shard, addressee, first, items, gateway);
             }
             Frame::VolatilePush { shard, place, wall: theirs, message, live, targets } => {
                 // Drop frames from a previous leader, which could arrive after those of the current
                 // one.
                 if self.leader_of(shard).0 == Some(from) {
-                    let message = moved(message, theirs, wall);
-                    let targets = self.edge.on_volatile(shard, &message, live, targets, gateway);
+                    let message = convert_expiry(message, theirs, wall);
+                    let targets = self.shard_client.on_volatile(shard, &message, live, targets, gateway);
                     if !targets.is_empty() {
                         let frame = Frame::Returned { shard, place, wall, message, targets };
                         out.push(OutgoingFrame { to: from, frame });
                     }
                 }
             }
-            Frame::Passed { shard, gateway: whose, mut answers, provided } => {
-                let (hears, votes) = match provided {
+            Frame::Passed { shard, gateway: addressee, mut answers, provided } => {
+                let (accepts_leader, votes) = match provided {
                     None => (true, true),
                     Some(AnswerCondition { term, votes: must_vote }) => {
-                        let (hears, votes) = self.follows(shard, from, term);
-                        (hears, votes || !must_vote)
+                        let (accepts_leader, votes) = self.follows(shard, from, term);
+                        (accepts_leader, votes || !must_vote)
                     }
                 };
                 if !votes {
                     answers.iter_mut().for_each(|(_, answer)| *answer = None);
                 }
                 // If the leader has changed, the publishes are retried with the new leader.
-                if hears {
-                    self.edge.on_unlogged_answers(shard, whose, answers, gateway);
+                if accepts_leader {
+                    self.shard_client.on_unlogged_answers(shard, addressee, answers, gateway);
                 }
             }
-            Frame::HubPushAgain { shard, gateway: whose, wall: theirs, position, message, passage } => {
-                let message =
-                    (!self.edge.was_delivered_unlogged(shard, passage)).then(|| moved(message, theirs, wall));
-                self.edge.on_hub_push(shard, whose, position, vec![HubItem { message, tag: None }], gateway);
+            Frame::HubPushAgain {
+                shard,
+                gateway: addressee,
+                wall: theirs,
+                position,
+                message,
+                unlogged_id,
+            } => {
+                let message = (!self.shard_client.unlogged_dedup.has(shard, unlogged_id))
+                    .then(|| convert_expiry(message, theirs, wall));
+                self.shard_client.on_hub_push(
+                    shard,
+                    addressee,
+                    position,
+                    vec![HubItem { message, tag: None }],
+                    gateway,
+                );
             }
             // Drop frames from a previous leader, which could arrive after those of the current
             // one.
             Frame::PassPush { shard, term, wall: theirs, from: gateways, messages } => {
                 if self.leader_of(shard) == (Some(from), term) {
-                    self.edge.prune_unlogged_dedup(shard, &gateways);
-                    for Passed { from, number, message } in messages {
-                        let passage = UnloggedPublishId { gateway: gateways[usize::from(from)].0, number };
-                        if self.edge.record_unlogged_delivery(shard, passage) {
-                            gateway.deliver_heard(
+                    for (publisher, answered) in &gateways {
+                        self.shard_client.unlogged_dedup.forget(shard, *publisher, *answered);
+                    }
+                    for UnloggedMessage { from, number, message } in messages {
+                        let unlogged_id =
+                            UnloggedPublishId { gateway: gateways[usize::from(from)].0, number };
+                        if self.shard_client.unlogged_dedup.note(shard, unlogged_id) {
+                            gateway.deliver_from_shard(
                                 shard,
                                 DeliveryPath::Passing,
-                                &moved(message, theirs, wall),
+                                &convert_expiry(message, theirs, wall),
                                 true,
                             );
                         }
@@ -167,20 +185,20 @@ impl Ownership {
                 }
             }
             Frame::Follows { shard, term, upto } => {
-                let (hears, votes) = self.follows(shard, from, term);
-                if hears || votes {
-                    let frame = Frame::Following { shard, term, upto, hears, votes };
+                let (accepts_leader, votes) = self.follows(shard, from, term);
+                if accepts_leader || votes {
+                    let frame = Frame::Following { shard, term, upto, accepts_leader, votes };
                     out.push(OutgoingFrame { to: from, frame });
                 }
             }
-            Frame::Vouch { shard, term, upto, gateway: whose, numbers } => {
+            Frame::Vouch { shard, term, upto, gateway: addressee, numbers } => {
                 let (to, frame) =
-                    if self.follows(shard, from, term) == (true, true) && self.up.contains(&whose.node) {
+                    if self.follows(shard, from, term) == (true, true) && self.up.contains(&addressee.node) {
                         self.vouched.insert((from, shard), (term, upto));
                         let answers = numbers.into_iter().map(|number| (number, Some(true))).collect();
-                        (whose.node, Frame::Passed { shard, gateway: whose, answers, provided: None })
+                        (addressee.node, Frame::Passed { shard, gateway: addressee, answers, provided: None })
                     } else {
-                        (from, Frame::NotVouched { shard, term, gateway: whose, numbers })
+                        (from, Frame::NotVouched { shard, term, gateway: addressee, numbers })
                     };
                 out.push(OutgoingFrame { to, frame });
             }
@@ -190,15 +208,15 @@ impl Ownership {
                 out.push(OutgoingFrame { to: from, frame: Frame::Recalled { shard, session } });
             }
             Frame::SessionIs { client_id, last, .. } => {
-                self.edge.on_session_is(&client_id, None, last, gateway);
+                self.shard_client.on_session_is(&client_id, None, last, gateway);
             }
             Frame::SessionIsTo { client_id, user, last, .. } => {
-                self.edge.on_session_is(&client_id, Some(&user), last, gateway);
+                self.shard_client.on_session_is(&client_id, Some(&user), last, gateway);
             }
-            Frame::Evicted { session } => self.edge.evict(session, gateway),
-            Frame::Yield { session } => self.edge.on_yield(session, from, gateway),
-            Frame::Renewed { shard, gateway: whose, at, last } => {
-                self.edge.on_renewed(shard, whose, at, last);
+            Frame::Evicted { session } => self.shard_client.evict(session, gateway),
+            Frame::Yield { session } => self.shard_client.on_yield(session, from, gateway),
+            Frame::Renewed { shard, gateway: addressee, at, last } => {
+                self.shard_client.on_renewed(shard, addressee, at, last);
             }
             Frame::Directory(directory) => self.on_directory(*directory, gateway, &mut out),
             Frame::Cluster(directory) => match Directory::decode(&directory) {
@@ -215,7 +233,7 @@ impl Ownership {
                 self.meta_mut().into_iter().for_each(|meta| meta.on_settled(group, epoch));
             }
             Frame::Status(status) => self.on_status(from, status),
-            Frame::StillLeads { shards, meta } => self.on_still_leads(from, shards, meta),
+            Frame::StillLeads { shards, meta } => self.on_coalesced_heartbeat_frame(from, shards, meta),
             frame => self.on_leader_frame(from, frame, (now, wall), &mut out),
         }
         self.send(out, gateway);
@@ -242,7 +260,7 @@ impl Ownership {
         for ((to, shard), (term, upto)) in std::mem::take(&mut self.vouched) {
             out.push(OutgoingFrame {
                 to,
-                frame: Frame::Following { shard, term, upto, hears: true, votes: true },
+                frame: Frame::Following { shard, term, upto, accepts_leader: true, votes: true },
             });
         }
     }
@@ -267,10 +285,10 @@ impl Ownership {
             return;
         };
         *known = (Some(from), term);
-        self.edge.on_leads(from, shard, term, gateway, out);
+        self.shard_client.on_leads(from, shard, term, gateway, out);
         for (_, replica) in self.replicas.iter_mut() {
-            if let Some((lead, ..)) = replica.leading() {
-                lead.on_leads(shard);
+            if let Some((leader, ..)) = replica.leading() {
+                leader.on_leads(shard);
             }
         }
     }
@@ -283,7 +301,7 @@ impl Ownership {
         (now, wall): (Instant, WallTime),
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let has_room = match &frame {
+        let has_space = match &frame {
             Frame::Request { op, .. } => self.take_disk_space(disk_space::bytes_of(op)),
             // Drop the session query for lack of disk space. The gateway retries it.
             Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. }
@@ -297,56 +315,56 @@ impl Ownership {
         let time = replica.time(now, wall);
         let frame = match frame {
             Frame::Request { gateway, sequence, answered, wall: theirs, op, .. } => {
-                let Some((lead, machine, group)) = replica.leading_to_propose() else { return };
-                group.set_full(!has_room);
-                return lead.on_request(group, machine, gateway, (sequence, answered), theirs, op, time, now);
+                let Some((leader, state, group)) = replica.leading_to_propose() else { return };
+                group.set_full(!has_space);
+                return leader.on_request(group, state, gateway, (sequence, answered), theirs, op, time, now);
             }
             Frame::Forward { from: shard, sequence, op, .. } => {
-                let Some((lead, machine, group)) = replica.leading_to_propose() else { return };
-                return lead.on_forward(group, machine, from, shard, sequence, op, (time, now), out);
+                let Some((leader, state, group)) = replica.leading_to_propose() else { return };
+                return leader.on_forward(group, state, from, shard, sequence, op, (time, now), out);
             }
             frame => frame,
         };
-        let Some((lead, machine, group)) = replica.leading() else { return };
+        let Some((leader, state, group)) = replica.leading() else { return };
         match frame {
-            Frame::Feed { session, next, .. } => lead.on_feed(from, session, next),
-            Frame::HubFeed { gateway, next, .. } => lead.on_hub_feed(from, gateway, next),
+            Frame::Feed { session, next, .. } => leader.on_feed(from, session, next),
+            Frame::HubFeed { gateway, next, .. } => leader.on_hub_feed(from, gateway, next),
             Frame::Volatile { session, wall: theirs, message, .. } => {
-                lead.on_volatile(session, message, theirs, (time, now), machine, out);
+                leader.on_volatile(session, message, theirs, (time, now), state, out);
             }
             Frame::Pass { gateway, wall: theirs, answered, first, publishes, .. } => {
-                lead.on_unlogged_publishes(
+                leader.on_unlogged_publishes(
                     group,
-                    machine,
+                    state,
                     gateway,
                     (answered, first, publishes),
                     theirs,
                     (time, now),
                 );
             }
-            Frame::Following { term, upto, hears, votes, .. } => {
-                lead.on_following(from, (term, upto), (hears, votes));
+            Frame::Following { term, upto, accepts_leader, votes, .. } => {
+                leader.on_following(from, (term, upto), (accepts_leader, votes));
             }
             Frame::NotVouched { term, gateway, numbers, .. } => {
-                lead.on_not_vouched(term, gateway, &numbers);
+                leader.on_not_vouched(term, gateway, &numbers);
             }
-            Frame::Holds { sessions, .. } => lead.on_holds(from, sessions, machine, out),
-            Frame::Renew { gateway, at, .. } => lead.on_renew(gateway, at, machine, now, out),
+            Frame::Holds { sessions, .. } => leader.on_holds(from, sessions, state, out),
+            Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, state, now, out),
             Frame::AskSession { client_id, .. } => {
-                let question = SessionQuery { client_id, claim: None };
-                lead.on_ask_session(from, question, machine, &self.linked, now, out);
+                let query = SessionQuery { client_id, claim: None };
+                leader.on_ask_session(from, query, state, &self.linked, now, out);
             }
             Frame::AskSessionAs { client_id, claim, .. } => {
-                let question = SessionQuery { client_id, claim: Some(claim) };
-                lead.on_ask_session(from, question, machine, &self.linked, now, out);
+                let query = SessionQuery { client_id, claim: Some(claim) };
+                leader.on_ask_session(from, query, state, &self.linked, now, out);
             }
-            Frame::Confirmed { to, upto, .. } => lead.on_confirmed(to, upto, machine, now, out),
+            Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, state, now, out),
             Frame::Returned { place, wall: theirs, message, targets, .. } => {
-                let message = moved(message, theirs, time);
-                lead.on_returned(place, &message, targets, machine, (time, now));
+                let message = convert_expiry(message, theirs, time);
+                leader.on_returned(place, &message, targets, state, (time, now));
             }
-            Frame::Recalled { session, .. } => lead.on_recalled(from, session),
-            Frame::Yielded { session } => lead.on_yielded(from, session),
+            Frame::Recalled { session, .. } => leader.on_recalled(from, session),
+            Frame::Yielded { session } => leader.on_yielded(from, session),
             _ => {}
         }
     }

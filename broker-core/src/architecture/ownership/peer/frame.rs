@@ -24,6 +24,9 @@ use std::rc::Rc;
 const VERSIONS: Versions =
     Versions(&[(5, FeatureLevel::FIRST), (6, FeatureLevel::OWNED_SESSIONS), (7, FeatureLevel::THIRD)]);
 
+/// A push frame is closed once its messages reach this many bytes.
+pub(in crate::architecture::ownership) const PUSH_BYTES: u64 = 256 << 10;
+
 /// A message between members. The order of variants is part of the wire format: append new
 /// variants, and assign each a feature level in [`Frame::level`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -147,7 +150,7 @@ pub(in crate::architecture::ownership) enum Frame {
         /// The gateway has received the answers to all unlogged publishes with a lower number.
         answered: u64,
         first: u64,
-        publishes: Vec<Passing>,
+        publishes: Vec<UnloggedCandidate>,
     },
     /// The answers to `Pass`, by publish number: whether any subscriber matched, or `None` if the
     /// gateway must resend the publish through the Raft log.
@@ -166,23 +169,23 @@ pub(in crate::architecture::ownership) enum Frame {
         /// The publishers' gateways, each with the number below which all its publishes are
         /// answered.
         from: Vec<(GatewayId, u64)>,
-        messages: Vec<Passed>,
+        messages: Vec<UnloggedMessage>,
     },
     /// Asks the receiver to confirm that the sender leads the shard in `term`. Links are ordered,
     /// so a confirmation also acknowledges the `PassPush` messages up to `upto`.
     Follows { shard: ShardId, term: u64, upto: u64 },
-    /// The answer to `Follows`. `hears`: the sender's gateway accepts this leader and term.
+    /// The answer to `Follows`. `accepts_leader`: the sender's gateway accepts this leader and term.
     /// `votes`: the sender's replica has not seen a later term.
-    Following { shard: ShardId, term: u64, upto: u64, hears: bool, votes: bool },
+    Following { shard: ShardId, term: u64, upto: u64, accepts_leader: bool, votes: bool },
     /// One item of a hub queue whose message the gateway may already have received in a `PassPush`.
-    /// `passage` identifies the message for deduplication.
+    /// `unlogged_id` identifies the message for deduplication.
     HubPushAgain {
         shard: ShardId,
         gateway: GatewayId,
         wall: WallTime,
         position: Position,
         message: Rc<Message>,
-        passage: UnloggedPublishId,
+        unlogged_id: UnloggedPublishId,
     },
     /// Like `Follows`, for the only node with subscribers to these publishes of `gateway`. If that
     /// node follows the leader, it sends `Passed` directly to `gateway`, and confirms to the leader
@@ -204,7 +207,7 @@ pub(in crate::architecture::ownership) enum Frame {
 
 /// An unlogged message in a `PassPush` frame.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct Passed {
+pub(in crate::architecture::ownership) struct UnloggedMessage {
     /// The index of the publisher's gateway in the frame's `from` list.
     pub(in crate::architecture::ownership) from: u16,
     /// The message's number among the unlogged publishes of that gateway.
@@ -224,7 +227,7 @@ pub(in crate::architecture::ownership) struct AnswerCondition {
 
 /// A publish in a `Pass` frame: a candidate for unlogged delivery.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct Passing {
+pub(in crate::architecture::ownership) struct UnloggedCandidate {
     pub(in crate::architecture::ownership) session: Attachment,
     #[serde(deserialize_with = "Message::read_shared")]
     pub(in crate::architecture::ownership) message: Rc<Message>,
@@ -270,9 +273,9 @@ pub(in crate::architecture::ownership) struct BadFrame;
 
 /// Returns a short description of the encoded frame in `bytes`. Returns `None` for routine frames
 /// such as heartbeats, and for undecodable bytes.
-pub fn told(bytes: &[u8]) -> Option<String> {
+pub fn describe_frame(bytes: &[u8]) -> Option<String> {
     Some(match Frame::decode(FeatureLevel::NEWEST, bytes).ok()? {
-        Frame::Raft { message, .. } => return raft::told(&message),
+        Frame::Raft { message, .. } => return raft::describe_message(&message),
         Frame::Request { op, .. } => format!("Request: {}", variant(&op)),
         Frame::Answer { verdict, .. } => format!("Answer: {}", variant(&verdict)),
         Frame::Feed { .. } => "Feed".to_owned(),
@@ -367,22 +370,22 @@ impl Frame {
         }
     }
 
-    /// Decodes `bytes` as a binary would whose highest feature level is `program`.
+    /// Decodes `bytes` as a binary would whose highest feature level is `max_level`.
     pub(in crate::architecture::ownership) fn decode(
-        program: FeatureLevel,
+        max_level: FeatureLevel,
         bytes: &[u8],
     ) -> Result<Frame, BadFrame> {
         let (version, body) = bytes.split_first().ok_or(BadFrame)?;
-        if !VERSIONS.is_readable_by(program, *version) {
+        if !VERSIONS.is_readable_by(max_level, *version) {
             return Err(BadFrame);
         }
         match postcard::take_from_bytes(body) {
             Ok((frame, [])) => Ok(frame),
             // Binaries of feature level 1 ignore the bytes after an introduction.
-            Ok((frame @ Frame::Introduction(..), _)) if program == FeatureLevel::FIRST => Ok(frame),
-            Ok((Frame::Introduction(as_whom, _), levels)) => {
-                format::exactly(levels).map(|levels| Frame::Introduction(as_whom, levels)).ok_or(BadFrame)
-            }
+            Ok((frame @ Frame::Introduction(..), _)) if max_level == FeatureLevel::FIRST => Ok(frame),
+            Ok((Frame::Introduction(introduction, _), levels)) => format::exactly(levels)
+                .map(|levels| Frame::Introduction(introduction, levels))
+                .ok_or(BadFrame),
             _ => Err(BadFrame),
         }
     }

@@ -17,9 +17,9 @@ use crate::membership::{FeatureLevels, IdentityMismatch, Introduction};
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::architecture::ownership) struct PeerHandshake {
     /// Whether this node has sent its introduction.
-    said: bool,
+    is_sent: bool,
     /// Whether the peer's introduction has been received and accepted.
-    met: bool,
+    is_accepted: bool,
     /// Whether the other side has sent a cluster identity that is compatible with this node's.
     is_identified: bool,
     /// Whether the link must not be used.
@@ -29,7 +29,8 @@ pub(in crate::architecture::ownership) struct PeerHandshake {
 impl Ownership {
     /// Whether an introduction is ready to be sent on a new link.
     pub(in crate::architecture::ownership) fn has_pending_introductions(&self) -> bool {
-        self.edge.alive && self.meetings.values().any(|meeting| !meeting.said)
+        self.shard_client.is_boot_epoch_durable
+            && self.handshakes.values().any(|handshake| !handshake.is_sent)
     }
 
     /// Sends this node's introduction on new links, once its boot epoch is durable. Otherwise the
@@ -38,11 +39,12 @@ impl Ownership {
         if !self.has_pending_introductions() {
             return;
         }
-        let unsaid = self.meetings.iter().filter(|(_, meeting)| !meeting.said).map(|(peer, _)| *peer);
-        for peer in unsaid.collect::<Vec<_>>() {
+        let pending =
+            self.handshakes.iter().filter(|(_, handshake)| !handshake.is_sent).map(|(peer, _)| *peer);
+        for peer in pending.collect::<Vec<_>>() {
             let frame = Frame::Introduction(self.introduction, self.levels()).encode();
             gateway.output(Output::SendPeer { peer, frame });
-            self.meetings.entry(peer).or_default().said = true;
+            self.handshakes.entry(peer).or_default().is_sent = true;
             self.try_complete_handshake(peer, gateway);
         }
     }
@@ -51,10 +53,10 @@ impl Ownership {
     pub(in crate::architecture::ownership) fn on_introduction(
         &mut self,
         peer: NodeId,
-        (as_whom, levels): (Introduction, FeatureLevels),
+        (introduction, levels): (Introduction, FeatureLevels),
         gateway: &mut Gateway,
     ) {
-        if !self.meetings.contains_key(&peer) {
+        if !self.handshakes.contains_key(&peer) {
             gateway.event(Event::PeerFrameRefused { peer });
             return;
         }
@@ -62,9 +64,9 @@ impl Ownership {
             return;
         }
         self.founding.on_introduction(peer);
-        let has_restarted = self.log.introduction_of(peer).is_some_and(|known| known != as_whom);
-        match self.log.meet(peer, as_whom) {
-            Ok(()) => self.meetings.entry(peer).or_default().met = true,
+        let has_restarted = self.log.introduction_of(peer).is_some_and(|known| known != introduction);
+        match self.log.record_introduction(peer, introduction) {
+            Ok(()) => self.handshakes.entry(peer).or_default().is_accepted = true,
             Err(why) => {
                 gateway.event(Event::StrangerRefused { peer, why });
                 gateway.output(Output::SendPeer { peer, frame: Frame::Stranger(why).encode() });
@@ -86,8 +88,8 @@ impl Ownership {
         peer: NodeId,
         gateway: &mut Gateway,
     ) {
-        if let Some(meeting) = self.meetings.get_mut(&peer) {
-            meeting.is_identified = true;
+        if let Some(handshake) = self.handshakes.get_mut(&peer) {
+            handshake.is_identified = true;
             self.try_complete_handshake(peer, gateway);
         }
     }
@@ -106,8 +108,8 @@ impl Ownership {
 
     /// Treats `peer` as unreachable for as long as its current link lasts.
     pub(in crate::architecture::ownership) fn exclude(&mut self, peer: NodeId) {
-        if let Some(meeting) = self.meetings.get_mut(&peer) {
-            meeting.is_excluded = true;
+        if let Some(handshake) = self.handshakes.get_mut(&peer) {
+            handshake.is_excluded = true;
         } else if self.up.contains(&peer) {
             self.on_peer_down(peer);
         }
@@ -122,12 +124,14 @@ impl Ownership {
     }
 
     fn try_complete_handshake(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        let Some(&PeerHandshake { said, met, is_identified, is_excluded }) = self.meetings.get(&peer) else {
+        let Some(&PeerHandshake { is_sent, is_accepted, is_identified, is_excluded }) =
+            self.handshakes.get(&peer)
+        else {
             return;
         };
         let is_same_cluster = is_identified || !self.exchanges_identity_with(peer);
-        if said && met && is_same_cluster && !is_excluded && self.fenced_by.is_none() {
-            self.meetings.remove(&peer);
+        if is_sent && is_accepted && is_same_cluster && !is_excluded && self.fenced_by.is_none() {
+            self.handshakes.remove(&peer);
             self.on_handshake_complete(peer, gateway);
         }
     }

@@ -31,7 +31,7 @@ impl<'a> Heartbeats<'a> {
         shard: ShardId,
         group: &mut RaftGroup,
     ) -> bool {
-        if !self.linked.is_some_and(|linked| group.leads_on(linked)) {
+        if !self.linked.is_some_and(|linked| group.try_coalesce_heartbeat(linked)) {
             return false;
         }
         for follower in group.followers() {
@@ -55,15 +55,15 @@ impl<'a> Heartbeats<'a> {
 impl Ownership {
     /// Handles a coalesced heartbeat: `from` still leads `shards` and, if `meta` is set, the meta
     /// group.
-    pub(in crate::architecture::ownership) fn on_still_leads(
+    pub(in crate::architecture::ownership) fn on_coalesced_heartbeat_frame(
         &mut self,
         from: NodeId,
         shards: ShardSet,
         meta: bool,
     ) {
-        self.replicas.hear_again(from, shards);
+        self.replicas.on_coalesced_heartbeat(from, shards);
         if let Some(replica) = self.meta.as_mut().filter(|_| meta) {
-            replica.group.hear_again(from);
+            replica.group.on_coalesced_heartbeat(from);
         }
     }
 }

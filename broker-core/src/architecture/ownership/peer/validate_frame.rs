@@ -9,7 +9,7 @@ use crate::shard::{Attachment, GatewayId, Op, ShardSet, Verdict};
 impl Frame {
     /// Whether all shard IDs and counters in the frame are in range, and a gateway's request names
     /// the sender's own gateway.
-    pub(in crate::architecture::ownership) fn is_sound(&self, sender: NodeId, placement: Placement) -> bool {
+    pub(in crate::architecture::ownership) fn is_valid(&self, sender: NodeId, placement: Placement) -> bool {
         let is_shard = |shard: ShardId| shard.0 < placement.shards();
         let is_group = |group: ShardId| is_shard(group) || group == META;
         let is_session = |session: &Attachment| is_shard(session.incarnation.shard());
@@ -39,9 +39,9 @@ impl Frame {
                 is_shard(*shard) && of_attach
             }
             Frame::Push { shard, session, first, items, .. } => {
-                is_shard(*shard) && is_session(session) && has_room(*first, items.len())
+                is_shard(*shard) && is_session(session) && fits_range(*first, items.len())
             }
-            Frame::HubPush { shard, first, items, .. } => is_shard(*shard) && has_room(*first, items.len()),
+            Frame::HubPush { shard, first, items, .. } => is_shard(*shard) && fits_range(*first, items.len()),
             Frame::Feed { shard, session, .. }
             | Frame::FeedStart { shard, session, .. }
             | Frame::Volatile { shard, session, .. }
@@ -65,9 +65,9 @@ impl Frame {
                     && publishes.iter().all(|publish| is_session(&publish.session))
                     && first.checked_add(publishes.len() as u64).is_some()
             }
-            Frame::HubPushAgain { shard, position, .. } => is_shard(*shard) && has_room(*position, 1),
+            Frame::HubPushAgain { shard, position, .. } => is_shard(*shard) && fits_range(*position, 1),
             Frame::PassPush { shard, from, messages, .. } => {
-                is_shard(*shard) && messages.iter().all(|passed| usize::from(passed.from) < from.len())
+                is_shard(*shard) && messages.iter().all(|item| usize::from(item.from) < from.len())
             }
             Frame::AskSession { shard, .. }
             | Frame::Passed { shard, .. }
@@ -93,7 +93,7 @@ impl Frame {
 }
 
 /// Whether the position after `items` items starting at `first` does not overflow.
-fn has_room(first: Position, items: usize) -> bool {
+fn fits_range(first: Position, items: usize) -> bool {
     first.0.checked_add(items as u64).is_some()
 }
 
@@ -105,8 +105,8 @@ mod tests {
 
     const SENDER: NodeId = NodeId(2);
 
-    fn is_sound(frame: &Frame) -> bool {
-        frame.is_sound(SENDER, Placement::new(4))
+    fn is_valid(frame: &Frame) -> bool {
+        frame.is_valid(SENDER, Placement::new(4))
     }
 
     fn session(shard: u64) -> Attachment {
@@ -143,21 +143,21 @@ mod tests {
 
     #[test]
     fn unknown_shard_is_rejected() {
-        assert!(is_sound(&request(3, 3, 2)));
-        assert!(!is_sound(&request(4, 3, 2)));
-        assert!(!is_sound(&request(3, 70, 2)));
-        assert!(is_sound(&attached(3, 3)));
-        assert!(!is_sound(&attached(4, 3)));
-        assert!(!is_sound(&attached(3, 4)));
-        assert!(!is_sound(&Frame::Evicted { session: session(9) }));
+        assert!(is_valid(&request(3, 3, 2)));
+        assert!(!is_valid(&request(4, 3, 2)));
+        assert!(!is_valid(&request(3, 70, 2)));
+        assert!(is_valid(&attached(3, 3)));
+        assert!(!is_valid(&attached(4, 3)));
+        assert!(!is_valid(&attached(3, 4)));
+        assert!(!is_valid(&Frame::Evicted { session: session(9) }));
     }
 
     #[test]
     fn request_for_another_nodes_gateway_is_rejected() {
-        assert!(!is_sound(&request(3, 3, 1)));
+        assert!(!is_valid(&request(3, 3, 1)));
         let at = Instant::ZERO;
-        assert!(is_sound(&Frame::Renew { shard: ShardId(0), gateway: gateway(2), at }));
-        assert!(!is_sound(&Frame::Renew { shard: ShardId(0), gateway: gateway(3), at }));
+        assert!(is_valid(&Frame::Renew { shard: ShardId(0), gateway: gateway(2), at }));
+        assert!(!is_valid(&Frame::Renew { shard: ShardId(0), gateway: gateway(3), at }));
     }
 
     #[test]
@@ -169,9 +169,9 @@ mod tests {
             first: Position(first),
             items: vec![super::super::frame::HubItem { message: None, tag: None }; items],
         };
-        assert!(is_sound(&push(u64::MAX - 1, 1)));
-        assert!(!is_sound(&push(u64::MAX, 1)));
+        assert!(is_valid(&push(u64::MAX - 1, 1)));
+        assert!(!is_valid(&push(u64::MAX, 1)));
         let confirmed = |upto| Frame::Confirmed { from: ShardId(0), to: ShardId(1), upto };
-        assert!(is_sound(&confirmed(7)) && !is_sound(&confirmed(u64::MAX)));
+        assert!(is_valid(&confirmed(7)) && !is_valid(&confirmed(u64::MAX)));
     }
 }

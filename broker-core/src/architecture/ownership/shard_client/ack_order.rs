@@ -32,8 +32,8 @@ impl AckQueue {
 
     /// Records the answer to a publish. `None` means no acknowledgement, because the connection is
     /// closing.
-    pub(super) fn finish(&mut self, turn: PublishSequence, answer: Option<(Committed, Answer)>) {
-        let index = turn.0.checked_sub(self.first).and_then(|index| usize::try_from(index).ok());
+    pub(super) fn finish(&mut self, ack_slot: PublishSequence, answer: Option<(Committed, Answer)>) {
+        let index = ack_slot.0.checked_sub(self.first).and_then(|index| usize::try_from(index).ok());
         if let Some(place) = index.and_then(|index| self.places.get_mut(index)) {
             place.answer = Some(answer);
         }
@@ -43,7 +43,7 @@ impl AckQueue {
     pub(super) fn next(&mut self) -> Option<(Receipt, Option<(Committed, Answer)>)> {
         let place = self.places.pop_front_if(|place| place.answer.is_some())?;
         self.first += 1;
-        Some((place.receipt, place.answer.expect("it was just looked at")))
+        Some((place.receipt, place.answer.expect("only answered publishes are popped")))
     }
 
     /// Whether no publish is waiting for its acknowledgement.

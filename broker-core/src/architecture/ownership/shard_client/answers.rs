@@ -31,7 +31,7 @@ impl ShardClient {
         }
         match verdict {
             Verdict::OutOfTurn { expected } => return stream.requests.resend_from(expected),
-            Verdict::UnknownProducer => return self.lose(shard, gateway),
+            Verdict::UnknownProducer => return self.on_lease_lost(shard, gateway),
             Verdict::AnsweredBefore => return,
             _ => {}
         }
@@ -59,7 +59,7 @@ impl ShardClient {
                     self.begin_attach(receipt, claim, attach, out);
                 }
                 Verdict::NotOwner { owner } => {
-                    gateway.refuse_stranger(receipt, committed, &owner);
+                    gateway.refuse_non_owner(receipt, committed, &owner);
                     // During a feature level upgrade, an `AskSession` without a user may have
                     // frozen the owner's connection. Close it, so that it does not stay frozen.
                     gateway.abandon_attach(&attach.client_id);
@@ -71,7 +71,7 @@ impl ShardClient {
                         && !named
                         && self.level >= FeatureLevel::OWNED_SESSIONS
                     {
-                        self.own(session, claim.user, gateway.now());
+                        self.record_owner(session, claim.user, gateway.now());
                     }
                 }
             },
@@ -80,15 +80,17 @@ impl ShardClient {
                     gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
                 }
             }
-            OnAnswer::Publish { conn, session, turn, id, passage } => {
-                self.stream(shard).settled(passage);
+            OnAnswer::Publish { conn, session, ack_slot, id, unlogged_id } => {
+                self.stream(shard).settled(unlogged_id);
                 match publish_reason(&verdict) {
-                    Some(reason) => self.on_published(conn, (turn, id), committed, reason, shard, gateway),
+                    Some(reason) => {
+                        self.on_published(conn, (ack_slot, id), committed, reason, shard, gateway);
+                    }
                     None => self.evict(session, gateway),
                 }
             }
-            OnAnswer::Refusal { conn, session, turn } => match verdict {
-                Verdict::Released { known } => self.on_refused(conn, turn, known, committed, gateway),
+            OnAnswer::Refusal { conn, session, ack_slot } => match verdict {
+                Verdict::Released { known } => self.on_refused(conn, ack_slot, known, committed, gateway),
                 _ => self.evict(session, gateway),
             },
             OnAnswer::Touch { conn, session, shard } => match verdict {
@@ -101,9 +103,9 @@ impl ShardClient {
                 _ => self.evict(session, gateway),
             },
             OnAnswer::Part { gather, part } => {
-                let is_hear = part.is_hear();
+                let is_hub_request = part.is_hub_request();
                 self.on_part(gather, part, committed, verdict, shard, gateway, out);
-                if is_hear {
+                if is_hub_request {
                     self.on_hub_subscription_answered(shard, out);
                 }
             }
@@ -122,7 +124,7 @@ impl ShardClient {
     fn on_published(
         &mut self,
         conn: ConnId,
-        (turn, id): (Option<PublishSequence>, Option<PacketId>),
+        (ack_slot, id): (Option<PublishSequence>, Option<PacketId>),
         committed: Committed,
         reason: ReasonCode,
         shard: ShardId,
@@ -130,19 +132,19 @@ impl ShardClient {
     ) {
         let (_, term) = self.stream(shard).requests.leadership();
         let Some(client) = self.clients.get_mut(&conn) else { return };
-        client.way(shard).on_entry(term);
+        client.path(shard).on_logged_answer(term);
         if let Some(id) = id.filter(|_| reason.is_error()) {
             client.inbound.remove(&id);
         }
-        match turn {
-            Some(turn) => {
-                client.turns.finish(turn, Some((committed, Answer::Reason(reason))));
+        match ack_slot {
+            Some(ack_slot) => {
+                client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
                 self.flush_publish_acks(conn, gateway);
             }
             // QoS 0 is not acknowledged.
             None => {
                 client.answered_qos0(shard);
-                gateway.waited_for_log(conn);
+                gateway.remove_uncommitted(conn);
             }
         }
         self.send_held_publishes(conn, gateway.now());
@@ -153,13 +155,13 @@ impl ShardClient {
     fn on_refused(
         &mut self,
         conn: ConnId,
-        turn: PublishSequence,
+        ack_slot: PublishSequence,
         was_taken: bool,
         committed: Committed,
         gateway: &mut Gateway,
     ) {
         let Some(client) = self.clients.get_mut(&conn) else { return };
-        let Some(refused) = client.refusals.get_mut(&turn) else { return };
+        let Some(refused) = client.refusals.get_mut(&ack_slot) else { return };
         refused.remaining -= 1;
         if was_taken {
             refused.reason = ReasonCode::Success;
@@ -167,17 +169,17 @@ impl ShardClient {
         if refused.remaining > 0 {
             return;
         }
-        if let Some(RefusedPublish { reason, .. }) = client.refusals.remove(&turn) {
-            client.turns.finish(turn, Some((committed, Answer::Reason(reason))));
+        if let Some(RefusedPublish { reason, .. }) = client.refusals.remove(&ack_slot) {
+            client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
             self.flush_publish_acks(conn, gateway);
         }
     }
 
     /// Sends a connection's publish acknowledgements in order, up to the first unanswered publish.
     pub(super) fn flush_publish_acks(&mut self, conn: ConnId, gateway: &mut Gateway) {
-        while let Some((receipt, answer)) = self.clients.get_mut(&conn).and_then(|client| client.turns.next())
+        while let Some((receipt, answer)) = self.clients.get_mut(&conn).and_then(|client| client.acks.next())
         {
-            gateway.waited_for_log(conn);
+            gateway.remove_uncommitted(conn);
             self.admission.on_answered(&receipt);
             if let Some((committed, answer)) = answer {
                 gateway.confirm(receipt, committed, answer);

@@ -80,7 +80,7 @@ impl ShardClient {
     }
 
     /// Resends the unanswered session queries to the new leader of `shard`.
-    pub(super) fn ask_again(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn resend_queries_to(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
         self.resend_session_queries(Some(shard), out);
     }
 
@@ -150,7 +150,12 @@ impl ShardClient {
 
     /// Records `user` as the owner of a session that was attached before the cluster's feature
     /// level supported session owners.
-    pub(in crate::architecture::ownership) fn own(&mut self, session: Attachment, user: Owner, now: Instant) {
+    pub(in crate::architecture::ownership) fn record_owner(
+        &mut self,
+        session: Attachment,
+        user: Owner,
+        now: Instant,
+    ) {
         self.request(session.incarnation.shard(), Op::Own { session, user }, OnAnswer::Silent, now);
     }
 
@@ -189,7 +194,7 @@ impl ShardClient {
         out: &mut Vec<OutgoingFrame>,
     ) {
         for shard in shards.iter() {
-            if gateway.await_feed(session, shard)
+            if gateway.expect_shard_queue(session, shard)
                 && let Some(to) = self.stream(shard).requests.leader()
             {
                 out.push(OutgoingFrame { to, frame: Frame::Feed { shard, session, next: None } });

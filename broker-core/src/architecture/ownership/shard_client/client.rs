@@ -1,7 +1,7 @@
 //! The routing state that a gateway keeps for each connected client.
 
 use super::ack_order::{AckQueue, PublishSequence};
-use super::unlogged_state::PublishPath;
+use crate::architecture::ownership::unlogged_publish::PublishPath;
 use crate::base::ids::{PacketId, ShardId};
 use crate::codec::ReasonCode;
 use crate::replication::Receipt;
@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub(super) struct HeldPublish {
     pub(super) shard: ShardId,
     pub(super) publish: Publish,
-    pub(super) turn: Option<PublishSequence>,
+    pub(super) ack_slot: Option<PublishSequence>,
     /// Set if the publish was already sent unlogged and may have been delivered. Subscriber
     /// gateways use it for deduplication.
-    pub(super) passage: Option<UnloggedPublishId>,
+    pub(super) unlogged_id: Option<UnloggedPublishId>,
 }
 
 /// A QoS 2 publish that will be refused, unless a shard accepted it on an earlier connection.
@@ -44,18 +44,18 @@ pub(super) struct ClientState {
     /// Refused QoS 2 publishes for which the shards in `touched` are being queried.
     pub(super) refusals: BTreeMap<PublishSequence, RefusedPublish>,
     pub(super) held: VecDeque<HeldPublish>,
-    pub(super) turns: AckQueue,
+    pub(super) acks: AckQueue,
     /// The number of unanswered logged QoS 0 publishes per shard. A QoS 0 publish is logged if it
     /// has RETAIN or follows an unanswered logged one.
     pub(super) unanswered_qos0: BTreeMap<ShardId, u32>,
     /// Per shard, the state that selects the logged or the unlogged path for this client's
     /// publishes.
-    pub(super) ways: Vec<(ShardId, PublishPath)>,
+    pub(super) paths: Vec<(ShardId, PublishPath)>,
     /// The filters that this client has subscribed to through the gateway's hub queues.
-    pub(super) hears: BTreeSet<TopicFilter>,
+    pub(super) hub_filters: BTreeSet<TopicFilter>,
     /// Whether the connection was closed because a publish could not be stored. Its later publishes
     /// are then ignored too.
-    pub(super) cut_off: bool,
+    pub(super) is_cut_off: bool,
 }
 
 impl ClientState {
@@ -68,26 +68,26 @@ impl ClientState {
             releasing: BTreeMap::new(),
             refusals: BTreeMap::new(),
             held: VecDeque::new(),
-            turns: AckQueue::default(),
+            acks: AckQueue::default(),
             unanswered_qos0: BTreeMap::new(),
-            ways: Vec::new(),
-            hears: BTreeSet::new(),
-            cut_off: false,
+            paths: Vec::new(),
+            hub_filters: BTreeSet::new(),
+            is_cut_off: false,
         }
     }
 
     /// The publish path state for `shard`, created on first use.
-    pub(super) fn way(&mut self, shard: ShardId) -> &mut PublishPath {
-        let at = self.ways.iter().position(|(to, _)| *to == shard).unwrap_or_else(|| {
-            self.ways.push((shard, PublishPath::default()));
-            self.ways.len() - 1
+    pub(super) fn path(&mut self, shard: ShardId) -> &mut PublishPath {
+        let at = self.paths.iter().position(|(to, _)| *to == shard).unwrap_or_else(|| {
+            self.paths.push((shard, PublishPath::default()));
+            self.paths.len() - 1
         });
-        &mut self.ways[at].1
+        &mut self.paths[at].1
     }
 
     /// Counts the answer to a PUBREL for `id`.
     pub(super) fn released(&mut self, id: PacketId) {
-        let count = self.releasing.get_mut(&id).expect("what is answered was counted");
+        let count = self.releasing.get_mut(&id).expect("every answered request was counted when it was sent");
         *count -= 1;
         if *count == 0 {
             self.releasing.remove(&id);
@@ -96,7 +96,10 @@ impl ClientState {
 
     /// Counts the answer to a logged QoS 0 publish to `shard`.
     pub(super) fn answered_qos0(&mut self, shard: ShardId) {
-        let count = self.unanswered_qos0.get_mut(&shard).expect("what is answered was counted");
+        let count = self
+            .unanswered_qos0
+            .get_mut(&shard)
+            .expect("every answered request was counted when it was sent");
         *count -= 1;
         if *count == 0 {
             self.unanswered_qos0.remove(&shard);

@@ -16,17 +16,17 @@ pub(super) enum GatherPart {
     Release,
     /// The filters at these indices of a SUBSCRIBE or UNSUBSCRIBE, which the session's shard
     /// stores.
-    Machine(Vec<usize>),
+    Shard(Vec<usize>),
     /// A clean session's subscription, which adds a filter to the gateway's hub queue.
-    Hear { filter: TopicFilter, tag: u64 },
+    HubSubscribe { filter: TopicFilter, tag: u64 },
     /// A query for the hub queue position at which a clean session's UNSUBSCRIBE takes effect.
-    LastHeard,
+    HubPosition,
 }
 
 impl GatherPart {
     /// Whether the request concerns the hub queue.
-    pub(super) fn is_hear(&self) -> bool {
-        matches!(self, GatherPart::Hear { .. } | GatherPart::LastHeard)
+    pub(super) fn is_hub_request(&self) -> bool {
+        matches!(self, GatherPart::HubSubscribe { .. } | GatherPart::HubPosition)
     }
 }
 
@@ -134,8 +134,7 @@ impl Gather {
             GatherKind::Release { known: true, .. } => Answer::Reason(ReasonCode::Success),
             GatherKind::Release { known: false, .. } => Answer::Reason(ReasonCode::PacketIdentifierNotFound),
             GatherKind::Reasons(reasons) => {
-                let known =
-                    |reason: Option<ReasonCode>| reason.expect("every shard that was asked has answered");
+                let known = |reason: Option<ReasonCode>| reason.expect("every queried shard has answered");
                 Answer::Reasons(reasons.into_iter().map(known).collect())
             }
         };
@@ -169,7 +168,7 @@ impl Gathers {
     }
 
     /// Abandons an acknowledgement. Returns the connection that was waiting for it.
-    pub(super) fn give_up(&mut self, number: u64) -> Option<ConnId> {
+    pub(super) fn abandon(&mut self, number: u64) -> Option<ConnId> {
         self.open.remove(&number).map(|gather| gather.conn())
     }
 }

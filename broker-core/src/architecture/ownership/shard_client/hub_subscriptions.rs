@@ -18,8 +18,8 @@ use std::ops::RangeToInclusive;
 const HUB_PROGRESS_STEP: u64 = 64;
 
 impl ShardClient {
-    #[expect(clippy::too_many_arguments, reason = "one subscription")]
-    pub(super) fn hear(
+    #[expect(clippy::too_many_arguments, reason = "the fields of one subscription")]
+    pub(super) fn subscribe_hub(
         &mut self,
         conn: ConnId,
         gather: u64,
@@ -41,7 +41,7 @@ impl ShardClient {
                 self.stream(shard).tags.insert(tag, Tag { conn, qos: options.qos, subscription_id });
             }
             let op = Op::Hear { filter: filter.clone(), retained, tag };
-            let part = GatherPart::Hear { filter: filter.clone(), tag };
+            let part = GatherPart::HubSubscribe { filter: filter.clone(), tag };
             self.request(shard, op, OnAnswer::Part { gather, part }, now);
             if !new {
                 // The client already has this subscription. The shard reference-counts filters, so
@@ -50,11 +50,11 @@ impl ShardClient {
             }
         }
         if let Some(client) = self.clients.get_mut(&conn) {
-            client.hears.insert(filter.clone());
+            client.hub_filters.insert(filter.clone());
         }
     }
 
-    pub(super) fn unhear(&mut self, filter: &TopicFilter, now: Instant) {
+    pub(super) fn unsubscribe_hub(&mut self, filter: &TopicFilter, now: Instant) {
         for shard in self.shards_of(filter) {
             self.request(shard, Op::Unhear { filter: filter.clone() }, OnAnswer::Silent, now);
         }
@@ -66,11 +66,11 @@ impl ShardClient {
         for shard in self.shards_of(filter) {
             self.next_tag += 1;
             let op = Op::Hear { filter: filter.clone(), retained: false, tag: self.next_tag };
-            self.request(shard, op, OnAnswer::Part { gather, part: GatherPart::LastHeard }, now);
+            self.request(shard, op, OnAnswer::Part { gather, part: GatherPart::HubPosition }, now);
         }
         // Release two references: one for the request above, and one for the subscription.
-        self.unhear(filter, now);
-        self.unhear(filter, now);
+        self.unsubscribe_hub(filter, now);
+        self.unsubscribe_hub(filter, now);
     }
 
     /// Asks the shard's leader to stream the hub queue from the next undelivered position.
@@ -85,9 +85,9 @@ impl ShardClient {
     /// answered all that were outstanding.
     pub(super) fn on_hub_subscription_answered(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
         let stream = self.stream(shard);
-        if stream.unanswered_hears > 0 {
-            stream.unanswered_hears -= 1;
-            if stream.unanswered_hears == 0 {
+        if stream.unanswered_subscriptions > 0 {
+            stream.unanswered_subscriptions -= 1;
+            if stream.unanswered_subscriptions == 0 {
                 self.request_hub_feed(shard, out);
             }
         }
@@ -108,11 +108,11 @@ impl ShardClient {
         stream.tags_end.insert((from, tag));
         if stream.hub_next.is_none() {
             stream.hub_next = Some(Position(0));
-            if stream.unanswered_hears == 0 {
+            if stream.unanswered_subscriptions == 0 {
                 self.request_hub_feed(shard, out);
             }
         }
-        gateway.hub_hear(conn, &filter, shard, DeliveryPath::Passing);
+        gateway.hub_activate(conn, &filter, shard, DeliveryPath::Passing);
         self.stream(shard).beginning.insert((from, tag), (conn, filter));
         self.advance_hub_subscriptions(shard, gateway);
     }
@@ -140,8 +140,8 @@ impl ShardClient {
     /// no earlier messages, except the retained messages that they requested.
     fn activate_hub_subscriptions(&mut self, shard: ShardId, next: Position, gateway: &mut Gateway) {
         for (_, (conn, filter)) in self.stream(shard).beginning.extract_if(reached(next), |_, _| true) {
-            gateway.hub_hear(conn, &filter, shard, DeliveryPath::Queued);
-            gateway.caught_up(conn, shard);
+            gateway.hub_activate(conn, &filter, shard, DeliveryPath::Queued);
+            gateway.lower_retained_barrier(conn, shard);
         }
     }
 
@@ -168,7 +168,7 @@ impl ShardClient {
             next = next.next();
             let Some(message) = item.message else { continue };
             match item.tag {
-                None => drop(gateway.deliver_heard(shard, DeliveryPath::Queued, &message, true)),
+                None => drop(gateway.deliver_from_shard(shard, DeliveryPath::Queued, &message, true)),
                 Some(tag) => {
                     if let Some(Tag { conn, qos, subscription_id }) =
                         self.stream(shard).tags.get(&tag).copied()
@@ -181,7 +181,7 @@ impl ShardClient {
         self.stream(shard).hub_next = Some(next);
         self.advance_hub_subscriptions(shard, gateway);
         let stream = self.stream(shard);
-        if next.0 - stream.hub_told.0 >= HUB_PROGRESS_STEP {
+        if next.0 - stream.hub_reported.0 >= HUB_PROGRESS_STEP {
             stream.report_hub_progress(now);
         }
     }

@@ -37,7 +37,7 @@ impl ShardClient {
             let Some(used_since) = stream.used_since else { continue };
             let renewed_at = stream.renewed_at.map_or(used_since, |renewed_at| renewed_at.max(used_since));
             if gateway.now().saturating_since(renewed_at) > GATEWAY_LEASE {
-                self.lose(shard, gateway);
+                self.on_lease_lost(shard, gateway);
             }
         }
     }
@@ -56,7 +56,7 @@ impl ShardClient {
             if stream.used_since.is_none() {
                 continue;
             }
-            if stream.hub_next.is_some_and(|next| next > stream.hub_told) {
+            if stream.hub_next.is_some_and(|next| next > stream.hub_reported) {
                 stream.report_hub_progress(at);
             }
             let gateway = stream.gateway;
@@ -69,20 +69,24 @@ impl ShardClient {
     /// Handles an expired or rejected lease. Closes every client that depends on the shard (for its
     /// session, a subscription or a pending answer), and starts a new generation of the request
     /// stream.
-    pub(super) fn lose(&mut self, shard: ShardId, gateway: &mut Gateway) {
+    pub(super) fn on_lease_lost(&mut self, shard: ShardId, gateway: &mut Gateway) {
         let mut lost: BTreeSet<ConnId> = BTreeSet::new();
         for (conn, client) in &self.clients {
-            let hears =
-                client.hears.iter().any(|filter| self.placement.filter_shards(filter).contains(shard));
+            let is_subscribed =
+                client.hub_filters.iter().any(|filter| self.placement.filter_shards(filter).contains(shard));
             let held = client.held.iter().any(|held| held.shard == shard);
-            if client.session.incarnation.shard() == shard || hears || held || gateway.is_fed(*conn, shard) {
+            if client.session.incarnation.shard() == shard
+                || is_subscribed
+                || held
+                || gateway.has_shard_queue(*conn, shard)
+            {
                 lost.insert(*conn);
             }
         }
         for ((_, gather), _) in std::mem::take(&mut self.stream(shard).ending) {
-            lost.extend(self.gathers.give_up(gather));
+            lost.extend(self.gathers.abandon(gather));
         }
-        lost.extend(self.stream(shard).passages.take_all().iter().map(|(_, handed)| handed.conn));
+        lost.extend(self.stream(shard).unlogged.take_all().iter().map(|(_, pending)| pending.conn));
         for ticket in self.stream(shard).start_next_generation() {
             self.yields.on_answer(ticket.of_session());
             match ticket {
@@ -95,13 +99,13 @@ impl ShardClient {
                 | OnAnswer::Touch { conn, .. } => {
                     lost.insert(conn);
                 }
-                OnAnswer::Part { gather, .. } => lost.extend(self.gathers.give_up(gather)),
+                OnAnswer::Part { gather, .. } => lost.extend(self.gathers.abandon(gather)),
                 OnAnswer::Progress { session, .. } => lost.extend(self.conns.get(&session.incarnation)),
                 OnAnswer::Detach { receipt: None, .. } => {}
             }
         }
         for conn in lost {
-            gateway.give_up(conn, "the shard it depends on cannot be reached");
+            gateway.close_unavailable(conn, "the shard it depends on cannot be reached");
         }
     }
 }

@@ -10,17 +10,15 @@ mod client;
 mod gather;
 mod hub_subscriptions;
 mod leases;
-mod pending_takeovers;
 mod publish;
 mod requests;
 mod stream;
 mod subscribe;
 mod takeover;
-mod unlogged_dedup;
 mod unlogged_publish;
-mod unlogged_state;
 
 use super::peer::frame::{OutgoingFrame, VolatileTarget};
+use super::unlogged_publish::UnloggedDedup;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
 use crate::base::time::Instant;
@@ -35,11 +33,10 @@ pub(super) use admission::Admission;
 use bytestring::ByteString;
 use client::{ClientState, PendingAttach};
 use gather::Gathers;
-use pending_takeovers::Yields;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use stream::{OnAnswer, RequestStream};
-use unlogged_dedup::UnloggedDedup;
+use takeover::Yields;
 
 /// The state of a gateway as a client of all shards.
 #[derive(Debug)]
@@ -49,19 +46,20 @@ pub(super) struct ShardClient {
     streams: Vec<RequestStream>,
     /// Dirty sets: the shards that may have unsent requests, and unsent unlogged publishes.
     requesting: ShardSet,
-    passing: ShardSet,
+    unlogged_pending: ShardSet,
     clients: BTreeMap<ConnId, ClientState>,
     conns: BTreeMap<Incarnation, ConnId>,
     gathers: Gathers,
     next_tag: u64,
-    passed_here: UnloggedDedup,
+    /// The unlogged publishes that were delivered to clients of this gateway.
+    pub(super) unlogged_dedup: UnloggedDedup,
     /// Connections that wait for the answer to `AskSession` before they can request their attach.
     arriving: BTreeMap<(ByteString, ConnId), PendingAttach>,
     /// Connections that a leader has asked to close for a session takeover, until `Yielded` is
     /// sent.
     yields: Yields,
     /// Whether the current boot epoch is durable. The gateway sends no requests before that.
-    pub(super) alive: bool,
+    pub(super) is_boot_epoch_durable: bool,
     /// The cluster's feature level.
     pub(super) level: FeatureLevel,
     /// Admission control that refuses publishes when disk space is low.
@@ -69,23 +67,23 @@ pub(super) struct ShardClient {
 }
 
 impl ShardClient {
-    /// Creates the state for boot epoch `life` of `node`, in a cluster at feature level `level`.
-    pub(super) fn new(node: NodeId, life: u64, placement: Placement, level: FeatureLevel) -> Self {
-        let gateway = GatewayId { node, life, generation: 0 };
+    /// Creates the state for `boot_epoch` of `node`, in a cluster at feature level `level`.
+    pub(super) fn new(node: NodeId, boot_epoch: u64, placement: Placement, level: FeatureLevel) -> Self {
+        let gateway = GatewayId { node, life: boot_epoch, generation: 0 };
         let streams = placement.all().map(|_| RequestStream::new(gateway)).collect();
         ShardClient {
             placement,
             streams,
             requesting: ShardSet::default(),
-            passing: ShardSet::default(),
+            unlogged_pending: ShardSet::default(),
             clients: BTreeMap::new(),
             conns: BTreeMap::new(),
             gathers: Gathers::default(),
             next_tag: 0,
-            passed_here: UnloggedDedup::default(),
+            unlogged_dedup: UnloggedDedup::default(),
             arriving: BTreeMap::new(),
             yields: Yields::default(),
-            alive: false,
+            is_boot_epoch_durable: false,
             level,
             admission: Admission::default(),
         }
@@ -93,13 +91,13 @@ impl ShardClient {
 
     fn stream(&mut self, shard: ShardId) -> &mut RequestStream {
         self.requesting.insert(shard);
-        self.passing.insert(shard);
+        self.unlogged_pending.insert(shard);
         &mut self.streams[usize::from(shard.0)]
     }
 
     /// Whether there is nothing to send.
-    pub(super) fn is_at_rest(&self) -> bool {
-        self.requesting.is_empty() && self.passing.is_empty() && !self.yields.has_changed()
+    pub(super) fn is_idle(&self) -> bool {
+        self.requesting.is_empty() && self.unlogged_pending.is_empty() && !self.yields.has_changed()
     }
 
     /// A `Committed` token for an answer that does not depend on a log entry.
@@ -123,7 +121,7 @@ impl ShardClient {
             }
             Intent::Answer { receipt, reason, unless_taken } => match unless_taken {
                 Some((_, id)) => self.refuse_unless_taken(receipt, reason, id, gateway),
-                None => self.answer_in_turn(receipt, reason, gateway),
+                None => self.answer_in_order(receipt, reason, gateway),
             },
             Intent::Release { session, receipt, id } => self.on_release(session, receipt, id, gateway),
             Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {
@@ -174,10 +172,10 @@ impl ShardClient {
         self.admission.on_closed(conn);
         self.yields.note_changed(client.session);
         for held in client.held {
-            self.stream(held.shard).settled(held.passage);
+            self.stream(held.shard).settled(held.unlogged_id);
         }
-        for filter in client.hears {
-            self.unhear(&filter, now);
+        for filter in client.hub_filters {
+            self.unsubscribe_hub(&filter, now);
         }
     }
 
@@ -218,7 +216,7 @@ impl ShardClient {
         gateway: &mut Gateway,
     ) -> Vec<VolatileTarget> {
         if live {
-            gateway.deliver_heard(shard, DeliveryPath::Passing, message, true);
+            gateway.deliver_from_shard(shard, DeliveryPath::Passing, message, true);
         }
         let mut gone = Vec::new();
         for target in targets {

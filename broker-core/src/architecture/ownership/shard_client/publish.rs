@@ -33,7 +33,7 @@ impl ShardClient {
         out: &mut Vec<OutgoingFrame>,
     ) {
         let shard = self.placement.topic_shard(&message.topic);
-        if self.clients.get(&conn).is_none_or(|client| client.cut_off) {
+        if self.clients.get(&conn).is_none_or(|client| client.is_cut_off) {
             return;
         }
         if self.is_refused(shard, &message, gateway.now()) {
@@ -57,10 +57,10 @@ impl ShardClient {
             }
             *client.unanswered_qos0.entry(shard).or_default() += 1;
         }
-        let turn = receipt.map(|receipt| client.turns.take(receipt));
-        gateway.wait_for_log(conn);
+        let ack_slot = receipt.map(|receipt| client.acks.take(receipt));
+        gateway.add_uncommitted(conn);
         let publish = Publish { session, inbound, message };
-        client.held.push_back(HeldPublish { shard, publish, turn, passage: None });
+        client.held.push_back(HeldPublish { shard, publish, ack_slot, unlogged_id: None });
         self.send_held_publishes(conn, gateway.now());
     }
 
@@ -94,19 +94,19 @@ impl ShardClient {
     }
 
     /// Whether an unreleased QoS 2 publish with this packet identifier was sent to a shard.
-    pub(super) fn has_taken(&self, conn: ConnId, id: PacketId) -> bool {
+    pub(super) fn is_unreleased(&self, conn: ConnId, id: PacketId) -> bool {
         self.clients.get(&conn).is_some_and(|client| client.inbound.contains_key(&id))
     }
 
     /// Acknowledges a publish that needs no shard request, in order with the connection's other
     /// publishes.
-    pub(super) fn answer_in_turn(&mut self, receipt: Receipt, reason: ReasonCode, gateway: &mut Gateway) {
+    pub(super) fn answer_in_order(&mut self, receipt: Receipt, reason: ReasonCode, gateway: &mut Gateway) {
         let (conn, committed) = (receipt.conn(), self.at_once());
-        match self.clients.get_mut(&conn).filter(|client| !client.turns.is_empty()) {
+        match self.clients.get_mut(&conn).filter(|client| !client.acks.is_empty()) {
             Some(client) => {
-                let turn = client.turns.take(receipt);
-                gateway.wait_for_log(conn);
-                client.turns.finish(turn, Some((committed, Answer::Reason(reason))));
+                let ack_slot = client.acks.take(receipt);
+                gateway.add_uncommitted(conn);
+                client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
             }
             None => gateway.confirm(receipt, committed, Answer::Reason(reason)),
         }
@@ -123,23 +123,23 @@ impl ShardClient {
         gateway: &mut Gateway,
     ) {
         let conn = receipt.conn();
-        if self.has_taken(conn, id) {
-            return self.answer_in_turn(receipt, ReasonCode::Success, gateway);
+        if self.is_unreleased(conn, id) {
+            return self.answer_in_order(receipt, ReasonCode::Success, gateway);
         }
         let Some(client) =
             self.clients.get_mut(&conn).filter(|client| client.touched.iter().next().is_some())
         else {
-            return self.answer_in_turn(receipt, reason, gateway);
+            return self.answer_in_order(receipt, reason, gateway);
         };
-        let (session, turn) = (client.session, client.turns.take(receipt));
+        let (session, ack_slot) = (client.session, client.acks.take(receipt));
         let shards: Vec<ShardId> = client.touched.iter().collect();
-        client.refusals.insert(turn, RefusedPublish { reason, remaining: shards.len() });
-        gateway.wait_for_log(conn);
+        client.refusals.insert(ack_slot, RefusedPublish { reason, remaining: shards.len() });
+        gateway.add_uncommitted(conn);
         // At feature level 1, the only way to query a packet identifier is to release it.
         let asks = self.level >= FeatureLevel::OWNED_SESSIONS;
         for shard in shards {
             let op = if asks { Op::AskTaken { session, id } } else { Op::Release { session, id } };
-            self.request(shard, op, OnAnswer::Refusal { conn, session, turn }, gateway.now());
+            self.request(shard, op, OnAnswer::Refusal { conn, session, ack_slot }, gateway.now());
         }
     }
 
@@ -162,7 +162,7 @@ impl ShardClient {
             gateway.confirm(receipt, committed, Answer::Reason(reason));
             return;
         }
-        gateway.wait_for_log(receipt.conn());
+        gateway.add_uncommitted(receipt.conn());
         *client.releasing.entry(id).or_default() += 1;
         let gather = self.gathers.open(Gather::release(receipt, session, id, shards.len()));
         for shard in shards {
@@ -192,17 +192,17 @@ impl ShardClient {
         let Some(receipt) = receipt else {
             return gateway.event(drop_event(None, message, DropReason::NoRoom));
         };
-        if id.is_some_and(|id| self.has_taken(conn, id)) {
-            self.answer_in_turn(receipt, ReasonCode::Success, gateway);
-        } else if gateway.can_be_told(conn) {
+        if id.is_some_and(|id| self.is_unreleased(conn, id)) {
+            self.answer_in_order(receipt, ReasonCode::Success, gateway);
+        } else if gateway.can_refuse_in_ack(conn) {
             gateway.note_refusal(&receipt, &message.topic);
             match id {
                 Some(id) => self.refuse_unless_taken(receipt, ReasonCode::QuotaExceeded, id, gateway),
-                None => self.answer_in_turn(receipt, ReasonCode::QuotaExceeded, gateway),
+                None => self.answer_in_order(receipt, ReasonCode::QuotaExceeded, gateway),
             }
         } else {
-            self.clients.get_mut(&conn).into_iter().for_each(|client| client.cut_off = true);
-            gateway.refuse_for_room(conn);
+            self.clients.get_mut(&conn).into_iter().for_each(|client| client.is_cut_off = true);
+            gateway.refuse_for_disk_space(conn);
         }
     }
 

@@ -25,19 +25,20 @@ impl ShardClient {
         }
         gateway.event(Event::LeaderKnown { shard, leader: node, term });
         self.retry_unlogged_through_log(shard, None, gateway.now());
-        let ways = self.clients.values_mut().flat_map(|client| &mut client.ways);
-        ways.filter(|(to, _)| *to == shard).for_each(|(_, way)| way.on_leader());
+        let paths = self.clients.values_mut().flat_map(|client| &mut client.paths);
+        paths.filter(|(to, _)| *to == shard).for_each(|(_, path)| path.on_leader());
         let own = self.clients.values().map(|client| client.session);
         let sessions: Vec<Attachment> = own.filter(|session| session.incarnation.shard() == shard).collect();
         out.push(OutgoingFrame { to: node, frame: Frame::Holds { shard, sessions } });
         self.send_requests(shard, gateway.wall(), out);
-        self.ask_again(shard, out);
-        for PushRequest { session, next } in gateway.feeds_from(shard) {
+        self.resend_queries_to(shard, out);
+        for PushRequest { session, next } in gateway.push_requests(shard) {
             out.push(OutgoingFrame { to: node, frame: Frame::Feed { shard, session, next } });
         }
         let stream = self.stream(shard);
-        stream.unanswered_hears = stream.requests.tickets().filter(|ticket| ticket.is_hear()).count();
-        if stream.unanswered_hears == 0 {
+        stream.unanswered_subscriptions =
+            stream.requests.tickets().filter(|ticket| ticket.is_hub_request()).count();
+        if stream.unanswered_subscriptions == 0 {
             self.request_hub_feed(shard, out);
         }
     }
@@ -51,7 +52,7 @@ impl ShardClient {
 
     /// Whether [`ShardClient::send_all_requests`] may have something to send.
     pub(in crate::architecture::ownership) fn has_requests(&self) -> bool {
-        self.alive && !self.requesting.is_empty()
+        self.is_boot_epoch_durable && !self.requesting.is_empty()
     }
 
     /// Sends all new requests to shards whose leader is known.
@@ -60,7 +61,7 @@ impl ShardClient {
         wall: WallTime,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        if self.alive {
+        if self.is_boot_epoch_durable {
             for shard in std::mem::take(&mut self.requesting).iter() {
                 self.send_requests(shard, wall, out);
             }
@@ -69,7 +70,7 @@ impl ShardClient {
 
     fn send_requests(&mut self, shard: ShardId, wall: WallTime, out: &mut Vec<OutgoingFrame>) {
         let stream = &mut self.streams[usize::from(shard.0)];
-        if !self.alive || !stream.requests.has_unsent() {
+        if !self.is_boot_epoch_durable || !stream.requests.has_unsent() {
             return;
         }
         let gateway = stream.gateway;

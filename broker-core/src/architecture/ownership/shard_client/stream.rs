@@ -2,7 +2,7 @@
 
 use super::ack_order::PublishSequence;
 use super::gather::GatherPart;
-use super::unlogged_state::UnloggedPublishes;
+use crate::architecture::ownership::unlogged_publish::UnloggedPublishes;
 use crate::base::ids::{ConnId, PacketId, Position, ShardId};
 use crate::base::time::Instant;
 use crate::codec::packet::QoS;
@@ -26,12 +26,12 @@ pub(super) enum OnAnswer {
     Publish {
         conn: ConnId,
         session: Attachment,
-        turn: Option<PublishSequence>,
+        ack_slot: Option<PublishSequence>,
         id: Option<PacketId>,
-        passage: Option<UnloggedPublishId>,
+        unlogged_id: Option<UnloggedPublishId>,
     },
     /// A query whether a shard holds the packet identifier of a refused QoS 2 publish.
-    Refusal { conn: ConnId, session: Attachment, turn: PublishSequence },
+    Refusal { conn: ConnId, session: Attachment, ack_slot: PublishSequence },
     /// A request to record in the session that `shard` may hold its QoS 2 packet identifiers.
     Touch { conn: ConnId, session: Attachment, shard: ShardId },
     /// One part of an acknowledgement that combines the answers of several shards.
@@ -43,8 +43,8 @@ pub(super) enum OnAnswer {
 
 impl OnAnswer {
     /// Whether the request belongs to a SUBSCRIBE or UNSUBSCRIBE of a clean session.
-    pub(super) fn is_hear(&self) -> bool {
-        matches!(self, OnAnswer::Part { part, .. } if part.is_hear())
+    pub(super) fn is_hub_request(&self) -> bool {
+        matches!(self, OnAnswer::Part { part, .. } if part.is_hub_request())
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) struct RequestStream {
     pub(super) gateway: GatewayId,
     pub(super) requests: Upstream<Op, OnAnswer>,
     /// The unlogged publishes to this shard.
-    pub(super) passages: UnloggedPublishes,
+    pub(super) unlogged: UnloggedPublishes<Option<PublishSequence>>,
     /// When the first request was queued. From then on the gateway renews its lease with the shard.
     pub(super) used_since: Option<Instant>,
     /// The send time of the last lease renewal that the leader confirmed.
@@ -74,9 +74,9 @@ pub(super) struct RequestStream {
     /// After a leader change, the number of hub subscriptions that must be answered before the hub
     /// queue is resumed. The previous leader may have applied them, and their messages must not
     /// arrive before their answers.
-    pub(super) unanswered_hears: usize,
+    pub(super) unanswered_subscriptions: usize,
     /// The hub queue position last reported to the shard as delivered.
-    pub(super) hub_told: Position,
+    pub(super) hub_reported: Position,
     /// Subscriptions that start at a hub queue position that has not been reached yet, by position
     /// and tag.
     pub(super) beginning: BTreeMap<(Position, u64), (ConnId, TopicFilter)>,
@@ -93,13 +93,13 @@ impl RequestStream {
         RequestStream {
             gateway,
             requests: Upstream::new(),
-            passages: UnloggedPublishes::default(),
+            unlogged: UnloggedPublishes::default(),
             used_since: None,
             renewed_at: None,
             applied: 0,
             hub_next: None,
-            unanswered_hears: 0,
-            hub_told: Position(0),
+            unanswered_subscriptions: 0,
+            hub_reported: Position(0),
             beginning: BTreeMap::new(),
             ending: BTreeMap::new(),
             tags: BTreeMap::new(),
@@ -113,9 +113,9 @@ impl RequestStream {
     }
 
     /// Records that the logged retry of an unlogged publish was answered or abandoned.
-    pub(super) fn settled(&mut self, passage: Option<UnloggedPublishId>) {
-        if let Some(passage) = passage.filter(|passage| passage.gateway == self.gateway) {
-            self.passages.settled(passage.number);
+    pub(super) fn settled(&mut self, unlogged_id: Option<UnloggedPublishId>) {
+        if let Some(unlogged_id) = unlogged_id.filter(|unlogged_id| unlogged_id.gateway == self.gateway) {
+            self.unlogged.settled(unlogged_id.number);
         }
     }
 
@@ -131,8 +131,8 @@ impl RequestStream {
 
     /// Reports to the shard how far the hub queue has been delivered.
     pub(super) fn report_hub_progress(&mut self, now: Instant) {
-        if let Some(upto) = self.hub_next.filter(|next| *next > self.hub_told) {
-            self.hub_told = upto;
+        if let Some(upto) = self.hub_next.filter(|next| *next > self.hub_reported) {
+            self.hub_reported = upto;
             self.request(Op::Heard { upto }, OnAnswer::Silent, now);
         }
     }

@@ -27,7 +27,8 @@ impl ShardClient {
         gateway: &Gateway,
     ) {
         // A session without queues has no subscription.
-        let may_be_member = is_joining || self.placement.all().any(|shard| gateway.is_fed(conn, shard));
+        let may_be_member =
+            is_joining || self.placement.all().any(|shard| gateway.has_shard_queue(conn, shard));
         if self.level >= FeatureLevel::THIRD && may_be_member {
             let op = Op::SetReadRules { session, rules: ReadRules::of(permissions), is_joining };
             self.request(session.incarnation.shard(), op, OnAnswer::Silent, gateway.now());
@@ -45,37 +46,37 @@ impl ShardClient {
     ) {
         let (conn, now) = (receipt.conn(), gateway.now());
         let mut gather = Gather::filters(receipt, session, filters.len());
-        let (mut for_machine, mut places) = (Vec::new(), Vec::new());
-        let mut hears = Vec::new();
+        let (mut for_shard, mut places) = (Vec::new(), Vec::new());
+        let mut hub_filters = Vec::new();
         for (place, filter) in filters.into_iter().enumerate() {
             match filter {
                 Err(reason) => gather.settle(place, reason),
                 Ok((filter, options)) if durable || filter.share().is_some() => {
                     gather.add_feed_shards(self.shards_of(&filter));
                     places.push(place);
-                    for_machine.push((filter, options));
+                    for_shard.push((filter, options));
                 }
                 Ok((filter, options)) => match gateway.hub_prepare(conn, &filter, options, subscription_id) {
                     Err(reason) => gather.settle(place, reason),
                     Ok(new) => {
                         gather.settle(place, effects::granted(options.qos));
-                        hears.push((filter, options, new));
+                        hub_filters.push((filter, options, new));
                     }
                 },
             }
         }
-        gateway.wait_for_log(conn);
-        let hub_parts: usize = hears.iter().map(|(filter, ..)| self.shards_of(filter).len()).sum();
-        gather.expect(hub_parts + usize::from(!for_machine.is_empty()));
+        gateway.add_uncommitted(conn);
+        let hub_parts: usize = hub_filters.iter().map(|(filter, ..)| self.shards_of(filter).len()).sum();
+        gather.expect(hub_parts + usize::from(!for_shard.is_empty()));
         let gather = self.gathers.open(gather);
-        if !for_machine.is_empty() {
-            let op = Op::Subscribe { session, subscription_id, filters: for_machine };
-            let ticket = OnAnswer::Part { gather, part: GatherPart::Machine(places) };
+        if !for_shard.is_empty() {
+            let op = Op::Subscribe { session, subscription_id, filters: for_shard };
+            let ticket = OnAnswer::Part { gather, part: GatherPart::Shard(places) };
             self.request(session.incarnation.shard(), op, ticket, now);
         }
-        for (filter, options, new) in hears {
-            self.shards_of(&filter).into_iter().for_each(|shard| gateway.fall_behind(conn, shard));
-            self.hear(conn, gather, &filter, options, subscription_id, new, now);
+        for (filter, options, new) in hub_filters {
+            self.shards_of(&filter).into_iter().for_each(|shard| gateway.raise_retained_barrier(conn, shard));
+            self.subscribe_hub(conn, gather, &filter, options, subscription_id, new, now);
         }
         let committed = self.at_once();
         self.finish_gather(gather, committed, gateway);
@@ -91,41 +92,44 @@ impl ShardClient {
     ) {
         let (conn, now) = (receipt.conn(), gateway.now());
         let mut gather = Gather::filters(receipt, session, filters.len());
-        let (mut for_machine, mut places) = (Vec::new(), Vec::new());
-        let mut unheard = Vec::new();
+        let (mut for_shard, mut places) = (Vec::new(), Vec::new());
+        let mut removed_filters = Vec::new();
         for (place, filter) in filters.into_iter().enumerate() {
             match filter {
                 Err(reason) => gather.settle(place, reason),
                 Ok(filter) if durable || filter.share().is_some() => {
                     places.push(place);
-                    for_machine.push(filter);
+                    for_shard.push(filter);
                 }
                 Ok(filter) => {
                     let existed =
-                        self.clients.get_mut(&conn).is_some_and(|client| client.hears.remove(&filter));
+                        self.clients.get_mut(&conn).is_some_and(|client| client.hub_filters.remove(&filter));
                     gather.settle(place, effects::unsubscribed(existed));
                     if existed {
-                        unheard.push(filter);
+                        removed_filters.push(filter);
                     }
                 }
             }
         }
-        gateway.wait_for_log(conn);
-        let hub_parts: usize = unheard.iter().map(|filter| self.shards_of(filter).len()).sum();
-        gather.expect(hub_parts + usize::from(!for_machine.is_empty()));
-        gather.set_ending_filters(unheard.clone());
+        gateway.add_uncommitted(conn);
+        let hub_parts: usize = removed_filters.iter().map(|filter| self.shards_of(filter).len()).sum();
+        gather.expect(hub_parts + usize::from(!for_shard.is_empty()));
+        gather.set_ending_filters(removed_filters.clone());
         let gather = self.gathers.open(gather);
-        unheard.iter().for_each(|filter| self.begin_hub_unsubscribe(gather, filter, now));
-        if !for_machine.is_empty() {
-            let op = Op::Unsubscribe { session, filters: for_machine };
-            let ticket = OnAnswer::Part { gather, part: GatherPart::Machine(places) };
+        removed_filters.iter().for_each(|filter| self.begin_hub_unsubscribe(gather, filter, now));
+        if !for_shard.is_empty() {
+            let op = Op::Unsubscribe { session, filters: for_shard };
+            let ticket = OnAnswer::Part { gather, part: GatherPart::Shard(places) };
             self.request(session.incarnation.shard(), op, ticket, now);
         }
         let committed = self.at_once();
         self.finish_gather(gather, committed, gateway);
     }
 
-    #[expect(clippy::too_many_arguments, reason = "an answer and its surroundings")]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "the fields of one answer, and the context for handling it"
+    )]
     pub(super) fn on_part(
         &mut self,
         number: u64,
@@ -140,29 +144,27 @@ impl ShardClient {
         let (conn, session) = (gather.conn(), gather.session());
         match (part, verdict) {
             (GatherPart::Release, Verdict::Released { known }) => gather.released(known),
-            (GatherPart::Machine(places), Verdict::Subscribed(answers)) if places.len() == answers.len() => {
+            (GatherPart::Shard(places), Verdict::Subscribed(answers)) if places.len() == answers.len() => {
                 for (place, answer) in places.into_iter().zip(answers) {
                     gather.settle(place, answer.map_or_else(|reason| reason, effects::granted));
                 }
             }
-            (GatherPart::Machine(places), Verdict::Unsubscribed(existed))
-                if places.len() == existed.len() =>
-            {
+            (GatherPart::Shard(places), Verdict::Unsubscribed(existed)) if places.len() == existed.len() => {
                 for (place, existed) in places.into_iter().zip(existed) {
                     gather.settle(place, effects::unsubscribed(existed));
                 }
             }
-            (GatherPart::Hear { filter, tag }, Verdict::Hearing { from }) => {
+            (GatherPart::HubSubscribe { filter, tag }, Verdict::Hearing { from }) => {
                 self.on_hub_subscribed(conn, shard, filter, (from, tag), gateway, out);
             }
-            (GatherPart::LastHeard, Verdict::Hearing { from }) => {
+            (GatherPart::HubPosition, Verdict::Hearing { from }) => {
                 *self.stream(shard).ending.entry((from, number)).or_default() += 1;
                 self.advance_hub_subscriptions(shard, gateway);
                 return;
             }
             // Another connection has taken the session over.
             _ => {
-                self.gathers.give_up(number);
+                self.gathers.abandon(number);
                 self.evict(session, gateway);
                 return;
             }
@@ -192,7 +194,7 @@ impl ShardClient {
         for filter in &done.ends {
             gateway.hub_unsubscribe(conn, filter);
         }
-        gateway.waited_for_log(conn);
+        gateway.remove_uncommitted(conn);
         gateway.confirm(done.receipt, done.committed, done.answer);
         Some((done.session, done.feeds))
     }

@@ -7,6 +7,73 @@ use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::gateway::Gateway;
 use crate::shard::Attachment;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+/// Pending `Yield` frames, and the requests that delay their answers. Only connections whose state has
+/// changed are checked again.
+#[derive(Debug, Default)]
+pub(super) struct Yields {
+    /// For each connection, the leaders that wait for it to close.
+    leaders: BTreeMap<Attachment, Vec<NodeId>>,
+    /// The number of unanswered progress and detach requests of each connection.
+    unanswered: BTreeMap<Attachment, u32>,
+    /// The connections in `leaders` that may have finished closing.
+    changed: Vec<Attachment>,
+}
+
+impl Yields {
+    /// Records that `leader` waits for the connection `session` to close.
+    pub(super) fn ask(&mut self, session: Attachment, leader: NodeId) {
+        self.leaders.entry(session).or_default().push(leader);
+        self.changed.push(session);
+    }
+
+    /// Counts a request that delays the `Yielded` frame for `session`. Does nothing for `None`.
+    pub(super) fn on_request(&mut self, session: Option<Attachment>) {
+        if let Some(session) = session {
+            *self.unanswered.entry(session).or_default() += 1;
+        }
+    }
+
+    /// Records that a request counted by [`Yields::on_request`] was answered or abandoned.
+    pub(super) fn on_answer(&mut self, session: Option<Attachment>) {
+        let Some(Entry::Occupied(mut count)) = session.map(|session| self.unanswered.entry(session)) else {
+            return;
+        };
+        *count.get_mut() -= 1;
+        if *count.get() == 0 {
+            let (session, _) = count.remove_entry();
+            self.note_changed(session);
+        }
+    }
+
+    /// Schedules `session` to be checked again, if a leader waits for it to close.
+    pub(super) fn note_changed(&mut self, session: Attachment) {
+        if self.leaders.contains_key(&session) {
+            self.changed.push(session);
+        }
+    }
+
+    /// Whether any connection needs to be checked.
+    pub(super) fn has_changed(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Takes the connections that need to be checked.
+    pub(super) fn take_changed(&mut self) -> Vec<Attachment> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// Returns the leaders to notify that the connection `session` has closed. The list is empty
+    /// while one of its requests is unanswered.
+    pub(super) fn finish(&mut self, session: Attachment) -> Vec<NodeId> {
+        if self.unanswered.contains_key(&session) {
+            return Vec::new();
+        }
+        self.leaders.remove(&session).unwrap_or_default()
+    }
+}
 
 impl ShardClient {
     /// Handles `Yield`: closes the local connection of a client that is reconnecting.
@@ -17,7 +84,7 @@ impl ShardClient {
         gateway: &mut Gateway,
     ) {
         if self.has(session) {
-            gateway.give_way(session.incarnation);
+            gateway.close_for_reconnect(session.incarnation);
         }
         self.yields.ask(session, to);
     }
@@ -55,6 +122,31 @@ impl OnAnswer {
             | OnAnswer::Refusal { .. }
             | OnAnswer::Touch { .. }
             | OnAnswer::Part { .. } => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Attachment, NodeId, Yields};
+    use crate::base::ids::{Epoch, Incarnation};
+
+    #[test]
+    fn answer_rechecks_only_its_own_attachment() {
+        let sessions =
+            (1..=100).map(|number| Attachment { incarnation: Incarnation(number), epoch: Epoch(1) });
+        let mut yields = Yields::default();
+        for session in sessions.clone() {
+            yields.on_request(Some(session));
+            yields.on_request(Some(session));
+            yields.ask(session, NodeId(2));
+            assert_eq!((yields.take_changed(), yields.finish(session)), (vec![session], vec![]));
+        }
+        for session in sessions {
+            yields.on_answer(Some(session));
+            assert!(!yields.has_changed(), "one request is still unanswered");
+            yields.on_answer(Some(session));
+            assert_eq!((yields.take_changed(), yields.finish(session)), (vec![session], vec![NodeId(2)]));
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Sends QoS 1 and 2 publishes on the unlogged path, which bypasses the Raft log. The shard's
 //! leader either confirms that all subscriber gateways have the message, or has the gateway retry
-//! it through the log.
+//! it through the log. See [`unlogged_publish`](crate::architecture::ownership::unlogged_publish).
 
-use super::super::leader::portions;
 use super::ShardClient;
+use super::ack_order::PublishSequence;
 use super::client::HeldPublish;
 use super::stream::OnAnswer;
-use super::unlogged_state::Handed;
 use crate::architecture::effects;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Passing};
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, UnloggedCandidate};
+use crate::architecture::ownership::unlogged_publish::{PendingUnlogged, batches};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
@@ -22,39 +22,39 @@ use crate::shard::{GatewayId, Op, UnloggedPublishId};
 const UNLOGGED_BACKOFF: Duration = Duration::from_secs(10);
 /// Timeout for an unlogged publish. The leader's own timeout is shorter, so this one expires when
 /// the answer was delegated to a subscriber gateway and then lost.
-const PATIENCE: Duration = Duration::from_secs(2);
+const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ShardClient {
     /// Sends a connection's first held publish, which must be for `shard`. Returns false if it has
     /// to wait for unanswered publishes on the other path (logged or unlogged).
     pub(super) fn send_next(&mut self, conn: ConnId, shard: ShardId, now: Instant) -> bool {
         let leadership = self.stream(shard).requests.leadership();
-        let can_pass = self.level >= FeatureLevel::OWNED_SESSIONS;
+        let supports_unlogged = self.level >= FeatureLevel::OWNED_SESSIONS;
         let Some(client) = self.clients.get_mut(&conn) else { return false };
-        let way = client.way(shard);
-        let may_pass = can_pass && way.may_pass(leadership, now);
-        let (entries, passing) = (way.entries, way.passing);
-        let passes = |held: &HeldPublish| {
+        let path = client.path(shard);
+        let may_skip_log = supports_unlogged && path.may_skip_log(leadership, now);
+        let (logged, unlogged) = (path.logged, path.unlogged);
+        let skips_log = |held: &HeldPublish| {
             let message = &held.publish.message;
-            let is_first = held.passage.is_none() && held.publish.inbound.is_none();
-            may_pass && is_first && message.qos > QoS::AtMostOnce && !message.retain
+            let is_first = held.unlogged_id.is_none() && held.publish.inbound.is_none();
+            may_skip_log && is_first && message.qos > QoS::AtMostOnce && !message.retain
         };
-        let is_next = |held: &mut HeldPublish| if passes(held) { entries == 0 } else { passing == 0 };
+        let is_next = |held: &mut HeldPublish| if skips_log(held) { logged == 0 } else { unlogged == 0 };
         let Some(held) = client.held.pop_front_if(is_next) else { return false };
-        let passes = passes(&held);
-        let HeldPublish { publish, turn, passage, .. } = held;
-        if passes {
-            client.way(shard).passing += 1;
-            self.stream(shard).passages.push(Handed { conn, turn, publish, since: now });
+        let skips_log = skips_log(&held);
+        let HeldPublish { publish, ack_slot, unlogged_id, .. } = held;
+        if skips_log {
+            client.path(shard).unlogged += 1;
+            self.stream(shard).unlogged.push(PendingUnlogged { conn, ack_slot, publish, since: now });
         } else {
-            client.way(shard).entries += 1;
+            client.path(shard).logged += 1;
             client.inbound.extend(publish.inbound.map(|id| (id, shard)));
             let (session, id) = (publish.session, publish.inbound);
-            let op = match passage {
+            let op = match unlogged_id {
                 None => Op::Publish(publish),
-                Some(passage) => Op::PublishAgain { publish, passage },
+                Some(unlogged_id) => Op::PublishAgain { publish, passage: unlogged_id },
             };
-            self.request(shard, op, OnAnswer::Publish { conn, session, turn, id, passage }, now);
+            self.request(shard, op, OnAnswer::Publish { conn, session, ack_slot, id, unlogged_id }, now);
         }
         true
     }
@@ -65,16 +65,20 @@ impl ShardClient {
         wall: WallTime,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        for shard in std::mem::take(&mut self.passing).iter() {
+        for shard in std::mem::take(&mut self.unlogged_pending).iter() {
             let stream = &mut self.streams[usize::from(shard.0)];
-            let Some(to) = stream.requests.leader().filter(|_| stream.passages.has_unsent()) else {
+            let Some(to) = stream.requests.leader().filter(|_| stream.unlogged.has_unsent()) else {
                 continue;
             };
-            let (gateway, answered) = (stream.gateway, stream.passages.answered());
-            let (mut first, unsent) = stream.passages.take_unsent();
-            let publishes =
-                unsent.map(|publish| Passing { session: publish.session, message: publish.message.clone() });
-            for publishes in portions(publishes.collect(), |publish: &Passing| publish.message.size()) {
+            let (gateway, answered) = (stream.gateway, stream.unlogged.answered());
+            let (mut first, unsent) = stream.unlogged.take_unsent();
+            let publishes = unsent.map(|publish| UnloggedCandidate {
+                session: publish.session,
+                message: publish.message.clone(),
+            });
+            for publishes in
+                batches(publishes.collect(), |publish: &UnloggedCandidate| publish.message.size())
+            {
                 let count = publishes.len() as u64;
                 out.push(OutgoingFrame {
                     to,
@@ -97,20 +101,20 @@ impl ShardClient {
             return;
         }
         for (number, answer) in answers {
-            let Some(handed) = self.stream(shard).passages.take(number) else { continue };
+            let Some(pending) = self.stream(shard).unlogged.take(number) else { continue };
             let Some(matched) = answer else {
-                let conn = handed.conn;
-                self.requeue_for_log(shard, (Some(number), handed), Some(gateway.now() + UNLOGGED_BACKOFF));
+                let conn = pending.conn;
+                self.requeue_for_log(shard, (Some(number), pending), Some(gateway.now() + UNLOGGED_BACKOFF));
                 self.send_held_publishes(conn, gateway.now());
                 continue;
             };
-            let Handed { conn, turn, .. } = handed;
+            let PendingUnlogged { conn, ack_slot, .. } = pending;
             let committed = self.at_once();
             let Some(client) = self.clients.get_mut(&conn) else { continue };
-            client.way(shard).passing -= 1;
-            if let Some(turn) = turn {
+            client.path(shard).unlogged -= 1;
+            if let Some(ack_slot) = ack_slot {
                 let reason = effects::accepted(matched);
-                client.turns.finish(turn, Some((committed, Answer::Reason(reason))));
+                client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
                 self.flush_publish_acks(conn, gateway);
             }
             self.send_held_publishes(conn, gateway.now());
@@ -122,8 +126,8 @@ impl ShardClient {
         for shard in self.placement.all() {
             let stream = &self.streams[usize::from(shard.0)];
             let waits_since =
-                stream.passages.oldest_pending_since().filter(|_| stream.requests.leader().is_some());
-            if waits_since.is_some_and(|since| now.saturating_since(since) >= PATIENCE) {
+                stream.unlogged.oldest_pending_since().filter(|_| stream.requests.leader().is_some());
+            if waits_since.is_some_and(|since| now.saturating_since(since) >= UNLOGGED_TIMEOUT) {
                 self.retry_unlogged_through_log(shard, Some(now + UNLOGGED_BACKOFF), now);
             }
         }
@@ -133,9 +137,9 @@ impl ShardClient {
     /// unknown after a leader change, a reconnect or a timeout. Their connections keep to the
     /// logged path at least until `from`.
     pub(super) fn retry_unlogged_through_log(&mut self, shard: ShardId, from: Option<Instant>, now: Instant) {
-        for (number, handed) in self.stream(shard).passages.take_all() {
-            let conn = handed.conn;
-            self.requeue_for_log(shard, (number, handed), from);
+        for (number, pending) in self.stream(shard).unlogged.take_all() {
+            let conn = pending.conn;
+            self.requeue_for_log(shard, (number, pending), from);
             self.send_held_publishes(conn, now);
         }
     }
@@ -146,20 +150,23 @@ impl ShardClient {
     fn requeue_for_log(
         &mut self,
         shard: ShardId,
-        (number, handed): (Option<u64>, Handed),
+        (number, pending): (Option<u64>, PendingUnlogged<Option<PublishSequence>>),
         from: Option<Instant>,
     ) {
-        let Handed { conn, turn, publish, .. } = handed;
+        let PendingUnlogged { conn, ack_slot, publish, .. } = pending;
         if !self.clients.contains_key(&conn) {
             return;
         }
         let stream = self.stream(shard);
         let gateway = stream.gateway;
-        number.into_iter().for_each(|number| stream.passages.repeat(number));
-        let passage = number.map(|number| UnloggedPublishId { gateway, number });
+        number.into_iter().for_each(|number| stream.unlogged.repeat(number));
+        let unlogged_id = number.map(|number| UnloggedPublishId { gateway, number });
         let Some(client) = self.clients.get_mut(&conn) else { return };
-        client.way(shard).on_fallback_to_log(from);
-        let later = client.held.iter().position(|held| held.turn > turn);
-        client.held.insert(later.unwrap_or(client.held.len()), HeldPublish { shard, publish, turn, passage });
+        client.path(shard).on_fallback_to_log(from);
+        let later = client.held.iter().position(|held| held.ack_slot > ack_slot);
+        client.held.insert(
+            later.unwrap_or(client.held.len()),
+            HeldPublish { shard, publish, ack_slot, unlogged_id },
+        );
     }
 }

@@ -10,12 +10,14 @@ fn members(count: u32) -> BTreeMap<NodeId, Member> {
 }
 
 fn upgraded(mut directory: Directory) -> Directory {
-    directory.apply(&MetaOp::Raise { version: 1, level: FeatureLevel::THIRD }).expect("it is not refused");
+    directory
+        .apply(&MetaOp::Raise { version: 1, level: FeatureLevel::THIRD })
+        .expect("the operation is valid");
     directory
 }
 
 fn cluster(nodes: u32, replicas: u8) -> Directory {
-    upgraded(Directory::found(16, replicas, members(nodes)))
+    upgraded(Directory::bootstrap(16, replicas, members(nodes)))
 }
 
 fn set(directory: &mut Directory, replicas: u8) -> Result<(), Refusal> {
@@ -28,13 +30,13 @@ fn run_plan(directory: &mut Directory, down: &[u32]) -> usize {
     let is_up = |node: NodeId| !down.contains(&node.0);
     let mut moves = 0;
     while let Some(op) = directory.next_op_with(&is_up) {
-        directory.apply(&op).expect("a plan is not refused");
+        directory.apply(&op).expect("planned operations are never refused");
         if let MetaOp::Move { group, epoch, to, .. } = op {
             moves += 1;
             if to.is_some_and(|to| !is_up(to)) {
                 break;
             }
-            directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("it is not refused");
+            directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("the operation is valid");
         }
         assert!(moves < 1_000, "the plan does not end");
     }
@@ -42,7 +44,7 @@ fn run_plan(directory: &mut Directory, down: &[u32]) -> usize {
 }
 
 fn group_sizes(directory: &Directory) -> BTreeSet<usize> {
-    directory.assignments().values().map(|held| held.replicas.len()).collect()
+    directory.assignments().values().map(|assignment| assignment.replicas.len()).collect()
 }
 
 #[test]
@@ -55,7 +57,7 @@ fn every_group_reaches_the_new_count_and_the_load_stays_even() {
         assert_eq!(run_plan(&mut directory, &[]), predicted);
         assert_eq!(group_sizes(&directory), BTreeSet::from([usize::from(to)]), "{from} to {to}");
         let share = 17 * usize::from(to) / nodes as usize;
-        let loads: Vec<usize> = (1..=nodes).map(|node| directory.held(NodeId(node))).collect();
+        let loads: Vec<usize> = (1..=nodes).map(|node| directory.replicas_on(NodeId(node))).collect();
         assert!(loads.iter().all(|load| *load >= share), "{from} to {to}: {loads:?}");
         assert_eq!((directory.shape().1, directory.founding_replicas()), (to, from));
     }
@@ -82,23 +84,23 @@ fn impossible_counts_are_refused_and_change_nothing() {
 
 #[test]
 fn the_count_is_fixed_below_the_third_level() {
-    let mut directory = Directory::found(16, 3, members(5));
+    let mut directory = Directory::bootstrap(16, 3, members(5));
     directory
         .apply(&MetaOp::Raise { version: 1, level: FeatureLevel::OWNED_SESSIONS })
-        .expect("it is not refused");
+        .expect("the operation is valid");
     assert_eq!(set(&mut directory, 5), Err(Refusal::ReplicaCount(ReplicaCountError::NotUpgraded)));
 }
 
 #[test]
 fn lowering_removes_the_replicas_of_unreachable_members_first() {
     let mut directory = cluster(5, 5);
-    set(&mut directory, 3).expect("it is lower");
+    set(&mut directory, 3).expect("a lower count is valid");
     run_plan(&mut directory, &[2, 4]);
     for node in [2, 4] {
         directory.apply(&MetaOp::Change(Change::Leave(NodeId(node)))).expect("three are left");
     }
     // At most one replica is left on a dead member, from a move that cannot settle.
-    assert!(directory.held(NodeId(2)) + directory.held(NodeId(4)) <= 1);
+    assert!(directory.replicas_on(NodeId(2)) + directory.replicas_on(NodeId(4)) <= 1);
     run_plan(&mut directory, &[2, 4]);
     assert!(directory.is_at_rest());
     assert_eq!(directory.members().keys().map(|node| node.0).collect::<Vec<_>>(), [1, 3, 5]);
@@ -109,9 +111,16 @@ fn raising_uses_reachable_members_first_and_can_be_undone_while_one_is_down() {
     let mut directory = cluster(5, 3);
     set(&mut directory, 5).expect("there are enough members");
     run_plan(&mut directory, &[5]);
-    assert!((1..=4).all(|node| directory.held(NodeId(node)) == 17), "node 5 holds up no other member");
-    let (&blocked, _) = directory.assignments().iter().find(|(_, held)| !held.settled).expect("it waits");
-    set(&mut directory, 3).expect("it is lower");
+    assert!(
+        (1..=4).all(|node| directory.replicas_on(NodeId(node)) == 17),
+        "unreachable node 5 blocks no other member"
+    );
+    let (&blocked, _) = directory
+        .assignments()
+        .iter()
+        .find(|(_, assignment)| !assignment.settled)
+        .expect("one group is unsettled");
+    set(&mut directory, 3).expect("a lower count is valid");
     let op = directory.next_op_with(&|node| node != NodeId(5));
     assert!(
         matches!(op, Some(MetaOp::Move { group, to: None, from: Some(NodeId(5)), .. }) if group == blocked),
@@ -125,11 +134,11 @@ fn lowering_keeps_replicas_in_different_failure_domains() {
     for (node, member) in &mut members {
         member.domain = (node.0 % 3).to_string();
     }
-    let mut directory = upgraded(Directory::found(16, 5, members));
-    set(&mut directory, 3).expect("it is lower");
+    let mut directory = upgraded(Directory::bootstrap(16, 5, members));
+    set(&mut directory, 3).expect("a lower count is valid");
     run_plan(&mut directory, &[]);
-    for (group, held) in directory.assignments() {
-        let domains: BTreeSet<u32> = held.replicas.iter().map(|node| node.0 % 3).collect();
+    for (group, assignment) in directory.assignments() {
+        let domains: BTreeSet<u32> = assignment.replicas.iter().map(|node| node.0 % 3).collect();
         assert_eq!(domains.len(), 3, "group {group}");
     }
 }
@@ -138,15 +147,15 @@ fn lowering_keeps_replicas_in_different_failure_domains() {
 fn only_a_founder_with_another_founding_count_rejects_the_directory() {
     let mut changed = cluster(5, 3);
     set(&mut changed, 5).expect("there are enough members");
-    assert!(Directory::found(16, 3, members(5)).is_compatible_with(&changed));
-    assert!(!Directory::found(16, 5, members(5)).is_compatible_with(&changed));
+    assert!(Directory::bootstrap(16, 3, members(5)).is_compatible_with(&changed));
+    assert!(!Directory::bootstrap(16, 5, members(5)).is_compatible_with(&changed));
     assert!([1, 3, 5].iter().all(|count| Directory::unknown(16, *count).is_compatible_with(&changed)));
     assert!(!Directory::unknown(8, 5).is_compatible_with(&changed));
 }
 
 #[test]
 fn the_encodings_are_stable() {
-    let mut changed = upgraded(Directory::found(1, 1, members(2)));
+    let mut changed = upgraded(Directory::bootstrap(1, 1, members(2)));
     set(&mut changed, 2).expect("there are enough members");
     assert_eq!(Directory::decode(&changed.encode()).as_ref(), Ok(&changed));
     let decode = |bytes: &bytes::Bytes| Directory::decode(bytes).ok();

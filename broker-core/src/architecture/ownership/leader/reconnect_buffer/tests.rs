@@ -52,109 +52,115 @@ impl ReconnectBuffer {
 
 #[test]
 fn returned_messages_precede_later_ones() {
-    let mut late = ReconnectBuffer::default();
-    late.keep_number(7, 2, at(0));
-    late.keep_number(5, 1, at(1));
-    late.keep_number(8, 2, at(2));
-    late.keep_number(6, 1, at(3));
-    assert_eq!(late.take_numbers(at(4)), [5, 6, 7, 8]);
-    assert_eq!(late.take_numbers(at(4)), []);
-    assert_eq!(late.count, 0);
+    let mut buffer = ReconnectBuffer::default();
+    buffer.keep_number(7, 2, at(0));
+    buffer.keep_number(5, 1, at(1));
+    buffer.keep_number(8, 2, at(2));
+    buffer.keep_number(6, 1, at(3));
+    assert_eq!(buffer.take_numbers(at(4)), [5, 6, 7, 8]);
+    assert_eq!(buffer.take_numbers(at(4)), []);
+    assert_eq!(buffer.count, 0);
 }
 
 #[test]
 fn messages_and_recalls_expire_after_one_second() {
-    let mut late = ReconnectBuffer::default();
-    late.keep_number(1, 1, at(0));
-    late.keep_number(2, 1, at(600));
-    assert_eq!(late.take_numbers(at(1_000)), [2]);
-    late.on_connection_left(attachment(1), gateway(1), at(1_000));
-    assert!(late.recall(SESSION, &ALL, at(1_999)).is_some());
-    assert_eq!(late.on_timer(at(2_998)), []);
-    assert_eq!(late.on_timer(at(2_999)), [SESSION]);
-    assert!(!late.is_recalling(SESSION));
-    late.on_connection_left(attachment(2), gateway(1), at(3_000));
-    assert!(late.recall(SESSION, &ALL, at(4_000)).is_none(), "what it was not handed is too old");
+    let mut buffer = ReconnectBuffer::default();
+    buffer.keep_number(1, 1, at(0));
+    buffer.keep_number(2, 1, at(600));
+    assert_eq!(buffer.take_numbers(at(1_000)), [2]);
+    buffer.on_connection_left(attachment(1), gateway(1), at(1_000));
+    assert!(buffer.recall(SESSION, &ALL, at(1_999)).is_some());
+    assert_eq!(buffer.on_timer(at(2_998)), []);
+    assert_eq!(buffer.on_timer(at(2_999)), [SESSION]);
+    assert!(!buffer.is_recalling(SESSION));
+    buffer.on_connection_left(attachment(2), gateway(1), at(3_000));
+    assert!(
+        buffer.recall(SESSION, &ALL, at(4_000)).is_none(),
+        "the previous connection is too old to recall"
+    );
 }
 
 #[test]
 fn only_matching_answer_ends_recall() {
-    let mut late = ReconnectBuffer::default();
-    late.on_connection_left(attachment(3), gateway(1), at(0));
-    assert!(late.recall(SESSION, &ALL, at(1)).is_some());
-    assert!(!late.on_recalled(NodeId(2), attachment(3)));
-    assert!(!late.on_recalled(NodeId(1), attachment(2)));
-    assert!(late.is_recalling(SESSION));
-    assert!(late.on_recalled(NodeId(1), attachment(3)));
-    assert!(!late.is_recalling(SESSION));
+    let mut buffer = ReconnectBuffer::default();
+    buffer.on_connection_left(attachment(3), gateway(1), at(0));
+    assert!(buffer.recall(SESSION, &ALL, at(1)).is_some());
+    assert!(!buffer.on_recalled(NodeId(2), attachment(3)));
+    assert!(!buffer.on_recalled(NodeId(1), attachment(2)));
+    assert!(buffer.is_recalling(SESSION));
+    assert!(buffer.on_recalled(NodeId(1), attachment(3)));
+    assert!(!buffer.is_recalling(SESSION));
     // A recall is cancelled when the link to its node is lost.
-    late.on_connection_left(attachment(4), gateway(1), at(2));
-    assert!(late.recall(SESSION, &ALL, at(3)).is_some());
-    assert_eq!(late.on_peer_down(NodeId(2)), []);
-    assert_eq!(late.on_peer_down(NodeId(1)), [SESSION]);
+    buffer.on_connection_left(attachment(4), gateway(1), at(2));
+    assert!(buffer.recall(SESSION, &ALL, at(3)).is_some());
+    assert_eq!(buffer.on_peer_down(NodeId(2)), []);
+    assert_eq!(buffer.on_peer_down(NodeId(1)), [SESSION]);
 }
 
 #[test]
 fn connection_that_received_nothing_is_not_recalled() {
-    let mut late = ReconnectBuffer::default();
-    late.on_connection_left(attachment(1), gateway(1), at(0));
-    assert!(late.recall(SESSION, &ALL, at(1)).is_some());
+    let mut buffer = ReconnectBuffer::default();
+    buffer.on_connection_left(attachment(1), gateway(1), at(0));
+    assert!(buffer.recall(SESSION, &ALL, at(1)).is_some());
     // The session is taken over again before the first gateway has answered.
-    late.on_connection_left(attachment(2), gateway(2), at(2));
-    assert!(late.on_recalled(NodeId(1), attachment(1)));
-    assert!(late.recall(SESSION, &ALL, at(3)).is_none());
+    buffer.on_connection_left(attachment(2), gateway(2), at(2));
+    assert!(buffer.on_recalled(NodeId(1), attachment(1)));
+    assert!(buffer.recall(SESSION, &ALL, at(3)).is_none());
     // The session is taken over again before the second gateway has requested the queue.
-    late.on_connection_left(attachment(3), gateway(1), at(4));
-    late.on_connection_left(attachment(4), gateway(2), at(5));
-    assert_eq!(late.recall(SESSION, &ALL, at(6)).map(|earlier| earlier.session), Some(attachment(3)));
+    buffer.on_connection_left(attachment(3), gateway(1), at(4));
+    buffer.on_connection_left(attachment(4), gateway(2), at(5));
+    assert_eq!(buffer.recall(SESSION, &ALL, at(6)).map(|earlier| earlier.session), Some(attachment(3)));
 }
 
 #[test]
 fn unreachable_gateway_is_not_recalled() {
-    let mut late = ReconnectBuffer::default();
-    late.on_connection_left(attachment(1), gateway(1), at(0));
-    assert!(late.recall(SESSION, &ALL[1..], at(1)).is_none());
-    assert!(!late.is_recalling(SESSION) && !late.must_buffer(SESSION));
+    let mut buffer = ReconnectBuffer::default();
+    buffer.on_connection_left(attachment(1), gateway(1), at(0));
+    assert!(buffer.recall(SESSION, &ALL[1..], at(1)).is_none());
+    assert!(!buffer.is_recalling(SESSION) && !buffer.must_buffer(SESSION));
 }
 
 #[test]
 fn total_limit_evicts_oldest_sessions_without_leaks() {
-    let mut late = ReconnectBuffer::default();
+    let mut buffer = ReconnectBuffer::default();
     let sessions = MESSAGES_TOTAL_MAX as u64 + 10;
     for number in 0..sessions {
-        late.keep_for(Incarnation(number), number, at(number / 100));
+        buffer.keep_for(Incarnation(number), number, at(number / 100));
     }
-    assert_eq!((late.count, late.waiting.len()), (MESSAGES_TOTAL_MAX, MESSAGES_TOTAL_MAX));
-    assert!(!late.must_buffer(Incarnation(9)) && late.must_buffer(Incarnation(10)));
-    assert_eq!(late.on_timer(at(2_000)), []);
-    assert_eq!((late.count, late.waiting.len(), late.order.len()), (0, 0, 0));
+    assert_eq!((buffer.count, buffer.waiting.len()), (MESSAGES_TOTAL_MAX, MESSAGES_TOTAL_MAX));
+    assert!(!buffer.must_buffer(Incarnation(9)) && buffer.must_buffer(Incarnation(10)));
+    assert_eq!(buffer.on_timer(at(2_000)), []);
+    assert_eq!((buffer.count, buffer.waiting.len(), buffer.order.len()), (0, 0, 0));
 }
 
 #[test]
 fn late_returned_message_is_rejected() {
-    let mut late = ReconnectBuffer::default();
+    let mut buffer = ReconnectBuffer::default();
     let (first, second, third) = (attachment(1), attachment(2), attachment(3));
     // The leader does not know yet that the first connection has closed.
-    assert!(late.accepts_returned(first, Some(first)));
-    late.on_connection_left(first, gateway(1), at(0));
-    assert!(late.accepts_returned(first, None));
-    assert!(late.recall(SESSION, &ALL, at(1)).is_some());
-    assert!(late.accepts_returned(first, Some(second)));
-    assert_eq!(late.on_timer(at(2_000)), [SESSION]);
-    assert!(!late.accepts_returned(first, Some(second)), "the second connection was handed what waited");
-    late.on_connection_left(second, gateway(2), at(2_001));
-    assert!(late.recall(SESSION, &ALL, at(2_002)).is_some());
-    assert!(!late.accepts_returned(first, Some(third)));
+    assert!(buffer.accepts_returned(first, Some(first)));
+    buffer.on_connection_left(first, gateway(1), at(0));
+    assert!(buffer.accepts_returned(first, None));
+    assert!(buffer.recall(SESSION, &ALL, at(1)).is_some());
+    assert!(buffer.accepts_returned(first, Some(second)));
+    assert_eq!(buffer.on_timer(at(2_000)), [SESSION]);
+    assert!(
+        !buffer.accepts_returned(first, Some(second)),
+        "the second connection already received the buffered messages"
+    );
+    buffer.on_connection_left(second, gateway(2), at(2_001));
+    assert!(buffer.recall(SESSION, &ALL, at(2_002)).is_some());
+    assert!(!buffer.accepts_returned(first, Some(third)));
 }
 
 #[test]
 fn session_limit_keeps_newest_messages() {
-    let mut late = ReconnectBuffer::default();
+    let mut buffer = ReconnectBuffer::default();
     for number in 10..10 + MESSAGES_PER_SESSION_MAX as u64 {
-        late.keep_number(number, 1, at(0));
+        buffer.keep_number(number, 1, at(0));
     }
-    late.keep_number(9, 1, at(0));
-    late.keep_number(1_000, 1, at(0));
-    let kept = late.take_numbers(at(0));
+    buffer.keep_number(9, 1, at(0));
+    buffer.keep_number(1_000, 1, at(0));
+    let kept = buffer.take_numbers(at(0));
     assert_eq!((kept.len(), kept.first(), kept.last()), (MESSAGES_PER_SESSION_MAX, Some(&11), Some(&1_000)));
 }

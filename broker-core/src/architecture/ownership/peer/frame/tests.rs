@@ -1,7 +1,7 @@
 use super::{
     AnswerCondition, Attachment, Bytes, Claim, DiskStatus, FeatureLevel, FeatureLevels, Frame, GatewayId,
-    Introduction, Message, NodeId, Op, Owner, Passed, Passing, Position, Pushed, Rc, ShardId,
-    UnloggedPublishId, Verdict,
+    Introduction, Message, NodeId, Op, Owner, Position, Pushed, Rc, ShardId, UnloggedCandidate,
+    UnloggedMessage, UnloggedPublishId, Verdict,
 };
 use crate::architecture::ownership::peer::status::Status;
 use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
@@ -42,11 +42,11 @@ fn frame_encodings_are_stable() {
         expires_at: None,
     });
     let session = Attachment { incarnation: Incarnation(7), epoch: Epoch(3) };
-    let passage = UnloggedPublishId { gateway: GATEWAY, number: 300 };
-    let messages = vec![Passed { from: 0, number: 300, message: message.clone() }];
+    let unlogged_id = UnloggedPublishId { gateway: GATEWAY, number: 300 };
+    let messages = vec![UnloggedMessage { from: 0, number: 300, message: message.clone() }];
     let position = Position(7);
     let provided = Some(AnswerCondition { term: 2, votes: true });
-    let publishes = vec![Passing { session, message: message.clone() }];
+    let publishes = vec![UnloggedCandidate { session, message: message.clone() }];
     let voters = Configuration::of(&[NodeId(1), NodeId(2), NodeId(3)]);
     let new = [
         ("Request", request(attach_as("alice"))),
@@ -68,10 +68,13 @@ fn frame_encodings_are_stable() {
         ),
         ("PassPush", Frame::PassPush { shard: SHARD, term: 2, wall, from: vec![(GATEWAY, 4)], messages }),
         ("Follows", Frame::Follows { shard: SHARD, term: 2, upto: 300 }),
-        ("Following", Frame::Following { shard: SHARD, term: 2, upto: 300, hears: true, votes: false }),
+        (
+            "Following",
+            Frame::Following { shard: SHARD, term: 2, upto: 300, accepts_leader: true, votes: false },
+        ),
         (
             "HubPushAgain",
-            Frame::HubPushAgain { shard: SHARD, gateway: GATEWAY, wall, position, message, passage },
+            Frame::HubPushAgain { shard: SHARD, gateway: GATEWAY, wall, position, message, unlogged_id },
         ),
         ("Vouch", Frame::Vouch { shard: SHARD, term: 2, upto: 300, gateway: GATEWAY, numbers: vec![4, 300] }),
         ("NotVouched", Frame::NotVouched { shard: SHARD, term: 2, gateway: GATEWAY, numbers: vec![4, 300] }),
@@ -105,5 +108,5 @@ fn older_binary_decodes_introduction_but_not_newer_frames() {
     assert!(Frame::decode(FeatureLevel::FIRST, &request(Op::Tick).encode()).is_ok());
     let mut longer = request(Op::Tick).encode().to_vec();
     longer.push(0);
-    assert!(Frame::decode(FeatureLevel::NEWEST, &longer).is_err(), "nothing left over is ignored");
+    assert!(Frame::decode(FeatureLevel::NEWEST, &longer).is_err(), "trailing bytes are rejected");
 }

@@ -10,19 +10,19 @@ use std::collections::BTreeMap;
 
 /// The durable sessions with their subscriptions, and the retained messages of single-writer
 /// topics.
-pub(super) type Ending = (BTreeMap<String, (u32, Vec<String>)>, BTreeMap<String, u64>);
+pub(super) type FinalState = (BTreeMap<String, (u32, Vec<String>)>, BTreeMap<String, u64>);
 
 impl World {
     /// The final state, which must not depend on the number of shards or on the injected faults.
-    pub(super) fn ending(&self) -> Ending {
-        let sessions = self.shards.machines.iter().flat_map(|machine| machine.sessions());
+    pub(super) fn final_state(&self) -> FinalState {
+        let sessions = self.shards.states.iter().flat_map(|state| state.sessions());
         let sessions = sessions.filter(|record| record.durable).map(|record| {
             let filters = record.subscriptions.keys().map(ToString::to_string).collect();
             (record.client_id.to_string(), (record.expiry_s, filters))
         });
         let mut retained = BTreeMap::new();
-        for machine in &self.shards.machines {
-            machine.retained(&filter("own/#"), self.shards.clock, |message| {
+        for state in &self.shards.states {
+            state.retained(&filter("own/#"), self.shards.clock, |message| {
                 let clean = message.publisher.starts_with("clean");
                 let before = if clean {
                     None
@@ -35,15 +35,15 @@ impl World {
         (sessions.collect(), retained)
     }
 
-    pub(super) fn judge(&mut self) {
+    pub(super) fn check_invariants(&mut self) {
         assert!(
             self.gateways.iter().all(|gateway| !gateway.alive || gateway.is_idle()),
             "everything is answered"
         );
-        for machine in &self.shards.machines {
-            assert_eq!(machine.outbox_shards().count(), 0, "everything is confirmed");
+        for state in &self.shards.states {
+            assert_eq!(state.outbox_shards().count(), 0, "everything is confirmed");
         }
-        self.history.judge(&self.shards.seen, &self.shards.placement);
+        self.history.check_invariants(&self.shards.seen, &self.shards.placement);
         self.check_gateways();
         self.check_inbound_ids();
         self.check_wills();
@@ -60,28 +60,37 @@ impl World {
     /// Checks that no shard keeps state for a crashed gateway.
     fn check_gateways(&self) {
         let alive = |id| self.gateways.iter().any(|gateway| gateway.id == id && gateway.alive);
-        for machine in &self.shards.machines {
-            let attached = machine.sessions().filter(|record| record.client_id != "watcher");
-            assert!(attached.filter_map(|record| record.gateway).all(alive), "who was lost is detached");
-            let bound = machine.participants().filter(|(_, held)| held.client_id != "watcher");
-            let bound = bound.filter_map(|(_, held)| held.bound);
-            assert!(bound.map(|bound| bound.gateway).all(alive), "who was lost is unbound");
+        for state in &self.shards.states {
+            let attached = state.sessions().filter(|record| record.client_id != "watcher");
+            assert!(
+                attached.filter_map(|record| record.gateway).all(alive),
+                "sessions of crashed gateways are detached"
+            );
+            let bound = state.participants().filter(|(_, participant)| participant.client_id != "watcher");
+            let bound = bound.filter_map(|(_, participant)| participant.bound);
+            assert!(
+                bound.map(|bound| bound.gateway).all(alive),
+                "participants of crashed gateways are unbound"
+            );
             let dead = self.gateways.iter().filter(|gateway| !gateway.alive);
-            assert!(dead.map(|gateway| machine.hub(gateway.id)).all(|hub| hub.is_none()), "its hub is gone");
+            assert!(
+                dead.map(|gateway| state.hub(gateway.id)).all(|hub| hub.is_none()),
+                "the hub queues of crashed gateways are removed"
+            );
         }
     }
 
     /// Checks that no QoS 2 packet identifier is leaked, which would make the next message that
     /// uses it look like a duplicate.
     fn check_inbound_ids(&self) {
-        for machine in &self.shards.machines {
-            for (_, held) in machine.participants() {
+        for state in &self.shards.states {
+            for (_, participant) in state.participants() {
                 assert!(
-                    held.inbound.is_empty(),
+                    participant.inbound.is_empty(),
                     "{} has {:?} in {}",
-                    held.client_id,
-                    held.inbound,
-                    machine.shard()
+                    participant.client_id,
+                    participant.inbound,
+                    state.shard()
                 );
             }
         }
@@ -92,18 +101,19 @@ impl World {
     /// retained "online" message.
     fn check_wills(&self) {
         let seen = &self.shards.seen;
-        let watcher = self.clients[WATCHER].conn.as_ref().expect("it watches").attachment.incarnation;
+        let watcher =
+            self.clients[WATCHER].conn.as_ref().expect("the watcher is connected").attachment.incarnation;
         for (attachment, will) in &seen.wills {
-            let home = self.shards.machine(attachment.incarnation.shard());
+            let home = self.shards.state(attachment.incarnation.shard());
             let record = home.session(attachment.incarnation);
-            let lives =
+            let is_connected =
                 record.is_some_and(|record| record.epoch == attachment.epoch && record.gateway.is_some());
-            let expected = usize::from(!lives && !seen.discarded.contains(attachment));
+            let expected = usize::from(!is_connected && !seen.discarded.contains(attachment));
             let queues = seen.queued.iter().filter(|((session, _), _)| *session == watcher);
             let sent = queues.flat_map(|(_, queue)| queue).filter(|number| *number == will).count();
             assert_eq!(sent, expected, "the will {will} of {attachment:?}");
         }
-        for (client, (attachment, number)) in self.back.iter().filter(|(client, _)| **client < DURABLE) {
+        for (client, (attachment, number)) in self.online.iter().filter(|(client, _)| **client < DURABLE) {
             let name = &self.clients[*client].name;
             let own = seen.wills.iter().filter(|(_, will)| **will / NUMBERS == *client as u64);
             let died_since = own.clone().any(|(other, _)| other >= attachment);
@@ -125,8 +135,8 @@ impl World {
 
     fn retained(&self, topic: &str) -> Option<u64> {
         let mut kept = None;
-        for machine in &self.shards.machines {
-            machine.retained(&filter(topic), self.shards.clock, |message| kept = Some(number(message)));
+        for state in &self.shards.states {
+            state.retained(&filter(topic), self.shards.clock, |message| kept = Some(number(message)));
         }
         kept
     }

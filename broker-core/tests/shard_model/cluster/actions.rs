@@ -1,7 +1,7 @@
 //! Client behavior: issuing requests and handling their responses.
 
-use super::client::{Act, Conn, Doing, Publishing};
-use super::gateway::{Asker, Gateway};
+use super::client::{Action, Conn, InProgress, Publishing};
+use super::gateway::{Gateway, Requester};
 use super::history::{Holder, Published, Subscribed};
 use super::world::{NUMBERS, World, at_most, filter, gateway_id};
 use super::{FILTERS, GATEWAYS, TOPICS, WATCHER};
@@ -18,18 +18,18 @@ use std::rc::Rc;
 impl World {
     pub(super) fn act(&mut self, client: usize) {
         let this = &mut self.clients[client];
-        if this.doing.is_none() {
-            let act = this.script.pop_front().expect("it was ready");
+        if this.in_progress.is_none() {
+            let act = this.script.pop_front().expect("a ready client has an action left");
             self.begin(client, act);
         }
         let this = &self.clients[client];
-        match (&this.doing, &this.conn) {
+        match (&this.in_progress, &this.conn) {
             (None, _) => {}
-            (Some(Doing::Disconnect { .. } | Doing::Unsubscribe { .. }), None) if !this.durable => {
-                self.clients[client].doing = None;
+            (Some(InProgress::Disconnect { .. } | InProgress::Unsubscribe { .. }), None) if !this.durable => {
+                self.clients[client].in_progress = None;
             }
-            (Some(Doing::Disconnect { .. }), None) => self.clients[client].doing = None,
-            (Some(Doing::Connect { gateway, clean_start, will }), _) => {
+            (Some(InProgress::Disconnect { .. }), None) => self.clients[client].in_progress = None,
+            (Some(InProgress::Connect { gateway, clean_start, will }), _) => {
                 let (gateway, clean_start, will) = (*gateway, *clean_start, *will);
                 self.connect(client, gateway, clean_start, will);
             }
@@ -41,24 +41,26 @@ impl World {
         }
     }
 
-    fn begin(&mut self, client: usize, act: Act) {
+    fn begin(&mut self, client: usize, act: Action) {
         let this = &self.clients[client];
         let own = format!("own/{}", this.name);
         let will = format!("will/{}", this.name);
-        let doing = match act {
-            Act::Connect { gateway, clean_start, will } => Doing::Connect { gateway, clean_start, will },
-            Act::Disconnect { discard_will } => Doing::Disconnect { discard_will },
-            Act::Subscribe { filter, retained } => {
-                Doing::Subscribe { filter, retained: retained || this.durable, record: None, left: 0 }
+        let in_progress = match act {
+            Action::Connect { gateway, clean_start, will } => {
+                InProgress::Connect { gateway, clean_start, will }
             }
-            Act::Unsubscribe { filter } => Doing::Unsubscribe { filter, left: 0 },
-            Act::Publish { topic, exactly_once, moves } => {
+            Action::Disconnect { discard_will } => InProgress::Disconnect { discard_will },
+            Action::Subscribe { filter, retained } => {
+                InProgress::Subscribe { filter, retained: retained || this.durable, record: None, left: 0 }
+            }
+            Action::Unsubscribe { filter } => InProgress::Unsubscribe { filter, left: 0 },
+            Action::Publish { topic, exactly_once, moves } => {
                 self.publishing(client, TOPICS[topic], exactly_once, false, moves)
             }
-            Act::Retain { moves } => self.publishing(client, &own, false, true, moves),
-            Act::SayBack => self.publishing(client, &will, false, true, None),
+            Action::Retain { moves } => self.publishing(client, &own, false, true, moves),
+            Action::AnnounceOnline => self.publishing(client, &will, false, true, None),
         };
-        self.clients[client].doing = Some(doing);
+        self.clients[client].in_progress = Some(in_progress);
     }
 
     fn publishing(
@@ -68,7 +70,7 @@ impl World {
         exactly_once: bool,
         retain: bool,
         moves: Option<usize>,
-    ) -> Doing {
+    ) -> InProgress {
         let this = &mut self.clients[client];
         // The number depends only on the script, because final states of different runs are
         // compared by it.
@@ -85,7 +87,7 @@ impl World {
             sends: 0,
         });
         let moves = moves.filter(|_| this.durable);
-        Doing::Publish(Publishing { record, id: this.next_id(), moves, received: false, left: 0 })
+        InProgress::Publish(Publishing { record, id: this.next_id(), moves, received: false, left: 0 })
     }
 
     /// Sends CONNECT. Any previous connection is abandoned; its gateway may notice that late, or
@@ -104,7 +106,11 @@ impl World {
         this.waits = true;
         let attach = self.attach_of(client, clean_start, will);
         let home = self.home(client);
-        self.gateways[gateway].ask(home, Op::Attach(Box::new(attach)), Some(Asker { client, conn: number }));
+        self.gateways[gateway].request(
+            home,
+            Op::Attach(Box::new(attach)),
+            Some(Requester { client, conn: number }),
+        );
     }
 
     pub(super) fn attach_of(&self, client: usize, clean_start: bool, will: Option<u64>) -> Attach {
@@ -139,7 +145,7 @@ impl World {
                     sent: conn.sent(),
                     grace_ms: 0,
                 };
-                self.gateways[conn.gateway].ask(home, Op::Detach(detach), None);
+                self.gateways[conn.gateway].request(home, Op::Detach(detach), None);
             }
             if !self.clients[client].durable {
                 self.unsubscribe_all_at_gateway(client, conn.gateway);
@@ -151,23 +157,23 @@ impl World {
     }
 
     fn unsubscribe_all_at_gateway(&mut self, client: usize, gateway: usize) {
-        let moment = self.moment;
+        let step = self.step;
         let of_conn = |subscribed: &&mut Subscribed| {
             subscribed.client == client && subscribed.answered.is_some() && subscribed.end_asked.is_none()
         };
-        let heard: Vec<TopicFilter> = self
+        let subscribed_filters: Vec<TopicFilter> = self
             .history
             .subscribed
             .iter_mut()
             .filter(of_conn)
             .map(|subscribed| {
-                subscribed.end_asked = Some(moment);
+                subscribed.end_asked = Some(step);
                 subscribed.filter.clone()
             })
             .collect();
-        for filter in heard {
+        for filter in subscribed_filters {
             for shard in self.shards.of_filter(&filter) {
-                self.gateways[gateway].ask(shard, Op::Unhear { filter: filter.clone() }, None);
+                self.gateways[gateway].request(shard, Op::Unhear { filter: filter.clone() }, None);
             }
         }
     }
@@ -176,7 +182,7 @@ impl World {
     fn end_subscriptions(&mut self, client: usize) {
         for subscribed in self.history.subscribed.iter_mut().filter(|subscribed| subscribed.client == client)
         {
-            subscribed.end_asked.get_or_insert(self.moment);
+            subscribed.end_asked.get_or_insert(self.step);
         }
     }
 
@@ -188,8 +194,8 @@ impl World {
         this.waits = false;
         if !this.durable {
             // A clean session does not retry unacknowledged requests.
-            if !matches!(this.doing, Some(Doing::Connect { .. })) {
-                this.doing = None;
+            if !matches!(this.in_progress, Some(InProgress::Connect { .. })) {
+                this.in_progress = None;
             }
             self.end_subscriptions(client);
         }
@@ -200,7 +206,7 @@ impl World {
             .iter()
             .position(|client| client.conn.as_ref().is_some_and(|conn| conn.attachment == attachment));
         if let Some(client) = found {
-            let gateway = self.clients[client].conn.as_ref().expect("just seen").gateway;
+            let gateway = self.clients[client].conn.as_ref().expect("the client is connected").gateway;
             if !self.clients[client].durable && self.gateways[gateway].alive {
                 self.unsubscribe_all_at_gateway(client, gateway);
             }
@@ -210,8 +216,8 @@ impl World {
 
     pub(super) fn crash(&mut self, slot: usize) {
         self.crashes_left -= 1;
-        let (dead, letters_arrive) = (self.slots[slot], self.rng.chance(1, 2));
-        self.gateways[dead].crash(letters_arrive);
+        let (dead, in_flight_arrives) = (self.slots[slot], self.rng.chance(1, 2));
+        self.gateways[dead].crash(in_flight_arrives);
         let id = self.gateways[dead].id;
         self.lost.extend(self.shards.all().map(|shard| (shard, id)));
         self.slots[slot] = self.gateways.len();
@@ -225,20 +231,21 @@ impl World {
 
     /// Sends the requests for the client's current action. The client must be connected.
     fn issue(&mut self, client: usize) {
-        let (moment, home) = (self.moment, self.home(client));
+        let (step, home) = (self.step, self.home(client));
         let this = &mut self.clients[client];
-        let conn = this.conn.as_ref().expect("it is connected");
-        let (gateway, session, asker) = (conn.gateway, conn.attachment, Asker { client, conn: conn.number });
+        let conn = this.conn.as_ref().expect("the client is connected");
+        let (gateway, session, requester) =
+            (conn.gateway, conn.attachment, Requester { client, conn: conn.number });
         this.waits = true;
         let mut requests = Vec::new();
-        match this.doing.as_mut().expect("it is at something") {
-            Doing::Connect { .. } => panic!("a connect needs no connection"),
-            Doing::Disconnect { discard_will } => {
+        match this.in_progress.as_mut().expect("the client has an action in progress") {
+            InProgress::Connect { .. } => panic!("a connect needs no connection"),
+            InProgress::Disconnect { discard_will } => {
                 let (sent, discard_will) = (conn.sent(), *discard_will);
                 let detach = Detach { session, expiry_s: None, discard_will, sent, grace_ms: 0 };
                 requests.push((home, Op::Detach(detach)));
             }
-            Doing::Subscribe { filter: at, retained, record, left } => {
+            InProgress::Subscribe { filter: at, retained, record, left } => {
                 let wanted = filter(FILTERS[*at]);
                 let tag = self.history.subscribed.len() as u64;
                 let holder = if this.durable {
@@ -251,7 +258,7 @@ impl World {
                     client,
                     filter: wanted.clone(),
                     with_retained: *retained,
-                    asked: moment,
+                    asked: step,
                     answered: None,
                     end_asked: None,
                     ended: None,
@@ -261,38 +268,41 @@ impl World {
                     let filters = vec![(wanted, at_most(QoS::ExactlyOnce))];
                     requests.push((home, Op::Subscribe { session, subscription_id: None, filters }));
                 } else {
-                    let hear = Op::Hear { filter: wanted.clone(), retained: *retained, tag };
+                    let subscribe = Op::Hear { filter: wanted.clone(), retained: *retained, tag };
                     requests.extend(
-                        self.shards.of_filter(&wanted).into_iter().map(|shard| (shard, hear.clone())),
+                        self.shards.of_filter(&wanted).into_iter().map(|shard| (shard, subscribe.clone())),
                     );
                 }
                 *left = requests.len();
             }
-            Doing::Unsubscribe { filter: at, left } => {
+            InProgress::Unsubscribe { filter: at, left } => {
                 let filter = filter(FILTERS[*at]);
-                let mut heard = 0;
+                let mut count = 0;
                 for subscribed in self.history.subscribed.iter_mut() {
                     if subscribed.client == client
                         && subscribed.filter == filter
                         && subscribed.end_asked.is_none()
                     {
-                        subscribed.end_asked = Some(moment);
-                        heard += 1;
+                        subscribed.end_asked = Some(step);
+                        count += 1;
                     }
                 }
                 if this.durable {
                     requests.push((home, Op::Unsubscribe { session, filters: vec![filter] }));
                 } else {
-                    for _ in 0..heard {
-                        let unhear = Op::Unhear { filter: filter.clone() };
+                    for _ in 0..count {
+                        let unsubscribe = Op::Unhear { filter: filter.clone() };
                         requests.extend(
-                            self.shards.of_filter(&filter).into_iter().map(|shard| (shard, unhear.clone())),
+                            self.shards
+                                .of_filter(&filter)
+                                .into_iter()
+                                .map(|shard| (shard, unsubscribe.clone())),
                         );
                     }
                 }
                 *left = requests.len();
             }
-            Doing::Publish(publishing) => {
+            InProgress::Publish(publishing) => {
                 let published = &mut self.history.published[publishing.record];
                 let shard = self.shards.placement.topic_shard(&published.topic);
                 if publishing.received {
@@ -309,7 +319,7 @@ impl World {
                     if touched && !conn.touched.contains(shard) {
                         requests.push((home, Op::Touch { session, shard }));
                     } else {
-                        published.sent.get_or_insert(moment);
+                        published.sent.get_or_insert(step);
                         published.sends += 1;
                         let inbound = Some(publishing.id).filter(|_| this.durable && published.exactly_once);
                         let qos = if published.exactly_once { QoS::ExactlyOnce } else { QoS::AtLeastOnce };
@@ -326,9 +336,9 @@ impl World {
         }
         let is_sent = requests.iter().any(|(_, op)| matches!(op, Op::Publish(_)));
         for (shard, op) in requests {
-            self.gateways[gateway].ask(shard, op, Some(asker));
+            self.gateways[gateway].request(shard, op, Some(requester));
         }
-        if let Some(Doing::Publish(publishing)) = &mut self.clients[client].doing
+        if let Some(InProgress::Publish(publishing)) = &mut self.clients[client].in_progress
             && is_sent
             && let Some(slot) = publishing.moves.take()
         {
@@ -337,33 +347,37 @@ impl World {
     }
 
     fn done(&mut self, client: usize) {
-        self.clients[client].doing = None;
+        self.clients[client].in_progress = None;
         self.clients[client].waits = false;
     }
 
     pub(super) fn on_answer(&mut self, client: usize, shard: ShardId, op: &Op, verdict: Verdict) {
-        let moment = self.moment;
+        let step = self.step;
         let this = &mut self.clients[client];
         match (op, verdict) {
             (_, Verdict::Fenced) => {
-                let gateway = this.gateway().expect("it heard an answer");
+                let gateway = this.gateway().expect("a client that gets a response is connected");
                 if !this.durable && self.gateways[gateway].alive {
                     self.unsubscribe_all_at_gateway(client, gateway);
                 }
                 self.disconnected(client);
             }
             (Op::Attach(_), Verdict::Attached { session, touched, .. }) => {
-                let (number, gateway) = this.connecting.take().expect("it connects");
+                let (number, gateway) = this.connecting.take().expect("the client is connecting");
                 this.conn =
                     Some(Conn { number, gateway, attachment: session, touched, read: BTreeMap::new() });
                 this.waits = false;
-                if matches!(this.doing, Some(Doing::Connect { .. })) {
-                    this.doing = None;
+                if matches!(this.in_progress, Some(InProgress::Connect { .. })) {
+                    this.in_progress = None;
                 }
             }
             (Op::Detach(_), Verdict::Applied) => {
                 self.done(client);
-                let gateway = self.clients[client].conn.as_ref().expect("it heard an answer").gateway;
+                let gateway = self.clients[client]
+                    .conn
+                    .as_ref()
+                    .expect("a client that gets a response is connected")
+                    .gateway;
                 if !self.clients[client].durable {
                     self.unsubscribe_all_at_gateway(client, gateway);
                 }
@@ -371,15 +385,16 @@ impl World {
             }
             (Op::Subscribe { .. }, Verdict::Subscribed(answers)) => {
                 assert_eq!(answers, [Ok(QoS::ExactlyOnce)]);
-                let Some(Doing::Subscribe { record: Some(record), .. }) = this.doing else {
-                    panic!("it subscribes")
+                let Some(InProgress::Subscribe { record: Some(record), .. }) = this.in_progress else {
+                    panic!("the client is not subscribing")
                 };
-                self.history.subscribed[record].answered = Some(moment);
+                self.history.subscribed[record].answered = Some(step);
                 self.done(client);
             }
             (Op::Hear { .. }, Verdict::Hearing { from }) => {
-                let Some(Doing::Subscribe { record: Some(record), left, .. }) = &mut this.doing else {
-                    panic!("it subscribes")
+                let Some(InProgress::Subscribe { record: Some(record), left, .. }) = &mut this.in_progress
+                else {
+                    panic!("the client is not subscribing")
                 };
                 let subscribed = &mut self.history.subscribed[*record];
                 if let Holder::Hub(_, positions, _) = &mut subscribed.holder {
@@ -387,36 +402,43 @@ impl World {
                 }
                 *left -= 1;
                 if *left == 0 {
-                    subscribed.answered = Some(moment);
+                    subscribed.answered = Some(step);
                     self.done(client);
                 }
             }
             (Op::Unsubscribe { .. }, Verdict::Unsubscribed(_)) | (Op::Unhear { .. }, Verdict::Applied) => {
-                let Some(Doing::Unsubscribe { filter: at, left }) = &mut this.doing else {
-                    panic!("it unsubscribes")
+                let Some(InProgress::Unsubscribe { filter: at, left }) = &mut this.in_progress else {
+                    panic!("the client is not unsubscribing")
                 };
                 *left -= 1;
                 if *left == 0 {
                     let filter = filter(FILTERS[*at]);
                     for subscribed in self.history.subscribed.iter_mut() {
                         if subscribed.client == client && subscribed.filter == filter {
-                            subscribed.ended.get_or_insert(moment);
+                            subscribed.ended.get_or_insert(step);
                         }
                     }
                     self.done(client);
                 }
             }
             (Op::Touch { shard, .. }, Verdict::Touched) => {
-                this.conn.as_mut().expect("it heard an answer").touched.insert(*shard);
+                this.conn
+                    .as_mut()
+                    .expect("a client that gets a response is connected")
+                    .touched
+                    .insert(*shard);
                 this.waits = false;
             }
             (Op::Publish(_), Verdict::Accepted { .. } | Verdict::Duplicate) => {
-                let attachment = this.conn.as_ref().expect("it heard an answer").attachment;
-                let Some(Doing::Publish(publishing)) = &mut this.doing else { panic!("it publishes") };
+                let attachment =
+                    this.conn.as_ref().expect("a client that gets a response is connected").attachment;
+                let Some(InProgress::Publish(publishing)) = &mut this.in_progress else {
+                    panic!("the client is not publishing")
+                };
                 let published = &mut self.history.published[publishing.record];
-                published.acked.get_or_insert(moment);
+                published.acked.get_or_insert(step);
                 if published.topic.as_str().starts_with("will/") {
-                    self.back.insert(client, (attachment, published.number));
+                    self.online.insert(client, (attachment, published.number));
                 }
                 if published.exactly_once && this.durable {
                     publishing.received = true;
@@ -426,13 +448,15 @@ impl World {
                 }
             }
             (Op::Release { .. }, Verdict::Released { .. }) => {
-                let Some(Doing::Publish(publishing)) = &mut this.doing else { panic!("it publishes") };
+                let Some(InProgress::Publish(publishing)) = &mut this.in_progress else {
+                    panic!("the client is not publishing")
+                };
                 publishing.left -= 1;
                 if publishing.left == 0 {
                     self.done(client);
                 }
             }
-            (op, verdict) => panic!("{verdict:?} is no answer to {op:?}"),
+            (op, verdict) => panic!("unexpected response {verdict:?} to {op:?}"),
         }
     }
 }

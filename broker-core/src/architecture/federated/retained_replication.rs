@@ -1,0 +1,39 @@
+//! Replication of retained messages between federated nodes.
+//!
+//! Each node stores its own copy of every retained message. A retained publish is therefore forwarded
+//! to all peers with its RETAIN flag, even to peers without a matching subscriber. A peer that starts
+//! without data also receives the existing retained messages.
+//!
+//! In the `ownership` architecture, retained messages are part of a shard's Raft-replicated state:
+//! see `shard/retained.rs`.
+
+use super::{ALL_TOPICS, Federated, subscribe};
+use crate::api::RoutingPolicy;
+use crate::base::ids::ConnId;
+use crate::codec::packet::RetainHandling;
+use crate::gateway::Gateway;
+use bytestring::ByteString;
+
+/// Whether a peer's subscription delivers the existing retained messages. Messages from different
+/// nodes cannot be ordered, so only a peer that started without data receives them.
+pub(super) fn retain_handling_for(peer_is_new: bool) -> RetainHandling {
+    if peer_is_new { RetainHandling::Always } else { RetainHandling::Never }
+}
+
+impl Federated {
+    /// Adds a peer's default subscription, which depends on the policy: all messages, only retained
+    /// messages, or none for a spanning tree.
+    pub(super) fn subscribe_default(
+        &self,
+        conn: ConnId,
+        retain_handling: RetainHandling,
+        gateway: &mut Gateway,
+    ) {
+        let all = match self.federation.policy {
+            RoutingPolicy::Tree => return,
+            RoutingPolicy::Flooding | RoutingPolicy::Bridges => true,
+            RoutingPolicy::Routes => false,
+        };
+        subscribe(conn, vec![ByteString::from_static(ALL_TOPICS)], all, retain_handling, gateway);
+    }
+}

@@ -1,0 +1,419 @@
+//! The leader's tracking of unlogged publishes, until all subscriber gateways and a quorum have
+//! confirmed them.
+
+use super::batch::batches;
+use super::retry_barrier::RetryBarrier;
+use crate::architecture::ownership::peer::frame::{AnswerCondition, Frame, OutgoingFrame, UnloggedMessage};
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::message::Message;
+use crate::raft::RaftGroup;
+use crate::shard::{Attachment, GatewayId, UnloggedPublishId};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+
+/// After this delay the leader asks all voters to confirm its leadership, instead of a minimal
+/// quorum.
+const ASK_ALL_VOTERS_AFTER: Duration = Duration::from_millis(50);
+/// Timeout after which an unconfirmed publish falls back to the log.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(500);
+/// A connection that has been idle for one to two of these periods must log its next publish.
+const PUBLISHER_IDLE_PERIOD: Duration = Duration::from_secs(60);
+
+/// An unlogged message that was sent to its subscriber gateways. It is tracked until the
+/// publisher's gateway has the answer.
+#[derive(Debug)]
+struct InFlight {
+    sequence: u64,
+    since: Instant,
+    number: u64,
+    session: Attachment,
+    /// The value of `UnloggedTracker::subscriptions` when the message was sent.
+    subscriptions: u64,
+    subscribers: Vec<GatewayId>,
+    is_answered: bool,
+    /// Whether the only subscriber gateway was asked to answer the publisher's gateway directly.
+    is_delegated: bool,
+}
+
+/// The leader's state for unlogged publishes.
+#[derive(Debug, Default)]
+pub(in crate::architecture::ownership) struct UnloggedTracker {
+    /// The connections that may publish unlogged: one of their logged publishes was applied in this
+    /// term, and no unlogged one has been refused since.
+    known: BTreeSet<Attachment>,
+    /// The previous generation of `known`: connections that have not published since `rotated_at`.
+    known_before: BTreeSet<Attachment>,
+    rotated_at: Option<Instant>,
+    barrier: RetryBarrier,
+    /// Whether unlogged publishes are refused until the next tick, to prepare a leadership
+    /// transfer.
+    is_closed: bool,
+    /// The number of clean-session subscriptions applied in this term.
+    subscriptions: u64,
+    /// The sequence number of the last unlogged message, counted from 1 in each term.
+    last: u64,
+    /// The last sequence number for which confirmations have been requested.
+    asked: u64,
+    pushes: BTreeMap<NodeId, Push>,
+    /// For each gateway, the number below which it has the answers to all its publishes.
+    answered_below: BTreeMap<GatewayId, u64>,
+    /// The tracked messages by publisher's gateway, in order.
+    in_flight: BTreeMap<GatewayId, VecDeque<InFlight>>,
+    /// The last sequence number that each node has confirmed: as a subscriber gateway in `received`,
+    /// and as a replica that follows this leader in `voted`.
+    received: BTreeMap<NodeId, u64>,
+    voted: BTreeMap<NodeId, u64>,
+    /// Whether the next round asks all voters, because a confirmation is overdue or a `Vouch` was
+    /// declined.
+    asks_all: bool,
+    answers: BTreeMap<GatewayId, Answers>,
+}
+
+/// The batch of unlogged messages for one node in this event-loop turn.
+#[derive(Debug, Default)]
+struct Push {
+    /// The publishers' gateways, which `messages` refer to by index.
+    from: Vec<GatewayId>,
+    messages: Vec<UnloggedMessage>,
+}
+
+impl Push {
+    fn add(&mut self, UnloggedPublishId { gateway, number }: UnloggedPublishId, message: Rc<Message>) {
+        let index = self.from.iter().position(|listed| *listed == gateway).unwrap_or_else(|| {
+            self.from.push(gateway);
+            self.from.len() - 1
+        });
+        let from = u16::try_from(index).expect("a batch has fewer than 2^16 gateways");
+        self.messages.push(UnloggedMessage { from, number, message });
+    }
+}
+
+/// Answers for a publisher's gateway.
+#[derive(Debug, Default)]
+struct Answers {
+    of: Vec<(u64, Option<bool>)>,
+    /// The condition that the publisher's gateway must check before it uses the answers.
+    provided: Option<AnswerCondition>,
+}
+
+impl UnloggedTracker {
+    /// Allows unlogged publishes from this connection, after one of its logged publishes was
+    /// applied.
+    pub(in crate::architecture::ownership) fn admit_publisher(&mut self, session: Attachment) {
+        self.known.insert(session);
+    }
+
+    /// Counts a new clean-session subscription.
+    pub(in crate::architecture::ownership) fn note_subscription(&mut self) {
+        self.subscriptions += 1;
+    }
+
+    /// Whether a new subscriber could receive this connection's next message out of order. That is
+    /// possible while an earlier message, sent before the subscription, may still be retried
+    /// through the log.
+    fn could_overtake(&self, from: GatewayId, session: Attachment) -> bool {
+        let earlier = |in_flight: &&InFlight| in_flight.subscriptions < self.subscriptions;
+        let in_flight = self.in_flight.get(&from).into_iter().flatten();
+        in_flight.take_while(earlier).any(|in_flight| in_flight.session == session)
+    }
+
+    /// Stops tracking the publishes of `from` below `answered`, whose answers it has received.
+    pub(in crate::architecture::ownership) fn forget_answered(&mut self, from: GatewayId, answered: u64) {
+        self.barrier.on_answered(from, answered);
+        self.answered_below.insert(from, answered);
+        if let Some(in_flight) = self.in_flight.get_mut(&from) {
+            while in_flight.pop_front_if(|in_flight| in_flight.number < answered).is_some() {}
+        }
+    }
+
+    fn is_publisher_admitted(&mut self, session: Attachment) -> bool {
+        self.known.contains(&session) || (self.known_before.remove(&session) && self.known.insert(session))
+    }
+
+    /// Makes the gateway retry a publish through the log. The connection's next publishes are
+    /// refused too until a logged one is applied. Otherwise they could overtake the retry.
+    pub(in crate::architecture::ownership) fn refuse(
+        &mut self,
+        from: GatewayId,
+        number: u64,
+        session: Attachment,
+    ) {
+        self.barrier.on_refused(session, UnloggedPublishId { gateway: from, number });
+        self.known.remove(&session);
+        self.known_before.remove(&session);
+        self.answers.entry(from).or_default().of.push((number, None));
+    }
+
+    fn refuse_in_flight(&mut self, which: impl Fn(&InFlight) -> bool) {
+        let mut refused = Vec::new();
+        for (from, in_flight) in &mut self.in_flight {
+            in_flight.retain(|in_flight| {
+                let is_refused = !in_flight.is_answered && which(in_flight);
+                if is_refused {
+                    refused.push((*from, in_flight.number, in_flight.session));
+                }
+                !is_refused
+            });
+        }
+        for (from, number, session) in refused {
+            self.refuse(from, number, session);
+        }
+    }
+
+    /// Handles the loss of the link to `peer`. It may have missed messages, so unanswered publishes
+    /// with subscribers there fall back to the log.
+    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+        self.barrier.on_peer_down(peer);
+        self.received.remove(&peer);
+        self.voted.remove(&peer);
+        self.pushes.remove(&peer);
+        // The peer retries its own publishes through the log.
+        self.in_flight.retain(|from, _| from.node != peer);
+        self.answered_below.retain(|from, _| from.node != peer);
+        self.refuse_in_flight(|in_flight| in_flight.subscribers.iter().any(|gateway| gateway.node == peer));
+    }
+
+    /// Whether there are messages, confirmation requests or answers to send.
+    pub(in crate::architecture::ownership) fn has_work(&self) -> bool {
+        let pushes = || self.pushes.values().any(|push| !push.messages.is_empty());
+        self.asks_all || !self.answers.is_empty() || pushes()
+    }
+
+    /// Whether unlogged publishes are refused until the next tick.
+    pub(in crate::architecture::ownership) fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// Refuses unlogged publishes until the next tick. Returns whether all earlier ones are
+    /// answered.
+    pub(in crate::architecture::ownership) fn close(&mut self) -> bool {
+        self.is_closed = true;
+        self.in_flight.values().flatten().all(|in_flight| in_flight.is_answered)
+    }
+
+    pub(in crate::architecture::ownership) fn on_timer(&mut self, now: Instant) {
+        self.is_closed = false;
+        self.refuse_in_flight(|in_flight| now.saturating_since(in_flight.since) >= CONFIRMATION_TIMEOUT);
+        let waits = |in_flight: &InFlight| {
+            let is_open = !in_flight.is_answered && !in_flight.is_delegated;
+            is_open && now.saturating_since(in_flight.since) >= ASK_ALL_VOTERS_AFTER
+        };
+        self.asks_all = self.in_flight.values().flatten().any(waits);
+        if now.saturating_since(*self.rotated_at.get_or_insert(now)) >= PUBLISHER_IDLE_PERIOD {
+            self.rotated_at = Some(now);
+            self.known_before = std::mem::take(&mut self.known);
+        }
+    }
+
+    /// Whether the next publish of a connection may bypass the log without being reordered.
+    pub(in crate::architecture::ownership) fn admits(
+        &mut self,
+        from: GatewayId,
+        session: Attachment,
+    ) -> bool {
+        !self.is_closed
+            && !self.barrier.blocks(from, session)
+            && self.is_publisher_admitted(session)
+            && !self.could_overtake(from, session)
+    }
+
+    /// Queues a message for its subscriber gateways, and tracks it until it is answered.
+    pub(in crate::architecture::ownership) fn accept(
+        &mut self,
+        unlogged_id: UnloggedPublishId,
+        session: Attachment,
+        message: &Rc<Message>,
+        subscribers: Vec<GatewayId>,
+        now: Instant,
+    ) {
+        for gateway in &subscribers {
+            self.pushes.entry(gateway.node).or_default().add(unlogged_id, message.clone());
+        }
+        self.last += 1;
+        self.in_flight.entry(unlogged_id.gateway).or_default().push_back(InFlight {
+            sequence: self.last,
+            since: now,
+            number: unlogged_id.number,
+            session,
+            subscriptions: self.subscriptions,
+            subscribers,
+            is_answered: false,
+            is_delegated: false,
+        });
+    }
+
+    /// Handles a node's confirmation of this leader, which covers the messages up to `upto`.
+    pub(in crate::architecture::ownership) fn on_following(
+        &mut self,
+        from: NodeId,
+        upto: u64,
+        (accepts_leader, votes): (bool, bool),
+    ) {
+        if upto > self.last {
+            return;
+        }
+        for (is_confirmed, upto_of) in [(accepts_leader, &mut self.received), (votes, &mut self.voted)] {
+            if is_confirmed {
+                let known = upto_of.entry(from).or_default();
+                *known = upto.max(*known);
+            }
+        }
+    }
+
+    /// Takes back the delegated answers to these publishes, and asks all voters in the next round.
+    pub(in crate::architecture::ownership) fn on_not_vouched(&mut self, from: GatewayId, numbers: &[u64]) {
+        let in_flight = self.in_flight.get_mut(&from);
+        for in_flight in
+            in_flight.into_iter().flatten().filter(|in_flight| numbers.contains(&in_flight.number))
+        {
+            in_flight.is_delegated = false;
+            self.asks_all = true;
+        }
+    }
+
+    /// Sends the queued unlogged messages, the requests for confirmation, and the answers that are
+    /// ready.
+    pub(in crate::architecture::ownership) fn flush(
+        &mut self,
+        (shard, term): (ShardId, u64),
+        group: &RaftGroup,
+        time: WallTime,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if self.in_flight.is_empty() && !self.has_work() {
+            return;
+        }
+        for (to, push) in &mut self.pushes {
+            if push.messages.is_empty() {
+                continue;
+            }
+            let answered = |from| (from, self.answered_below.get(&from).copied().unwrap_or_default());
+            let mut from: Vec<(GatewayId, u64)> = push.from.drain(..).map(answered).collect();
+            let messages = std::mem::take(&mut push.messages);
+            let mut batches = batches(messages, |item| item.message.size()).peekable();
+            while let Some(messages) = batches.next() {
+                let is_last = batches.peek().is_none();
+                let from = if is_last { std::mem::take(&mut from) } else { from.clone() };
+                let frame = Frame::PassPush { shard, term, wall: time, from, messages };
+                out.push(OutgoingFrame { to: *to, frame });
+            }
+        }
+        self.settle(group);
+        let upto = self.last;
+        if upto > self.asked || self.asks_all {
+            for ((to, gateway), numbers) in self.delegate(group) {
+                out.push(OutgoingFrame { to, frame: Frame::Vouch { shard, term, upto, gateway, numbers } });
+            }
+            let asked = self.next_to_ask(group).into_iter();
+            out.extend(asked.map(|to| OutgoingFrame { to, frame: Frame::Follows { shard, term, upto } }));
+        }
+        while let Some((gateway, Answers { of: answers, provided })) = self.answers.pop_first() {
+            out.push(OutgoingFrame {
+                to: gateway.node,
+                frame: Frame::Passed { shard, gateway, answers, provided },
+            });
+        }
+    }
+
+    /// Answers the publishes that all subscriber gateways and a quorum have confirmed. The
+    /// publisher's node need not confirm: it receives the answer after the message, and checks the
+    /// [`AnswerCondition`] itself.
+    fn settle(&mut self, group: &RaftGroup) {
+        let own = group.node();
+        let (received, voted) = (&self.received, &self.voted);
+        let reached = |by: &BTreeMap<NodeId, u64>, node: NodeId, sequence: u64| {
+            node == own || by.get(&node).is_some_and(|upto| *upto >= sequence)
+        };
+        for (from, in_flight) in &mut self.in_flight {
+            // The last sequence number that a quorum has confirmed, counting `with` as confirmed.
+            let confirmed = |with: Option<NodeId>| {
+                let follows = |upto: u64| {
+                    let agrees = |node| Some(node) == with || reached(voted, node, upto);
+                    group.members().is_majority(agrees)
+                };
+                let all = follows(u64::MAX).then_some(u64::MAX);
+                all.or_else(|| voted.values().copied().filter(|upto| follows(*upto)).max()).unwrap_or(0)
+            };
+            let mut upto: Option<(u64, u64)> = None;
+            for in_flight in in_flight.iter_mut().filter(|in_flight| !in_flight.is_answered) {
+                let (alone, together) =
+                    *upto.get_or_insert_with(|| (confirmed(None), confirmed(Some(from.node))));
+                let has = |node: NodeId| reached(received, node, in_flight.sequence);
+                let is_known = in_flight.sequence <= alone
+                    && in_flight.subscribers.iter().all(|subscriber| has(subscriber.node));
+                let is_known_there = in_flight.sequence <= together
+                    && in_flight
+                        .subscribers
+                        .iter()
+                        .all(|subscriber| subscriber.node == from.node || has(subscriber.node));
+                if is_known || is_known_there {
+                    in_flight.is_answered = true;
+                    if in_flight.is_delegated {
+                        continue;
+                    }
+                    let answers = self.answers.entry(*from).or_default();
+                    answers.of.push((in_flight.number, Some(!in_flight.subscribers.is_empty())));
+                    if !is_known {
+                        let votes =
+                            in_flight.sequence > alone || answers.provided.is_some_and(|other| other.votes);
+                        answers.provided = Some(AnswerCondition { term: group.term().0, votes });
+                    }
+                }
+            }
+        }
+    }
+
+    /// Delegates the answer to a new publish to its only subscriber gateway, if that node and this
+    /// leader form a quorum. This saves one network hop.
+    fn delegate(&mut self, group: &RaftGroup) -> BTreeMap<(NodeId, GatewayId), Vec<u64>> {
+        let (own, since) = (group.node(), self.asked);
+        let mut delegated: BTreeMap<_, Vec<u64>> = BTreeMap::new();
+        for (from, in_flight) in self.in_flight.iter_mut().filter(|(from, _)| from.node != own) {
+            let new = in_flight.partition_point(|in_flight| in_flight.sequence <= since);
+            for in_flight in in_flight.range_mut(new..).filter(|in_flight| !in_flight.is_answered) {
+                let [subscriber] = in_flight.subscribers[..] else { continue };
+                let may = subscriber.node != own
+                    && subscriber.node != from.node
+                    && group.members().is_majority(|node| node == own || node == subscriber.node);
+                if may {
+                    in_flight.is_delegated = true;
+                    delegated.entry((subscriber.node, *from)).or_default().push(in_flight.number);
+                }
+            }
+        }
+        delegated
+    }
+
+    /// Selects the nodes to ask for confirmation: the subscriber gateways of unanswered publishes,
+    /// and enough voters for a quorum. Voters with the most recent confirmations are preferred.
+    fn next_to_ask(&mut self, group: &RaftGroup) -> Vec<NodeId> {
+        let (own, since) = (group.node(), std::mem::replace(&mut self.asked, self.last));
+        let asks_all = std::mem::take(&mut self.asks_all);
+        let open = self.in_flight.values().flatten().filter(|in_flight| !in_flight.is_answered);
+        let mut open = open
+            .filter(|in_flight| asks_all || in_flight.sequence > since && !in_flight.is_delegated)
+            .peekable();
+        if open.peek().is_none() {
+            return Vec::new();
+        }
+        let mut asked: Vec<NodeId> =
+            open.flat_map(|in_flight| &in_flight.subscribers).map(|subscriber| subscriber.node).collect();
+        asked.retain(|node| *node != own);
+        let has_majority =
+            |asked: &[NodeId]| group.members().is_majority(|node| node == own || asked.contains(&node));
+        if asks_all || !has_majority(&asked) {
+            let mut others: Vec<NodeId> = group.members().voting().filter(|node| *node != own).collect();
+            others.sort_by_key(|node| Reverse(self.voted.get(node)));
+            for other in others {
+                if asks_all || !has_majority(&asked) {
+                    asked.push(other);
+                }
+            }
+        }
+        asked.sort_unstable();
+        asked.dedup();
+        asked
+    }
+}

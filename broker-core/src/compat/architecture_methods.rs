@@ -1,0 +1,67 @@
+//! The released names of renamed methods of the architectures.
+
+use crate::architecture::centralized::Centralized;
+use crate::architecture::ownership::Ownership;
+use crate::base::time::Instant;
+use crate::gateway::{Gateway, LeaderTotals};
+use crate::shard::ShardState;
+use crate::wal::DiskSpace;
+
+impl Centralized {
+    #[doc(hidden)]
+    pub fn machine(&self) -> &ShardState {
+        self.shard_state()
+    }
+
+    #[doc(hidden)]
+    pub fn set_room(&mut self, space: DiskSpace, gateway: &mut Gateway) {
+        self.set_disk_space(space, gateway);
+    }
+
+    #[doc(hidden)]
+    pub fn led(&self) -> LeaderTotals {
+        self.leader_totals()
+    }
+
+    #[doc(hidden)]
+    pub fn on_snapshot_given_up(&mut self) {
+        self.on_snapshot_discarded();
+    }
+}
+
+impl Ownership {
+    #[doc(hidden)]
+    pub fn life(&self) -> u64 {
+        self.boot_epoch()
+    }
+
+    #[doc(hidden)]
+    pub fn machines(&self) -> impl Iterator<Item = &ShardState> {
+        self.shard_states()
+    }
+
+    #[doc(hidden)]
+    pub fn led(&self) -> LeaderTotals {
+        self.leader_totals()
+    }
+
+    #[doc(hidden)]
+    pub fn led_machines(&self) -> impl Iterator<Item = &ShardState> {
+        self.led_shard_states()
+    }
+
+    #[doc(hidden)]
+    pub fn set_room(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway) {
+        self.set_disk_space(now, space, gateway);
+    }
+
+    #[doc(hidden)]
+    pub fn tell_driver(&mut self, gateway: &mut Gateway) {
+        self.report_membership(gateway);
+    }
+
+    #[doc(hidden)]
+    pub fn on_snapshot_given_up(&mut self) {
+        self.on_snapshot_discarded();
+    }
+}

@@ -1,0 +1,67 @@
+//! Raft log compaction.
+//!
+//! The in-memory log keeps applied entries for lagging followers. It discards them:
+//! - after each applied entry, beyond the [`GroupLimits`](crate::base::limits::GroupLimits);
+//! - on each tick, once they are larger than a snapshot ([`RaftGroup::compact_log`]);
+//! - on demand, so that a follower with a full disk gets a snapshot ([`RaftGroup::compact_past`]).
+//!
+//! A follower that needs a discarded entry is sent a snapshot. On disk, all groups share the node's
+//! WAL, which `wal/engine/compaction.rs` truncates when `architecture/snapshot_policy.rs` has
+//! triggered a snapshot of the node.
+
+use super::convert::raft_id;
+use super::group::RaftGroup;
+use crate::base::ids::{Index, NodeId};
+use raft::ProgressState;
+
+/// The buffer of unstable entries is never shrunk below this capacity.
+const CAPACITY_MIN: usize = 64;
+
+impl RaftGroup {
+    /// Compacts the in-memory log and shrinks its buffers. Call this periodically as entries are
+    /// applied. `snapshot_bytes` is the estimated size of a snapshot, which can be sent to a
+    /// follower instead of entries.
+    pub fn compact_log(&mut self, snapshot_bytes: u64) {
+        let (applied, oldest_needed) = (self.applied(), self.oldest_needed());
+        self.raw.mut_store().compact_log(applied, snapshot_bytes, oldest_needed);
+        // raft-rs never shrinks this buffer, so it would keep the capacity of its largest batch.
+        let unstable = &mut self.raw.raft.raft_log.unstable.entries;
+        if unstable.capacity() > CAPACITY_MIN.max(4 * unstable.len()) {
+            unstable.shrink_to(CAPACITY_MIN);
+        }
+    }
+
+    /// Compacts the in-memory log past the match index of `followers`, so that they are sent a
+    /// snapshot. Keeps entries that other responsive followers lack, or that follow a snapshot in
+    /// transit.
+    pub(crate) fn compact_past(&mut self, followers: &[NodeId]) {
+        if !self.is_leader() {
+            return;
+        }
+        let ids: Vec<u64> = followers.iter().map(|follower| raft_id(*follower)).collect();
+        // These followers have discarded the appends in flight, so switch them back to probing.
+        for id in &ids {
+            self.raw.report_unreachable(*id);
+        }
+        let needed = self.raw.raft.prs().iter().filter(|(id, progress)| {
+            progress.state != ProgressState::Probe || (progress.recent_active && !ids.contains(id))
+        });
+        let positions = needed.map(|(_, progress)| Index(progress.matched.max(progress.pending_snapshot)));
+        let upto = positions.fold(self.applied(), Index::min);
+        self.raw.mut_store().compact(upto);
+    }
+
+    /// The lowest index that a responsive follower still needs; `None` if there is no such follower
+    /// or this replica is not the leader. Unresponsive followers are ignored, since they may be
+    /// down for a long time. A follower that is receiving a snapshot needs the entries after it.
+    fn oldest_needed(&self) -> Option<Index> {
+        let own = raft_id(self.node());
+        let followers = self.raw.raft.prs().iter().filter(|(id, _)| self.is_leader() && **id != own);
+        let responsive = followers.map(|(_, progress)| progress).filter(|progress| {
+            // raft-rs clears `recent_active` every second, so also count followers in the
+            // `Replicate` state.
+            progress.recent_active || progress.state == ProgressState::Replicate
+        });
+        responsive.map(|progress| Index(progress.matched.max(progress.pending_snapshot) + 1)).min()
+    }
+}
