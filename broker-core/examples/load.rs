@@ -9,17 +9,18 @@
 //! connect to the first node, and subscribers to the last. Prints the messages delivered, the
 //! frames and bytes sent between nodes, the WAL writes, and the bytes written.
 
-use broker_core::api::{Broker, ClusterSetup, Durability, GroupLimits, Input, Output, Recovered, Setup};
 use broker_core::auth::{Decision, Permissions};
-use broker_core::broker::{self, Node};
+use broker_core::broker::Node;
 use broker_core::codec::packet::{
     Connect, Packet, Publish, QoS, Subscribe, SubscribeFilter, SubscriptionOptions, Version,
 };
 use broker_core::codec::{PublishHead, encode};
 use broker_core::ids::{ConnId, NodeId, PacketId};
-use broker_core::limits::Limits;
+use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::Member;
 use broker_core::time::{Duration, Instant, WallTime};
+use broker_core::wal::Recovered;
+use broker_core::{Broker, ClusterSetup, Durability, Input, Output, Setup, broker};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -1,16 +1,15 @@
 //! An in-memory test cluster. Frames have no latency unless they are blocked, and disk writes
 //! complete instantly.
 
-use broker_core::api::{Broker, ClusterSetup, Durability, GroupLimits, Input, Output, Recovered, Setup};
 use broker_core::auth::{Decision, Permissions};
-use broker_core::broker::{self, Node, OpenError};
+use broker_core::broker::{Node, OpenError};
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{ConnId, NodeId, ShardId};
-use broker_core::limits::Limits;
+use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::{Member, Placement};
 use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::topic::TopicName;
+use broker_core::wal::Recovered;
+use broker_core::{Broker, ClusterSetup, Durability, FeatureLevel, Input, Output, Setup, TopicName, broker};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

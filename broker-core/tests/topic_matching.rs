@@ -1,7 +1,8 @@
 //! Tests the subscription trie and the retained index against `TopicFilter::matches` as a
 //! reference.
 
-use broker_core::topic::{RetainedTopics, SubscriptionTrie, TopicFilter, TopicName};
+use broker_core::internal::topic::{RetainedTopics, SubscriptionTrie};
+use broker_core::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use proptest::prelude::{
     Just, ProptestConfig, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest,
@@ -108,7 +109,7 @@ proptest! {
     ) {
         let mut store = RetainedTopics::new();
         #[expect(deprecated, reason = "released programs may use it")]
-        let mut former = broker_core::topic::RetainedStore::new();
+        let mut former = broker_core::internal::topic::RetainedStore::new();
         let mut model = BTreeMap::new();
         for (number, (set, topic)) in changes.into_iter().enumerate() {
             if set {

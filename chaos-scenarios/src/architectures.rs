@@ -4,8 +4,8 @@
 
 use crate::checkers::Because;
 use crate::model::Model;
-use broker_core::api::{Availability, Federation, Forward, PartitionPolicy, RoutingPolicy};
 use broker_core::time::{Duration, Instant};
+use broker_core::{Availability, Federation, Forward, PartitionPolicy, RoutingPolicy};
 use sim::history::{Packet, What};
 use sim::scenario::Architecture as Kind;
 

@@ -2,14 +2,13 @@
 //! interface of each node's core.
 
 use crate::wire::Framing;
-use broker_core::api::{
-    Broker, Connected, DiskSpace, Input, MemoryPressure, Output, Recovered, Setup, TimerKind,
-};
-use broker_core::architecture::ownership::describe_frame;
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, Lsn, NodeId};
+use broker_core::internal::architecture::ownership::describe_frame;
 use broker_core::time::{Instant, WallTime};
+use broker_core::wal::{DiskSpace, Recovered};
+use broker_core::{Broker, Connected, Input, MemoryPressure, Output, Setup, TimerKind};
 use sim::history::{Qos, Version};
 use sim::scenario::{Action, ClientSpec, PeerRoads, Phases, PublishSpec, Scenario, Span, When};
 use sim::{Opener, Production, RunOptions};

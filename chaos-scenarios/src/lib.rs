@@ -5,6 +5,19 @@
 //! [`generator`]. The simulator runs it and records a history. [`model::Model`] reads the history,
 //! the [`checkers`] judge it, and [`situations`] counts which situations the run reached. A
 //! [`campaign`] does this for many seeds.
+//!
+//! # Example
+//!
+//! [`trial::run`] does all of this for one seed, like `chaos run --scenario lost-pubrel --seed 7`:
+//!
+//! ```
+//! use chaos_scenarios::{stories, trial};
+//!
+//! let story = stories::find("lost-pubrel").expect("the scenario exists");
+//! let trial = trial::run(story, 7);
+//! assert!(trial.messages > 0);
+//! assert_eq!(trial.ending(), trial::Ending::Holds, "{:?}", trial.causes());
+//! ```
 
 pub mod architectures;
 pub mod campaign;

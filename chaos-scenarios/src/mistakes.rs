@@ -2,15 +2,15 @@
 //! and to explain a mistake. Mistakes inside the core are the patches in
 //! `chaos-scenarios/mistakes`.
 
-use broker_core::api::{
-    Broker, Connected, DiskSpace, Federation, Input, MemoryPressure, Output, Recovered, RoutingPolicy, Setup,
-    TimerKind,
-};
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{ConnId, Lsn, ShardId};
 use broker_core::membership::Directory;
 use broker_core::time::{Instant, WallTime};
+use broker_core::wal::{DiskSpace, Recovered};
+use broker_core::{
+    Broker, Connected, FeatureLevel, Federation, Input, MemoryPressure, Output, RoutingPolicy, Setup,
+    TimerKind,
+};
 use serde::{Deserialize, Serialize};
 use sim::{Opener, Production};
 use std::collections::BTreeMap;

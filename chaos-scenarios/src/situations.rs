@@ -240,7 +240,7 @@ fn retained_races(model: &Model<'_>) -> usize {
         let Some((answered, _)) = sub.granted() else { return false };
         model.writes.iter().any(|(topic, writes)| {
             let matching =
-                broker_core::topic::TopicName::parse((*topic).into()).is_ok_and(|name| sub.matches(&name));
+                broker_core::TopicName::parse((*topic).into()).is_ok_and(|name| sub.matches(&name));
             matching
                 && writes.len() > 1
                 && writes.iter().any(|write| {

@@ -3,7 +3,7 @@
 
 use crate::case::Case;
 use crate::trial::{self, Cause};
-use broker_core::rng::mix;
+use broker_core::internal::base::rng::mix;
 use broker_core::time::Instant;
 use sans_io_sim::parts::parallel::in_order;
 use sim::RunOptions;

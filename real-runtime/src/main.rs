@@ -1,7 +1,7 @@
 //! The `quorate` command.
 
 fn main() {
-    if let Err(failure) = real_runtime::commands::run() {
+    if let Err(failure) = real_runtime::run_cli() {
         failure.end();
     }
 }

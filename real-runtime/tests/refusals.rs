@@ -5,7 +5,7 @@ use crate::support::{Client, Running, run, serve};
 use broker_core::ids::NodeId;
 use broker_core::wal::{DataId, Record, Wal, WalOptions};
 use bytes::Bytes;
-use real_runtime::storage::file_disk::FileDisk;
+use real_runtime::FileDisk;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;

@@ -6,7 +6,7 @@ use crate::history::ClientNo;
 use crate::scenario::{ClientSpec, Milestone, Scenario, StepId};
 use crate::script::Script;
 use crate::stage::{Happening, Stage};
-use broker_core::feature_level::FeatureLevel;
+use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! The simulated disk, as the core's log takes it. What it forgets, tears and rots is described in
 //! [`sans_io_sim::disk`].
 
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 pub use sans_io_sim::disk::{DiskCounters, PowerLoss};
 use sans_io_sim::{disk, rng};

@@ -14,8 +14,8 @@ pub use packet::{
     Unsubscribe, Version, Will,
 };
 
+use broker_core::FeatureLevel;
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use broker_core::view::health::Health;

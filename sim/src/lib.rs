@@ -5,6 +5,26 @@
 //! A [`scenario::Scenario`] is data. [`run`] turns it into a [`history::History`], and checkers
 //! read only that history. A run depends on nothing but its scenario: the same scenario gives the
 //! same [`TraceHash`].
+//!
+//! # Example
+//!
+//! One client publishes to a single node. A second run reproduces the first exactly.
+//!
+//! ```
+//! use broker_core::time::Instant;
+//! use sim::history::{Qos, Version};
+//! use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
+//! use sim::{Production, RunOptions};
+//!
+//! let mut scenario = Scenario::single_node("example", 7);
+//! let client = scenario.client(ClientSpec::durable("sensor", Version::V5));
+//! let publish = Action::Publish(PublishSpec::new("temperature", Qos::AtLeastOnce));
+//! scenario.step(When::At(Instant::from_millis(100)), client, publish);
+//!
+//! let outcome = sim::run(&scenario, &Production, RunOptions::default());
+//! assert_eq!(outcome.stats.published, 1);
+//! assert_eq!(outcome.trace, sim::run(&scenario, &Production, RunOptions::default()).trace);
+//! ```
 
 mod active;
 mod client;

@@ -1,7 +1,7 @@
 //! Packet loss as TCP shows it to a program: nothing is lost, but a stream stalls until a
 //! retransmission gets through, and each further attempt waits twice as long.
 
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::Duration;
 
 /// The least retransmission timeout of Linux.

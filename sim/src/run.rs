@@ -5,10 +5,10 @@ use crate::scenario::Scenario;
 use crate::stage::Stage;
 use crate::trace::TraceEvent;
 use crate::world::World;
-use broker_core::api::{Broker, Federation, Recovered, Setup};
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
+use broker_core::wal::Recovered;
+use broker_core::{Broker, FeatureLevel, Federation, Setup};
 use sans_io_sim::parts::trace::TraceHash;
 use std::collections::BTreeMap;
 

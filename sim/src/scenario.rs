@@ -15,12 +15,11 @@ pub use sans_io_sim::parts::link::PeerRoads;
 pub use step::{Action, Milestone, Misdeed, PublishSpec, Step, StepId, When};
 
 use crate::history::ClientNo;
-use broker_core::api::{ClusterSetup, Durability, Federation, GroupLimits};
-use broker_core::auth;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::limits::Limits;
+use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::{Directory, Member};
 use broker_core::time::{Duration, Instant};
+use broker_core::{ClusterSetup, Durability, Federation, auth};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -379,7 +378,7 @@ impl Scenario {
 
 impl AccessRule {
     fn to_rule(&self) -> Option<auth::Rule> {
-        let filter = broker_core::topic::TopicFilter::parse(&self.filter.as_str().into()).ok()?;
+        let filter = broker_core::TopicFilter::parse(&self.filter.as_str().into()).ok()?;
         let action = match self.action {
             AccessAction::Publish => auth::Action::Publish,
             AccessAction::Subscribe => auth::Action::Subscribe,

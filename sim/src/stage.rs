@@ -4,7 +4,7 @@
 use crate::history::{ClientNo, FaultId, History, What};
 use crate::moment;
 use crate::scenario::{Direction, FaultKind, Scenario, StepId};
-use broker_core::feature_level::FeatureLevel;
+use broker_core::FeatureLevel;
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::parts::agenda::Agenda;

@@ -18,7 +18,7 @@ use crate::run::{Opener, Outcome, RunOptions};
 use crate::scenario::Scenario;
 use crate::script::Script;
 use crate::stage::{Happening, NodeIx, Stage};
-use broker_core::api::Output;
+use broker_core::Output;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;

@@ -3,7 +3,7 @@
 
 use crate::support::peers;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use peers::{Entry, Heard, Log, Words, talkers};
 use sim::history::{Record, What};

@@ -1,10 +1,11 @@
 //! How much log the members of a cluster keep, and how often they take snapshots, when a lot of
 //! messages pass through them.
 
-use broker_core::api::{Broker, DiskSpace, Input, Output, Recovered, Setup, TimerKind};
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::membership::Directory;
 use broker_core::time::{Instant, WallTime};
+use broker_core::wal::{DiskSpace, Recovered};
+use broker_core::{Broker, Input, Output, Setup, TimerKind};
 use sim::history::{Disconnect, Packet, Qos, Subscription, Version, What};
 use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
 use sim::{RunOptions, run};

@@ -1,9 +1,9 @@
 //! Nodes that begin with an older program, and are later started with the current one.
 
-use broker_core::api::{Broker, Recovered, Setup};
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
+use broker_core::wal::Recovered;
+use broker_core::{Broker, FeatureLevel, Setup};
 use sim::history::{NodeDown, What};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
 use sim::{Opener, Outcome, Production, RunOptions, run};

@@ -2,7 +2,7 @@
 //! recovery.
 
 use crate::support::wal::{Ledger, live, open};
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::wal::WalError;
 use broker_core::wal::disk::DiskErrorKind;
 use sim::disk::SimDisk;

@@ -3,7 +3,7 @@
 
 use crate::support::wal::{Ledger, OPTIONS, append, image, live, open, put, refused, sync};
 use broker_core::ids::{Lsn, NodeId};
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk as _, DiskErrorKind};
 use broker_core::wal::{DataId, Wal, WalError, WalOptions};
 use sim::disk::SimDisk;

@@ -3,7 +3,7 @@
 
 use crate::support::wal::{Ledger, OPTIONS};
 use broker_core::ids::WriteId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 use broker_core::wal::{Backlog, Wal, WalError};
 use sim::disk::SimDisk;

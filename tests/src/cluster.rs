@@ -2,9 +2,9 @@
 
 use crate::broker::quorate_binary;
 use crate::process::{Finished, Process};
+use broker_core::TopicName;
 use broker_core::ids::ShardId;
 use broker_core::membership::Placement;
-use broker_core::topic::TopicName;
 use chaos_scenarios::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, free_net, host_of};
 use std::collections::BTreeMap;
 use std::env;

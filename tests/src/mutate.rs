@@ -4,7 +4,7 @@
 use crate::packets;
 use crate::wire::varint;
 use broker_core::codec::{Version, encode};
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use bytes::BytesMut;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};

@@ -5,7 +5,7 @@
 //! another number: CI sets 20.
 
 use broker_core::codec::{QoS, Version};
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use std::env;
 use std::net::SocketAddr;
 use std::sync::mpsc::{self, Receiver, Sender};

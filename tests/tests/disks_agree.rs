@@ -2,11 +2,11 @@
 //! both.
 
 use broker_core::ids::{Lsn, NodeId};
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::Disk;
 use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
 use bytes::Bytes;
-use real_runtime::storage::file_disk::FileDisk;
+use real_runtime::FileDisk;
 use sim::disk::SimDisk;
 use std::collections::BTreeMap;
 

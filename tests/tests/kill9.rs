@@ -6,7 +6,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{Packet, QoS, Version};
 use broker_core::ids::PacketId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::mpsc::{self, Receiver};

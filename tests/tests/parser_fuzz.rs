@@ -5,24 +5,23 @@
 //! `cargo test` runs a fixed number of inputs, the same each time. `ci/fuzz SECONDS [SEED]` runs new
 //! ones.
 
-use broker_core::api::{Record, Recovered, Snapshot};
-use broker_core::architecture::ownership::describe_frame;
-use broker_core::feature_level::FeatureLevel;
+use broker_core::FeatureLevel;
 use broker_core::ids::{Lsn, NodeId};
+use broker_core::internal::architecture::ownership::describe_frame;
+use broker_core::internal::base::rng::Rng;
+use broker_core::internal::replication::{NodeLog, local};
+use broker_core::internal::shard::ShardState;
 use broker_core::membership::Placement;
-use broker_core::replication::{NodeLog, local};
-use broker_core::rng::Rng;
-use broker_core::shard::ShardState;
 use broker_core::time::Instant as CoreInstant;
 use broker_core::wal::disk::Disk as _;
-use broker_core::wal::{DataId, Wal, WalOptions};
+use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
 use bytes::Bytes;
-use real_runtime::auth::Passwords;
-use real_runtime::commands::import_acl::convert;
+use real_runtime::Passwords;
 use real_runtime::config::{Source, template};
-use real_runtime::peer::admin_protocol;
-use real_runtime::peer::admin_protocol::{AdminRequest, AdminResponse};
-use real_runtime::peer::frames::Splitter;
+use real_runtime::internal::commands::import_acl::convert;
+use real_runtime::internal::peer::admin_protocol;
+use real_runtime::internal::peer::admin_protocol::{AdminRequest, AdminResponse};
+use real_runtime::internal::peer::frames::Splitter;
 use sim::disk::SimDisk;
 use std::collections::BTreeMap;
 use std::fs;

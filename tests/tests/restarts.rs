@@ -5,11 +5,11 @@
 
 use broker_core::codec::{QoS, Version};
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
-use real_runtime::peer::Secret;
-use real_runtime::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode};
-use real_runtime::peer::frames::read_frame;
-use real_runtime::peer::handshake::{HandshakeError, Identity, OPERATOR, dial, nonce};
+use broker_core::internal::base::rng::Rng;
+use real_runtime::internal::peer::Secret;
+use real_runtime::internal::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode};
+use real_runtime::internal::peer::frames::read_frame;
+use real_runtime::internal::peer::handshake::{HandshakeError, Identity, OPERATOR, dial, nonce};
 use std::env;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;

@@ -3,9 +3,9 @@
 //! those in between. `ci/upgrade` runs this.
 
 use crate::fixtures::releases::{Release, await_level};
+use broker_core::FeatureLevel;
 use broker_core::codec::{QoS, Version};
-use broker_core::feature_level::FeatureLevel;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::fmt::Write as _;

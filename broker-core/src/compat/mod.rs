@@ -7,10 +7,14 @@
 #![allow(deprecated, reason = "this module defines and re-exports the deprecated items")]
 
 mod aliases;
+#[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod architecture_methods;
+#[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod gateway_methods;
 pub(crate) mod modules;
 pub(crate) mod names;
+#[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod raft_methods;
 mod retained_store;
+#[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod shard_methods;

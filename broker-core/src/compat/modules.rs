@@ -35,6 +35,10 @@ pub mod level {
     pub use crate::base::feature_level::FeatureLevel as Level;
 }
 
+pub mod rng {
+    pub use crate::base::rng::{Rng, mix};
+}
+
 pub mod routing {
     pub use crate::architecture::Architecture;
 

@@ -4,13 +4,13 @@
 //! The mapping of topics and sessions to shards depends only on the number of shards. It must be
 //! the same on every platform and in every version, because stored data was placed by it.
 
-pub mod directory;
+pub(crate) mod directory;
 pub(crate) mod identity;
 mod introduction;
 mod layout;
 mod plan;
-pub mod ring;
-pub mod topic_sharding;
+pub(crate) mod ring;
+pub(crate) mod topic_sharding;
 mod xxh64;
 
 pub use directory::{Assignment, Change, Directory, META, Member, MemberState, Refusal, ReplicaCountError};

@@ -5,7 +5,7 @@ mod fencing;
 mod vouching;
 
 use crate::nodes::{Nodes, SHARDS};
-use broker_core::api::Input;
+use broker_core::Input;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! An unlogged publish is acknowledged only on behalf of the shard's current leader and term.
 
 use super::elected;
-use broker_core::api::Input;
+use broker_core::Input;
 use broker_core::ids::{NodeId, ShardId};
 use bytes::Bytes;
 

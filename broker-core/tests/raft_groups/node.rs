@@ -1,13 +1,14 @@
 //! A simulated node: its Raft groups, their WAL, and a disk that loses unsynced writes in a crash.
 
 use super::machine::{SafetyChecker, TestStateMachine};
-use broker_core::api::{GroupLimits, Record, Recovered, Snapshot};
 use broker_core::ids::{Index, NodeId, ShardId, WriteId};
+use broker_core::internal::raft::{Commit, GroupSetup, RaftGroup, Role};
+use broker_core::internal::replication::NodeLog;
+use broker_core::internal::replication::node_log::Opened;
+use broker_core::limits::GroupLimits;
 use broker_core::membership::Assignment;
-use broker_core::raft::{Commit, GroupSetup, RaftGroup, Role};
-use broker_core::replication::NodeLog;
-use broker_core::replication::node_log::Opened;
 use broker_core::time::Instant;
+use broker_core::wal::{Record, Recovered, Snapshot};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

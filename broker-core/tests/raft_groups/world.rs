@@ -3,8 +3,8 @@
 use super::machine::SafetyChecker;
 use super::node::{Node, Turn};
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::internal::base::rng::{Rng, mix};
 use broker_core::membership::Assignment;
-use broker_core::rng::{Rng, mix};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

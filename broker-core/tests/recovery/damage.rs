@@ -2,11 +2,11 @@
 
 use super::{ELECTIONS, ONE, TWO, cluster, commits_everywhere, reporters};
 use crate::nodes::Nodes;
-use broker_core::api::{Input, Recovered};
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::ShardId;
 use broker_core::time::Duration;
+use broker_core::wal::Recovered;
+use broker_core::{FeatureLevel, Input};
 use bytes::Bytes;
 
 /// 2^64 - 1 in postcard's encoding.

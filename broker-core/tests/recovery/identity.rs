@@ -2,8 +2,8 @@
 
 use super::{ELECTIONS, ONE, SEEDS, THREE, TWO, cluster, commits_everywhere, reporters};
 use crate::nodes::Nodes;
+use broker_core::FeatureLevel;
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
 use std::collections::BTreeSet;

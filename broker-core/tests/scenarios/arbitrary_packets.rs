@@ -2,6 +2,7 @@
 //! state must stay consistent.
 
 use super::harness::{Harness, ack, subscribe};
+use broker_core::TopicName;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{
     Connect, Disconnect, Packet, Publish, QoS, Unsubscribe, Version, Will, WillProperties,
@@ -9,7 +10,6 @@ use broker_core::codec::packet::{
 use broker_core::ids::PacketId;
 use broker_core::limits::Limits;
 use broker_core::time::Duration;
-use broker_core::topic::TopicName;
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::num::{NonZeroU16, NonZeroU32};

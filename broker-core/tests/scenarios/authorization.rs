@@ -5,7 +5,7 @@ use super::harness::{Harness, ack, clean, durable, publish, retain, subscribe};
 use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::codec::packet::{Connect, Packet, QoS, Version, Will, WillProperties};
 use broker_core::time::Duration;
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use insta::assert_snapshot;
 use std::fmt::Write as _;

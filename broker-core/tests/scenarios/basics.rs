@@ -2,11 +2,11 @@
 //! resumption and expiry.
 
 use super::harness::{Harness, ack, clean, durable, publish, retain, subscribe};
+use broker_core::TopicName;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{Disconnect, Packet, QoS, Version, Will, WillProperties};
 use broker_core::limits::Limits;
 use broker_core::time::Duration;
-use broker_core::topic::TopicName;
 use bytes::Bytes;
 use insta::assert_snapshot;
 

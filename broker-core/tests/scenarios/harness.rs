@@ -1,19 +1,18 @@
 //! A test harness: one node, packet-level clients, a disk whose writes complete under the test's
 //! control, and a timeline of the clients' traffic.
 
-use broker_core::api::{
-    Broker, Durability, Input, MemoryPressure, Output, RateLimits, Record, Recovered, Setup, Snapshot,
-};
 use broker_core::auth::{AuthAnswer, AuthRequest, ClientIds, Decision, Permissions};
-use broker_core::broker::{self, Node};
+use broker_core::broker::Node;
+use broker_core::codec::Framer;
 use broker_core::codec::packet::{
     AckProperties, Connect, Packet, Publish, QoS, Subscribe, SubscribeFilter, Version,
 };
-use broker_core::codec::{self, Framer};
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, Lsn, NodeId, PacketId, WriteId};
 use broker_core::limits::Limits;
 use broker_core::time::{Duration, Instant, WallTime};
+use broker_core::wal::{Record, Recovered, Snapshot};
+use broker_core::{Broker, Durability, Input, MemoryPressure, Output, RateLimits, Setup, broker, codec};
 use bytes::{Bytes, BytesMut};
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};

@@ -2,7 +2,7 @@
 //! urgent one.
 
 use super::harness::{Harness, ack, clean, durable, publish, subscribe};
-use broker_core::api::Durability;
+use broker_core::Durability;
 use broker_core::codec::packet::{Packet, QoS};
 use broker_core::limits::Limits;
 use broker_core::time::Duration;

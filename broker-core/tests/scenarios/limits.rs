@@ -2,10 +2,10 @@
 //! shutdown.
 
 use super::harness::{Harness, ack, clean, durable, publish, retain, subscribe};
-use broker_core::api::{MemoryPressure, RateLimits};
 use broker_core::codec::packet::{Connect, Packet, QoS, Version};
 use broker_core::limits::Limits;
 use broker_core::time::Duration;
+use broker_core::{MemoryPressure, RateLimits};
 use insta::assert_snapshot;
 
 const QOS1: QoS = QoS::AtLeastOnce;

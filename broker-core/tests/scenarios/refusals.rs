@@ -8,7 +8,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::ids::PacketId;
 use broker_core::limits::Limits;
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use insta::assert_snapshot;
 use std::num::{NonZeroU16, NonZeroU32};

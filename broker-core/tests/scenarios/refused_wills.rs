@@ -1,9 +1,9 @@
 //! A will takes effect only if its CONNECT is accepted, however slow the disk is.
 
 use super::harness::{Harness, clean, durable, subscribe};
+use broker_core::TopicName;
 use broker_core::codec::packet::{Connect, QoS, Will, WillProperties};
 use broker_core::time::Duration;
-use broker_core::topic::TopicName;
 use bytes::Bytes;
 
 /// Longer than the connect timeout.

@@ -2,6 +2,7 @@
 //! wills.
 
 use super::harness::{Harness, ack, clean, durable, publish, subscribe};
+use broker_core::TopicName;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{
     Connect, Disconnect, Packet, QoS, Subscribe, SubscribeFilter, Version, Will, WillProperties,
@@ -9,7 +10,6 @@ use broker_core::codec::packet::{
 use broker_core::ids::PacketId;
 use broker_core::limits::Limits;
 use broker_core::time::Duration;
-use broker_core::topic::TopicName;
 use bytes::Bytes;
 use insta::assert_snapshot;
 use std::num::NonZeroU16;

@@ -2,10 +2,10 @@
 //! member has that permission.
 
 use super::harness::{Harness, ack, clean, durable, publish, subscribe};
+use broker_core::TopicFilter;
 use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::codec::packet::{Connect, Packet, QoS};
 use broker_core::time::Duration;
-use broker_core::topic::TopicFilter;
 use std::sync::Arc;
 
 const GROUP: &str = "$share/g/lab/#";
@@ -55,7 +55,7 @@ fn received(harness: &mut Harness) -> [usize; 2] {
 }
 
 fn set_guest_permissions(harness: &mut Harness, permissions: Arc<Permissions>) {
-    use broker_core::api::Broker;
+    use broker_core::Broker;
     let guest = harness.node.connected().into_iter().find(|client| client.client_id == "guest");
     harness.node.set_permissions(guest.expect("it is connected").conn, Some(permissions));
     harness.suspend(Duration::ZERO);

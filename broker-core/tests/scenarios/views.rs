@@ -1,12 +1,11 @@
 //! Tests of the introspection API: statistics, lists and packet traces.
 
 use super::harness::{Harness, clean, durable, publish, retain, subscribe};
-use broker_core::api::Broker as _;
 use broker_core::codec::packet::QoS;
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
-use broker_core::topic::TopicFilter;
 use broker_core::view::{ClientOrder, ListQuery, TraceFilter};
+use broker_core::{Broker as _, TopicFilter};
 
 const QOS1: QoS = QoS::AtLeastOnce;
 

@@ -1,10 +1,10 @@
 //! Fencing of late requests from superseded connections and gateways.
 
 use super::shard::{apply, apply_peer_op, attach, gateway, publish, request, retained, session, topic_shard};
+use broker_core::TopicFilter;
 use broker_core::ids::{Position, ShardId};
-use broker_core::shard::entry::OldConnection;
-use broker_core::shard::{Op, PeerOp, Producer, Verdict};
-use broker_core::topic::TopicFilter;
+use broker_core::internal::shard::entry::OldConnection;
+use broker_core::internal::shard::{Op, PeerOp, Producer, Verdict};
 use bytes::Bytes;
 use bytestring::ByteString;
 

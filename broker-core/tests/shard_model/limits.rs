@@ -4,15 +4,15 @@
 use super::shard::{apply, attach, gateway, publish, request, session, topic_shard};
 use broker_core::codec::packet::{QoS, SubscriptionOptions};
 use broker_core::ids::{Epoch, Position, ShardId};
-use broker_core::limits::Limits;
-use broker_core::membership::Placement;
-use broker_core::message::Message;
-use broker_core::shard::entry::{OldConnection, Will};
-use broker_core::shard::peer::Sent;
-use broker_core::shard::{
+use broker_core::internal::message::Message;
+use broker_core::internal::shard::entry::{OldConnection, Will};
+use broker_core::internal::shard::peer::Sent;
+use broker_core::internal::shard::{
     Attachment, Effect, Op, PeerOp, Producer, Publish, QueueLimits, ShardState, SnapshotError, Verdict,
 };
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::limits::Limits;
+use broker_core::membership::Placement;
+use broker_core::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use std::rc::Rc;
 

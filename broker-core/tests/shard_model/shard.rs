@@ -2,14 +2,14 @@
 
 use broker_core::codec::packet::{PublishProperties, QoS};
 use broker_core::ids::{Epoch, Incarnation, NodeId, PacketId, ShardId};
-use broker_core::membership::Placement;
-use broker_core::message::Message;
-use broker_core::shard::entry::{Expected, OldConnection};
-use broker_core::shard::{
+use broker_core::internal::message::Message;
+use broker_core::internal::shard::entry::{Expected, OldConnection};
+use broker_core::internal::shard::{
     Attach, Attachment, Effect, Entry, GatewayId, Op, PeerOp, Producer, Publish, ShardState, Stamp, Verdict,
 };
+use broker_core::membership::Placement;
 use broker_core::time::WallTime;
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use bytestring::ByteString;
 use std::rc::Rc;

@@ -1,18 +1,17 @@
 //! Property test of a single shard: the same entries produce the same snapshot, restoring a
 //! snapshot does not change behavior, and the state is consistent after every entry.
 
-use broker_core::api::Durability;
 use broker_core::codec::packet::{PublishProperties, QoS, RetainHandling, SubscriptionOptions};
 use broker_core::ids::{Epoch, Lsn, PacketId, Position, ShardId};
-use broker_core::message::Message;
-use broker_core::replication::local::{LocalGroup, decode};
-use broker_core::shard::entry::{Expected, OldConnection, Will};
-use broker_core::shard::{
+use broker_core::internal::message::Message;
+use broker_core::internal::replication::local::{LocalGroup, decode};
+use broker_core::internal::shard::entry::{Expected, OldConnection, Will};
+use broker_core::internal::shard::{
     Attach, Attachment, DeliveryStep, Detach, Effect, Entry, Op, Publish, QueueLimits, ShardSnapshotEncoder,
     ShardState, Verdict,
 };
 use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::{Durability, TopicFilter, TopicName};
 use bytes::Bytes;
 use bytestring::ByteString;
 use proptest::prelude::*;
@@ -317,7 +316,7 @@ fn tails(state: &ShardState) -> BTreeMap<ByteString, u64> {
 /// The sessions that must receive `publish` with QoS 1 or 2 through a non-shared subscription.
 fn wanted_by(state: &ShardState, publish: &Publish) -> Vec<ByteString> {
     let message = &publish.message;
-    let is_subscribed = |record: &&broker_core::shard::session::SessionRecord| {
+    let is_subscribed = |record: &&broker_core::internal::shard::session::SessionRecord| {
         record.subscriptions.iter().any(|(filter, subscription)| {
             let own = subscription.options.no_local && record.client_id == message.publisher;
             filter.share().is_none()

@@ -2,8 +2,8 @@
 
 use super::{Because, Checker, Verdict};
 use crate::model::{Model, Place};
+use broker_core::FeatureLevel;
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
 use sim::history::{NodeDown, What};
 use sim::scenario::FaultKind;

@@ -2,9 +2,9 @@
 
 use super::{Because, Checker, Verdict, unless_forgetful};
 use crate::model::{Copy, Delivery, Life, Model, Place, Published, Sub, Write};
+use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::time::Duration;
-use broker_core::topic::TopicName;
 use sim::history::{Qos, Tag};
 use std::collections::BTreeMap;
 

@@ -2,8 +2,8 @@
 
 use super::{Because, Checker, unless_forgetful};
 use crate::model::{Began, Delivery, Life, LifeNo, Model, Place, Published, Sub};
+use broker_core::TopicFilter;
 use broker_core::auth::Action;
-use broker_core::topic::TopicFilter;
 use sim::history::{Packet, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 

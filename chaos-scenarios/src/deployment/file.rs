@@ -2,7 +2,7 @@
 
 use super::topics::Topic;
 use crate::compare::Trouble;
-use broker_core::topic::TopicFilter;
+use broker_core::TopicFilter;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -7,7 +7,7 @@ use super::plan::{READY_MS, end_ms};
 use crate::compare::{Percentiles, round};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::{TopicFilter, TopicName};
 use sim::history::{ClientNo, Closer, Packet, Publish, Qos, Tag, What};
 use sim::scenario::Scenario;
 use sim::{Outcome, Stats};

@@ -5,7 +5,7 @@ use super::stage::{LineState, LineView, SharedStage, ToSend};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
-use real_runtime::transport::Net;
+use real_runtime::Net;
 use sim::conductor::Weather;
 use sim::history::{ClientNo, Closer};
 use std::collections::VecDeque;

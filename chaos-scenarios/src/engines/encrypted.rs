@@ -1,13 +1,11 @@
 //! Encrypts what clients and nodes send each other, around the network of an engine.
 
-use broker_core::rng::Rng;
-use real_runtime::commands::certs::CertsArgs;
-use real_runtime::commands::certs::{DAYS, issue};
+use broker_core::internal::base::rng::Rng;
 use real_runtime::config::Config;
-use real_runtime::transport::Net;
-use real_runtime::transport::tls::Keys;
-use real_runtime::transport::{SecureListener, SecureNet};
-use real_runtime::util::address::Address;
+use real_runtime::internal::commands::certs::{CertsArgs, DAYS, issue};
+use real_runtime::internal::transport::tls::Keys;
+use real_runtime::internal::transport::{SecureListener, SecureNet};
+use real_runtime::{Address, Net};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;

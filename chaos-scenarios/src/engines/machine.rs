@@ -1,22 +1,20 @@
 //! A node inside this process: a machine with a simulated disk that runs the production runtime.
 
 use super::stage::SharedStage;
-use broker_core::api::{
-    Broker, ClusterSetup, Connected, DiskSpace, Input, MemoryPressure, Output, Recovered, Setup, TimerKind,
-};
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, Lsn, NodeId};
 use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::wal::{DataId, RecoveryReport, ScannedWal, Wal, WalError, WalOptions};
-use real_runtime::auth::Anonymous;
-use real_runtime::node::run::{NodeHandles, RunError, ShutdownSignal, attend};
-use real_runtime::node::{Authenticator, EventLoopLimits, Membership, Node, NodeParts};
-use real_runtime::peer::Secret;
-use real_runtime::peer::handshake::Identity;
-use real_runtime::storage::{DiskQueueLimits, StorageError, TimedStorage};
-use real_runtime::transport::Net;
-use real_runtime::util::clock::Clock;
+use broker_core::wal::{DataId, DiskSpace, Recovered, RecoveryReport, ScannedWal, Wal, WalError, WalOptions};
+use broker_core::{Broker, ClusterSetup, Connected, Input, MemoryPressure, Output, Setup, TimerKind};
+use real_runtime::internal::node::Membership;
+use real_runtime::internal::peer::Secret;
+use real_runtime::internal::peer::handshake::Identity;
+use real_runtime::internal::storage::TimedStorage;
+use real_runtime::{
+    Anonymous, Authenticator, Clock, DiskQueueLimits, EventLoopLimits, Net, Node, NodeHandles, NodeParts,
+    RunError, ShutdownSignal, StorageError, run_node,
+};
 use sans_io_sim::parts::dice::Dice;
 use sans_io_sim::parts::host::Host;
 use sim::conductor::Ground;
@@ -147,7 +145,7 @@ impl Machine {
             .map_err(|error| Fate::Refused(error.to_string()))?;
         let wal = found.repair().map_err(Fate::from)?;
         self.tell_what_was_read(stage, records, wal.report());
-        let life = broker.life();
+        let life = broker.boot_epoch();
         let bounds = DiskQueueLimits {
             queue_bytes_max: self.disk_queue_bytes_max,
             sync_delay_max: Duration::from_millis(self.spec.lazy_sync_ms),
@@ -188,7 +186,7 @@ impl Machine {
         let post =
             NodeHandles { node: Node::new(parts), listeners, peers, shutdown_timeout: SHUTDOWN_TIMEOUT };
         stage.record(What::NodeUp { node });
-        attend(net, post, &mut StopFlag(self.clone())).await.map_err(Fate::from)
+        run_node(net, post, &mut StopFlag(self.clone())).await.map_err(Fate::from)
     }
 
     fn read_log(&self) -> Result<(ScannedWal<SimDisk>, Recovered), Fate> {

@@ -10,7 +10,7 @@ use broker_core::time::{Duration, Instant};
 use madsim::net::NetSim;
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::time::TimeHandle;
-use real_runtime::transport::TokioNet;
+use real_runtime::TokioNet;
 use sim::Outcome;
 use sim::conductor::PeerWeather;
 use sim::history::ClientNo;

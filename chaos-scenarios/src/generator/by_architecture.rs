@@ -2,9 +2,9 @@
 
 use super::cluster::faults::ClusterFamilies;
 use super::cluster::{found, in_cluster, shift, spread};
-use broker_core::api::RoutingPolicy;
+use broker_core::RoutingPolicy;
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use sim::scenario::{Architecture, Roams, Scenario};
 use std::collections::BTreeMap;
 

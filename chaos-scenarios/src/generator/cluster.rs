@@ -7,7 +7,7 @@ pub(crate) mod upgrades;
 
 use crate::stories::Story;
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use faults::ClusterFamilies;
 pub(crate) use faults::{blackout, outage, shuffled, split};

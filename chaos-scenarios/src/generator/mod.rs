@@ -9,8 +9,8 @@ mod faults;
 mod rights;
 
 use crate::stories::Story;
+use broker_core::internal::base::rng::mix;
 use broker_core::limits::Limits;
-use broker_core::rng::mix;
 use clients::{Habits, client, habits};
 use faults::{families, fault};
 use proptest::prelude::{Just, Strategy, any, prop};

@@ -1,7 +1,7 @@
 //! Access lists of the swarm: clients that lack rights, and lists that change while clients work.
 
 use super::SAFETY_MS;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use sim::history::ClientNo;
 use sim::scenario::{AccessAction, AccessList, AccessRule, Scenario};

@@ -1,8 +1,8 @@
 //! How far the wrong clocks of a run may have shifted what expires.
 
 use super::ground::Ground;
+use broker_core::FeatureLevel;
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use sim::history::History;

@@ -2,11 +2,10 @@
 //! clocks may have been.
 
 use super::{Place, clocks};
-use broker_core::api::Durability;
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
+use broker_core::{Durability, FeatureLevel};
 use sim::history::{ClientNo, History, NodeDown, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 

@@ -24,12 +24,12 @@ pub use publishes::{Published, Sending};
 pub use subscriptions::{Grant, Sub};
 pub use writes::Write;
 
+use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::ConnId;
-use broker_core::message::is_node;
+use broker_core::internal::message::is_node;
 use broker_core::time::Instant;
-use broker_core::topic::TopicName;
 use sim::history::{ClientNo, History, Packet, Record, Tag, What};
 use sim::scenario::Scenario;
 use std::collections::BTreeMap;

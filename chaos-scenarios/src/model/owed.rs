@@ -4,10 +4,10 @@
 use super::publishes::Published;
 use super::subscriptions::Sub;
 use super::{Life, LifeNo, Model, Place};
+use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::event::DropReason;
 use broker_core::ids::ConnId;
-use broker_core::topic::TopicName;
 use sim::history::{Qos, Tag};
 use sim::scenario::FaultKind;
 use std::cell::LazyCell;

@@ -2,8 +2,8 @@
 //! messages that the broker publishes.
 
 use super::{Model, Place};
+use broker_core::TopicName;
 use broker_core::ids::ConnId;
-use broker_core::topic::TopicName;
 use sim::history::{Ack, ClientNo, Packet, Publish, Qos, Tag, What};
 use std::collections::BTreeMap;
 

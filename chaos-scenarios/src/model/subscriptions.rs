@@ -3,7 +3,7 @@
 use super::lives::Began;
 use super::{LifeNo, Model, Place};
 use broker_core::ids::ConnId;
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::{TopicFilter, TopicName};
 use sim::history::{Granted, Packet, Qos, Subscription, Unsubscribe, What};
 use std::collections::BTreeMap;
 

@@ -3,9 +3,9 @@
 use super::{Report, causes};
 use crate::model::{Model, Place};
 use crate::wire::Framing;
-use broker_core::architecture::{federated, ownership};
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
+use broker_core::internal::architecture::{federated, ownership};
 use broker_core::time::Instant;
 use sans_io_sim::parts::timeline::{Arrow, Cause, Lane, Mark, Span, Timeline};
 use sim::TraceEvent;

@@ -1,8 +1,8 @@
 //! Situations that come from programs of different versions.
 
 use crate::model::{Model, Place};
+use broker_core::FeatureLevel;
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
 use sim::history::What;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,7 +2,7 @@
 
 use crate::generator::{LIVENESS_MS, cluster};
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Disconnect, Qos, Subscription, Version};
 use sim::scenario::{

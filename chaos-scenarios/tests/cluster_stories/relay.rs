@@ -4,14 +4,12 @@
 //! The stand-in keeps every promise, but does not survive the loss of its first node. That is
 //! enough to test the network and the stories, and to test that the checkers find no fault with it.
 
-use broker_core::api::{
-    Broker, Connected, DiskSpace, Input, MemoryPressure, Output, Recovered, Setup, TimerKind,
-};
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::{ConnId, Lsn, NodeId, ShardId};
 use broker_core::time::{Instant, WallTime};
+use broker_core::wal::{DiskSpace, Recovered};
+use broker_core::{Broker, Connected, FeatureLevel, Input, MemoryPressure, Output, Setup, TimerKind};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sim::Opener;

@@ -174,8 +174,8 @@ pub(crate) fn decision(rights: Option<Arc<Permissions>>) -> Decision {
 #[cfg(test)]
 mod tests {
     use super::{AclRule, Anonymous, Arc, AuthProvider as _, Credentials, Decision, PasswordGate, Passwords};
+    use broker_core::TopicName;
     use broker_core::auth::{Action, Password};
-    use broker_core::topic::TopicName;
     use bytestring::ByteString;
 
     fn credentials(user: Option<&'static str>, password: Option<&'static str>) -> Credentials {

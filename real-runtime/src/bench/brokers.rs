@@ -1,8 +1,8 @@
 //! The brokers under test. Each runs as a separate process in its own temporary directory.
 
 use crate::failed;
-use real_runtime::error::Failure;
-use real_runtime::loadgen::Endpoint;
+use real_runtime::Failure;
+use real_runtime::internal::loadgen::Endpoint;
 use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};

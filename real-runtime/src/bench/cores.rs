@@ -12,7 +12,7 @@ use broker_core::codec::packet::{Connect, Publish, Subscribe, SubscribeFilter};
 use broker_core::codec::{Packet, Version, encode};
 use broker_core::ids::PacketId;
 use bytes::{Bytes, BytesMut};
-use real_runtime::error::Failure;
+use real_runtime::Failure;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};

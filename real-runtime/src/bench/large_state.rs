@@ -11,7 +11,7 @@ use crate::{Options, failed, probe};
 use broker_core::codec::QoS;
 use fill::{Publisher, fill};
 use nodes::Nodes;
-use real_runtime::error::Failure;
+use real_runtime::Failure;
 use std::cell::Cell;
 use std::io;
 use std::rc::Rc;

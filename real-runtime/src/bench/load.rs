@@ -8,7 +8,7 @@ use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
 use bytes::Bytes;
 use bytestring::ByteString;
-use real_runtime::loadgen::{BenchClient, Endpoint};
+use real_runtime::internal::loadgen::{BenchClient, Endpoint};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;

@@ -17,7 +17,7 @@ mod report;
 mod rounds;
 
 use clap::{Arg, ArgAction, Command, value_parser};
-use real_runtime::error::Failure;
+use real_runtime::Failure;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio::runtime::{Builder, LocalOptions};
@@ -67,7 +67,7 @@ fn main() -> ExitCode {
 
 /// Runs the selected benchmark and returns its results as Markdown.
 fn measure(options: &Options) -> Result<String, Failure> {
-    real_runtime::os::limits::raise_open_files()
+    real_runtime::internal::os::limits::raise_open_files()
         .map_err(|error| failed("raise the limit of open files", error))?;
     let runtime = Builder::new_current_thread()
         .enable_io()

@@ -1,8 +1,8 @@
 //! Measures a process's resource usage and system calls, using `/proc` and `strace`.
 
 use crate::failed;
-use real_runtime::error::Failure;
-pub(crate) use real_runtime::loadgen::{cpu, peak, resident};
+use real_runtime::Failure;
+pub(crate) use real_runtime::internal::loadgen::{cpu, peak, resident};
 use std::fs;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 use crate::load::Workload;
 use crate::rounds::{Cost, Results};
 use crate::{Options, failed, probe};
-use real_runtime::error::Failure;
+use real_runtime::Failure;
 use std::fs;
 use std::path::Path;
 

@@ -4,8 +4,8 @@ use crate::brokers::Subject;
 use crate::load::{Load, Shape, Workload};
 use crate::probe::{self, Trace};
 use crate::{Options, failed};
-use real_runtime::error::Failure;
-use real_runtime::loadgen::{BenchClient, Endpoint};
+use real_runtime::Failure;
+use real_runtime::internal::loadgen::{BenchClient, Endpoint};
 use tokio::runtime::LocalRuntime;
 
 /// The number of deliveries in a run under strace. It is small because strace slows the broker

@@ -228,8 +228,8 @@ fn rule(user: Option<&str>, value: &str) -> Result<AclRule, LineError> {
 mod tests {
     use super::convert;
     use crate::config::{Config, permissions};
+    use broker_core::TopicName;
     use broker_core::auth::Action;
-    use broker_core::topic::TopicName;
 
     /// The permissions of client `c1` on `topic` after importing `file`: "r", "w", "rw" or "".
     fn rights(file: &str, user: Option<&str>, topic: &str) -> String {

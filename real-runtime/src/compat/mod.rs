@@ -8,6 +8,7 @@
 
 #[cfg(not(madsim))]
 mod cli;
+#[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod config;
 pub(crate) mod modules;
 pub(crate) mod names;

@@ -19,7 +19,9 @@ pub mod alarm {
 }
 
 pub mod attend {
-    pub use crate::node::run::{NodeHandles as Post, RunError as Ended, ShutdownSignal as Stop, attend};
+    pub use crate::node::run::{
+        NodeHandles as Post, RunError as Ended, ShutdownSignal as Stop, run_node as attend,
+    };
 }
 
 pub mod audit {

@@ -1,6 +1,6 @@
 //! The `cluster.architecture` option: how work and state are distributed among the members.
 
-use broker_core::api::{Federation, Forward, PartitionPolicy, RoutingPolicy};
+use broker_core::{Federation, Forward, PartitionPolicy, RoutingPolicy};
 use serde::{Deserialize, Serialize};
 
 /// The value of `cluster.architecture`.

@@ -9,7 +9,7 @@ use super::sections::monitoring;
 use super::sections::tls;
 use super::sections::websocket;
 use broker_core::codec::PACKET_BYTES_MAX;
-use broker_core::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
+use broker_core::internal::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
 
 /// Lower bound of `limits.packet_bytes_max`. It easily fits a CONNECT with the longest client
 /// identifier that every broker must accept. \[MQTT-3.1.3-5\]

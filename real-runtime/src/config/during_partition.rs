@@ -1,7 +1,7 @@
 //! Deserializes `cluster.during_partition`: either one policy for all client requests, or a table
 //! with a policy for each request type.
 
-use broker_core::api::{Availability, PartitionPolicy};
+use broker_core::{Availability, PartitionPolicy};
 use serde::de::value::{MapAccessDeserializer, StrDeserializer};
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -33,7 +33,7 @@ impl<'de> Visitor<'de> for PolicyVisitor {
 #[cfg(test)]
 mod tests {
     use super::deserialize_policy;
-    use broker_core::api::{Availability, PartitionPolicy};
+    use broker_core::{Availability, PartitionPolicy};
     use serde::Deserialize;
 
     #[derive(Debug, Deserialize)]

@@ -46,7 +46,7 @@ pub use sections::tls::TlsOptions;
 pub use sections::websocket::WebSocketOptions;
 
 use crate::util::address::Address;
-use broker_core::api::Durability;
+use broker_core::Durability;
 use broker_core::auth::ClientIds;
 use broker_core::limits::Limits;
 use schema::section;

@@ -9,10 +9,9 @@ use crate::peer::admin_protocol::{
 use crate::peer::frames::read_frame;
 use crate::peer::handshake::INVITED;
 use crate::transport::Stream;
-use broker_core::api::Input;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory, Refusal};
+use broker_core::{FeatureLevel, Input};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt;

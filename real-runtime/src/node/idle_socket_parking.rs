@@ -18,7 +18,7 @@ use super::link::{Link, LinkTask, Seen};
 use super::{Node, SharedNode};
 use crate::transport::{IdleSockets, ParkOutcome, Stream};
 use crate::util::deadline_timer::DeadlineTimer;
-use broker_core::api::Input;
+use broker_core::Input;
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use std::collections::VecDeque;

@@ -47,7 +47,11 @@ pub enum RunError {
 ///
 /// # Errors
 /// If the disk fails, the event loop panics, or a second shutdown request arrives.
-pub async fn attend<N>(net: &N, post: NodeHandles<N>, stop: &mut impl ShutdownSignal) -> Result<(), RunError>
+pub async fn run_node<N>(
+    net: &N,
+    post: NodeHandles<N>,
+    stop: &mut impl ShutdownSignal,
+) -> Result<(), RunError>
 where
     N: Net + Clone + 'static,
 {

@@ -11,10 +11,9 @@ mod timed;
 pub use thread::{DiskQueue, DiskQueueLimits, DiskThread};
 pub use timed::TimedStorage;
 
-use broker_core::api::{DiskSpace, Record, Snapshot};
 use broker_core::ids::{Lsn, WriteId};
 use broker_core::view::Latency;
-use broker_core::wal::WalError;
+use broker_core::wal::{DiskSpace, Record, Snapshot, WalError};
 use std::fmt;
 use std::task::Context;
 

@@ -12,11 +12,10 @@
 //! every second. The rest of the node keeps running.
 
 use super::{Completions, Storage, StorageError};
-use broker_core::api::{DiskSpace, Record, Snapshot};
 use broker_core::ids::{Lsn, WriteId};
 use broker_core::view::Latency;
 use broker_core::wal::disk::Disk;
-use broker_core::wal::{Backlog, SnapshotJob, Wal};
+use broker_core::wal::{Backlog, DiskSpace, Record, Snapshot, SnapshotJob, Wal};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};

@@ -8,10 +8,9 @@
 use super::thread::{DISK_SPACE_CHECK_INTERVAL, IDLE_AFTER, LAZY_SHARE};
 use super::{Completions, DiskQueueLimits, Storage, StorageError};
 use crate::util::deadline_timer::DeadlineTimer;
-use broker_core::api::{DiskSpace, Record, Snapshot};
 use broker_core::ids::{Lsn, WriteId};
 use broker_core::wal::disk::Disk;
-use broker_core::wal::{Backlog, SnapshotJob, Wal, WalError};
+use broker_core::wal::{Backlog, DiskSpace, Record, Snapshot, SnapshotJob, Wal, WalError};
 use std::collections::VecDeque;
 use std::task::{Context, Waker};
 use std::time::Duration;

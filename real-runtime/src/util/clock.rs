@@ -54,7 +54,7 @@ impl Clock {
     }
 }
 
-/// The wall clock, for [`broker_core::api::Setup`] and [`broker_core::api::Broker::set_wall`].
+/// The wall clock, for [`broker_core::Setup`] and [`broker_core::Broker::set_wall`].
 pub fn wall() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime::from_millis(whole_millis(since))

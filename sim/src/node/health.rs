@@ -4,7 +4,7 @@
 
 use crate::history::{HEALTH_SAMPLE_PERIOD, What};
 use crate::stage::Stage;
-use broker_core::api::Broker;
+use broker_core::Broker;
 use broker_core::time::Instant;
 use broker_core::view::View;
 use broker_core::view::health::Health;

@@ -3,10 +3,10 @@
 
 use crate::history::ClientNo;
 use crate::scenario::Scenario;
-use broker_core::api::{Broker, Input};
 use broker_core::auth::{Credentials, Decision};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
+use broker_core::{Broker, Input};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ mod machines;
 mod reach;
 
 use crate::history::{ClientNo, FaultId};
-use broker_core::feature_level::FeatureLevel;
+use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};

@@ -6,8 +6,8 @@ use crate::history::{ClientNo, Closer, NodeDown};
 use crate::link::{Link, Piece};
 use crate::scenario::Direction;
 use crate::stage::NodeIx;
-use broker_core::api::{Input, Output};
 use broker_core::ids::ConnId;
+use broker_core::{Input, Output};
 use bytes::Bytes;
 
 impl World<'_> {

@@ -5,7 +5,7 @@ use super::World;
 use crate::history::NodeDown;
 use crate::scenario::FaultKind;
 use crate::stage::{Happening, NodeIx};
-use broker_core::api::Input;
+use broker_core::Input;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Member};
 use broker_core::time::Duration;

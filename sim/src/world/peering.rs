@@ -4,7 +4,7 @@ use super::World;
 use crate::history::{FaultId, What};
 use crate::scenario::{Architecture, Scenario};
 use crate::stage::NodeIx;
-use broker_core::api::Input;
+use broker_core::Input;
 use broker_core::ids::NodeId;
 use bytes::Bytes;
 use sans_io_sim::parts::link::{LinkEvent, Net, Tell, Told};

@@ -5,7 +5,7 @@ use crate::history::{FaultId, NodeDown};
 use crate::link::Link;
 use crate::scenario::FaultKind;
 use crate::stage::{Happening, Life, NodeIx};
-use broker_core::api::Input;
+use broker_core::Input;
 use broker_core::time::Duration;
 use sans_io_sim::fault::{Back, Effects, Fault};
 

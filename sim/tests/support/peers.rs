@@ -3,10 +3,10 @@
 //! Every frame names the life of its sender, the link in that life, and the number of the frame on
 //! that link.
 
-use broker_core::api::{Broker, ClusterSetup, Input, Output, Setup, TimerKind};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
+use broker_core::{Broker, ClusterSetup, Input, Output, Setup, TimerKind};
 use bytes::Bytes;
 use sim::Opener;
 use std::cell::RefCell;

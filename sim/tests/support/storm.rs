@@ -1,7 +1,7 @@
 //! A generator of scenarios in which everything happens at once.
 
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Qos, Subscription, Version};
 use sim::scenario::{

@@ -1,7 +1,7 @@
 //! A scripted life of a log, and what the log must hold when it opens again.
 
 use broker_core::ids::{Lsn, NodeId};
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::Disk as _;
 use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalError, WalOptions};
 use bytes::Bytes;
@@ -46,7 +46,9 @@ impl Ledger {
     /// A snapshot that can be checked: the checksum of all bodies it covers, and some bulk.
     pub(crate) fn snapshot(&self, upto: u64) -> Snapshot {
         let covered = &self.bodies[..usize::try_from(upto).unwrap()];
-        let sum = covered.iter().fold(0_u64, |sum, body| broker_core::rng::mix(sum ^ fingerprint(body)));
+        let sum = covered
+            .iter()
+            .fold(0_u64, |sum, body| broker_core::internal::base::rng::mix(sum ^ fingerprint(body)));
         let bulk = Bytes::from(vec![0xb5; 1500]);
         Snapshot {
             upto: Lsn(upto),
@@ -76,7 +78,8 @@ impl Ledger {
 }
 
 fn fingerprint(body: &[u8]) -> u64 {
-    body.iter().fold(body.len() as u64, |sum, byte| broker_core::rng::mix(sum ^ u64::from(*byte)))
+    body.iter()
+        .fold(body.len() as u64, |sum, byte| broker_core::internal::base::rng::mix(sum ^ u64::from(*byte)))
 }
 
 /// Opens the log in `disk` and checks what it finds.

@@ -1,12 +1,12 @@
 //! Arbitrary CONNECT and CONNACK.
 
 use super::{data, of_v5, payload_format, qos, reason, text, topic, user};
+use broker_core::TopicName;
 use broker_core::auth::Password;
 use broker_core::codec::packet::{
     ConnAck, ConnAckProperties, Connect, ConnectProperties, Will, WillProperties,
 };
 use broker_core::codec::{PacketType, QoS, ReasonCode, Version};
-use broker_core::topic::TopicName;
 use proptest::option;
 use proptest::prelude::{Strategy, any};
 use proptest::sample::select;

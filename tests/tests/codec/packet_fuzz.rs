@@ -8,7 +8,7 @@ use broker_core::codec::{
     DecodeError, Frame, Framer, Packet, Version, answer_version, check_from_client, decode, decode_connect,
     encode, encoded_len, fit,
 };
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

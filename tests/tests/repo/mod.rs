@@ -1,4 +1,5 @@
 //! Checks of the source tree itself.
 
+mod compat;
 mod import_cycles;
 mod tidy;

@@ -40,15 +40,8 @@ const FLOORS: [&[&str]; 12] = [
 ];
 
 /// What broker-core's lib.rs shows under a second name, and where it is.
-const SECOND_NAMES: [(&str, &str); 7] = [
-    ("ids", "base"),
-    ("feature_level", "base"),
-    ("limits", "base"),
-    ("rng", "base"),
-    ("time", "base"),
-    ("Input", "api"),
-    ("Output", "api"),
-];
+const SECOND_NAMES: [(&str, &str); 5] =
+    [("ids", "base"), ("limits", "base"), ("time", "base"), ("Input", "api"), ("Output", "api")];
 
 /// Lines above which a file must be in [`LONG_FILES`].
 const LINES_MAX: usize = 500;
@@ -117,7 +110,7 @@ fn modules_of_the_core_import_lower_floors_only() {
     for path in core_files() {
         let relative = path.strip_prefix(&source).expect("it is below").with_extension("");
         let module = relative.iter().next().expect("a file has a name").to_string_lossy().into_owned();
-        if module == "lib" || module == "compat" {
+        if ["lib", "compat", "internal"].contains(&module.as_str()) {
             continue;
         }
         let own =

@@ -1,7 +1,7 @@
 //! The model of a client: it runs a script of actions, and waits for each to complete.
 
 use broker_core::ids::{PacketId, Position, ShardId};
-use broker_core::shard::{Attachment, SentUpto, ShardSet};
+use broker_core::internal::shard::{Attachment, SentUpto, ShardSet};
 use bytestring::ByteString;
 use std::collections::{BTreeMap, VecDeque};
 

@@ -4,7 +4,7 @@ use super::shards::number;
 use super::world::{NUMBERS, World, filter};
 use super::{DURABLE, WATCHER};
 use broker_core::ids::ShardId;
-use broker_core::shard::Op;
+use broker_core::internal::shard::Op;
 use broker_core::time::Duration;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The model of a gateway: one stream of numbered requests per shard, retransmitted until answered.
 
 use broker_core::ids::ShardId;
-use broker_core::shard::{GatewayId, Op, Producer, Stamp, Verdict};
+use broker_core::internal::shard::{GatewayId, Op, Producer, Stamp, Verdict};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The recipient of a response: a client and its connection number.

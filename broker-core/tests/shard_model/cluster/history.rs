@@ -2,9 +2,9 @@
 
 use super::shards::Seen;
 use broker_core::ids::{Incarnation, Position, ShardId};
+use broker_core::internal::shard::GatewayId;
 use broker_core::membership::Placement;
-use broker_core::shard::GatewayId;
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
 
 /// A publish with QoS 1 or 2.

@@ -1,19 +1,18 @@
 //! The state machines of the shards, and a record of every message that they queued.
 
-use broker_core::api::Durability;
 use broker_core::ids::{Incarnation, Lsn, Position, ShardId};
-use broker_core::limits::Limits;
-use broker_core::membership::{FilterShards, Placement};
-use broker_core::message::Message;
-use broker_core::replication::local::{LocalGroup, decode};
-use broker_core::rng::Rng;
-use broker_core::shard::queue::Slot;
-use broker_core::shard::{
+use broker_core::internal::base::rng::Rng;
+use broker_core::internal::message::Message;
+use broker_core::internal::replication::local::{LocalGroup, decode};
+use broker_core::internal::shard::queue::Slot;
+use broker_core::internal::shard::{
     Attachment, Effect, Entry, GatewayId, Op, Producer, QueueLimits, ShardSnapshotEncoder, ShardState, Stamp,
     Verdict,
 };
+use broker_core::limits::Limits;
+use broker_core::membership::{FilterShards, Placement};
 use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::topic::TopicFilter;
+use broker_core::{Durability, TopicFilter};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 

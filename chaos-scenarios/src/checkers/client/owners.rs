@@ -2,7 +2,7 @@
 
 use crate::checkers::{Because, Checker, Verdict};
 use crate::model::{Conn, Model, Place};
-use broker_core::feature_level::FeatureLevel;
+use broker_core::FeatureLevel;
 use sim::history::{ClientNo, What};
 use sim::scenario::{Architecture, CleanStart, ClientSpec};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use crate::checkers::{Because, Checker, Verdict};
 use crate::model::{Began, Copy, Delivery, Grant, Life, Model, Place, Published, Sub};
-use broker_core::topic::TopicName;
+use broker_core::TopicName;
 use sim::history::{Qos, Tag};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 use crate::checkers::Verdict;
 use crate::checkers::tale::{QOS0, QOS1, QOS2, Tale};
-use broker_core::api::Durability;
+use broker_core::Durability;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
 use sim::history::{Closer, NodeDown, Publish, Subscription, What};

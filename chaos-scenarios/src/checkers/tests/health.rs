@@ -1,6 +1,6 @@
 use crate::checkers::tale::Tale;
+use broker_core::FeatureLevel;
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Directory, IdentityMismatch, Member};
 use broker_core::view::health::{GroupState, Health};

@@ -1,6 +1,6 @@
 use crate::checkers::tale::Tale;
+use broker_core::FeatureLevel;
 use broker_core::event::Event;
-use broker_core::feature_level::FeatureLevel;
 use broker_core::ids::NodeId;
 use sim::history::{NodeDown, What};
 use sim::scenario::FaultKind;

@@ -1,6 +1,6 @@
 use crate::checkers::Verdict;
 use crate::checkers::tale::{QOS1, Tale};
-use broker_core::api::Durability;
+use broker_core::Durability;
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;

@@ -130,7 +130,7 @@ fn session_end(name: &str) -> Option<SessionEnd> {
 mod tests {
     use super::*;
     use broker_core::time::Instant;
-    use real_runtime::observability::log::EventLog;
+    use real_runtime::internal::observability::log::EventLog;
     use std::io::{self, Write};
     use std::sync::{Arc, Mutex};
 

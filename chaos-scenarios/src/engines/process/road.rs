@@ -3,11 +3,11 @@
 //! and also the opening and the closing of a connection.
 
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::Duration;
 use bytes::{Buf as _, Bytes};
-use real_runtime::transport::{Listener, Net as _, TokioNet};
-use real_runtime::util::deadline_timer::DeadlineTimer;
+use real_runtime::internal::util::deadline_timer::DeadlineTimer;
+use real_runtime::{Listener, Net as _, TokioNet};
 use sim::conductor::{PeerWeather, retransmission_delay};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};

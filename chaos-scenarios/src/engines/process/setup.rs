@@ -2,8 +2,8 @@
 //! allows.
 
 use crate::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
-use broker_core::api::{Durability, Forward, PartitionPolicy};
 use broker_core::ids::NodeId;
+use broker_core::{Durability, Forward, PartitionPolicy};
 use real_runtime::config::{
     ArchitectureOption, ClusterOptions, Config, Discovery, DurabilityOption, LogFormat, LogLevel, LogOptions,
     MemberNames, MemberOption, NetOptions, StorageOptions,

@@ -1,6 +1,6 @@
 //! Where a node keeps its data: a folder, or a small file system of its own that can be filled.
 
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;

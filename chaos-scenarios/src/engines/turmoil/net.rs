@@ -1,7 +1,7 @@
 //! Adapts turmoil's simulated TCP to the runtime's network interface. Imitates what turmoil lacks
 //! of TCP, as far as possible.
 
-use real_runtime::transport::{Listener, Net};
+use real_runtime::{Listener, Net};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;

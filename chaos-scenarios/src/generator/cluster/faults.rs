@@ -1,7 +1,7 @@
 //! Faults that strike nodes together or the traffic between them, in families that are on or off.
 
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use sim::scenario::FaultKind;
 
 /// Which families of faults a scenario has.

@@ -2,7 +2,7 @@
 
 use super::Scenario;
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use sim::scenario::{Architecture, FaultKind, NodeSpec, Roams};
 
 /// The names of the faults that are changes of the members.

@@ -2,9 +2,9 @@
 //! on.
 
 use super::{Scenario, shuffled};
-use broker_core::feature_level::FeatureLevel;
+use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use sim::scenario::FaultKind;
 
 /// The newest level of each released program.

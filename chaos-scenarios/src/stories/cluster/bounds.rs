@@ -8,11 +8,11 @@
 use crate::generator::cluster;
 use crate::stories::Story;
 use crate::stories::plot::{NOTHING, Plot, RELIABLE};
-use broker_core::api::GroupLimits;
+use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::limits::GroupLimits;
 use broker_core::membership::Placement;
 use broker_core::time::Instant;
-use broker_core::topic::TopicName;
 use sim::history::{ClientNo, Qos, Subscription};
 use sim::scenario::{Action, Architecture, FaultKind, PublishSpec, Roams, Scenario, Span, Weights};
 

@@ -3,8 +3,8 @@
 
 use crate::stories::Story;
 use crate::stories::plot::{NOTHING, Plot};
+use broker_core::TopicName;
 use broker_core::membership::Placement;
-use broker_core::topic::TopicName;
 use sim::history::Qos;
 use sim::scenario::{Architecture, FaultKind, Scenario, Weights};
 

@@ -3,7 +3,7 @@
 
 use crate::stories::Story;
 use crate::stories::plot::{Plot, RELIABLE};
-use broker_core::api::GroupLimits;
+use broker_core::limits::GroupLimits;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario, Span};
 

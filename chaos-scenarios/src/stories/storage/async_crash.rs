@@ -2,7 +2,7 @@
 
 use crate::stories::Story;
 use crate::stories::plot::{Plot, RELIABLE};
-use broker_core::api::Durability;
+use broker_core::Durability;
 use sim::history::Qos;
 use sim::scenario::Scenario;
 

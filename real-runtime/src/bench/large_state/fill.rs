@@ -7,7 +7,7 @@ use broker_core::codec::packet::{
 use broker_core::codec::{Packet, QoS};
 use broker_core::ids::PacketId;
 use bytes::Bytes;
-use real_runtime::loadgen::{BenchClient, Endpoint};
+use real_runtime::internal::loadgen::{BenchClient, Endpoint};
 use std::io;
 
 /// The number of queued messages per offline client.

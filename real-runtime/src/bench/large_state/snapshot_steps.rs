@@ -2,12 +2,14 @@
 //! the core alone, because client latency also includes noise from other processes.
 
 use broker_core::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
+use broker_core::internal::message::Message;
+use broker_core::internal::shard::entry::{Expected, OldConnection};
+use broker_core::internal::shard::{
+    Attach, Attachment, Entry, Op, Publish, QueueLimits, ShardState, Verdict,
+};
 use broker_core::limits::Limits;
-use broker_core::message::Message;
-use broker_core::shard::entry::{Expected, OldConnection};
-use broker_core::shard::{Attach, Attachment, Entry, Op, Publish, QueueLimits, ShardState, Verdict};
 use broker_core::time::WallTime;
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use std::rc::Rc;
 use std::time::{Duration, Instant};

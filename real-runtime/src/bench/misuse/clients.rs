@@ -1,11 +1,11 @@
 //! The misbehaving clients. Each kind is limited in number and in time, and connects only to the
 //! broker that this process has started.
 
+use broker_core::TopicName;
 use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, Publish, Subscribe, SubscribeFilter, Will, WillProperties};
 use broker_core::codec::{Packet, QoS, Version, encode};
 use broker_core::ids::PacketId;
-use broker_core::topic::TopicName;
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use std::future::Future;

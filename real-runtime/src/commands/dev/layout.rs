@@ -18,7 +18,7 @@ use crate::config::{ArchitectureOption, Config, Source};
 use crate::error::Failure;
 use crate::peer::new_secret;
 use crate::storage::dir_lock::DirLock;
-use broker_core::api::{Forward, PartitionPolicy};
+use broker_core::{Forward, PartitionPolicy};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write as _};

@@ -1,10 +1,10 @@
 //! Monitors the memory usage of this process. When usage approaches the limit, the core is notified
-//! and sheds load in a [documented order](broker_core::api::MemoryPressure).
+//! and sheds load in a [documented order](broker_core::MemoryPressure).
 
 use crate::node::SharedNode;
 use crate::os::host_stats::memory_bytes;
 use crate::transport::Stream;
-use broker_core::api::MemoryPressure;
+use broker_core::MemoryPressure;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;

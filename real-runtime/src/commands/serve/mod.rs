@@ -26,7 +26,7 @@ use crate::commands::serve::reload::{
 use crate::config::{ClusterOptions, Config, DurabilityOption, Source};
 use crate::discovery::{Announcement, discover};
 use crate::error::Failure;
-use crate::node::run::{NodeHandles, RunError, attend};
+use crate::node::run::{NodeHandles, RunError, run_node};
 use crate::node::{JoinBundleSource, Membership, Node, ParkingTask, SharedNode};
 use crate::observability::audit::Audit;
 use crate::observability::log;
@@ -283,7 +283,7 @@ where
     }
     let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));
     let handles = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
-    let outcome = attend(net, handles, &mut signals).await;
+    let outcome = run_node(net, handles, &mut signals).await;
     drop(announcement);
     node.borrow_mut().end_audit();
     outcome.map_err(|error| run_failure(config, &error))?;

@@ -11,11 +11,10 @@ use crate::storage::{DiskQueue, DiskQueueLimits, DiskThread};
 use crate::transport::Stream;
 use crate::util::clock;
 use crate::util::clock::Clock;
-use broker_core::api::{Broker as _, Setup};
-use broker_core::broker;
 use broker_core::ids::NodeId;
 use broker_core::membership::Directory;
 use broker_core::wal::{DataId, ScannedWal, Wal, WalOptions};
+use broker_core::{Broker as _, Setup, broker};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,8 +82,7 @@ pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Fa
         None => broker::open(setup, recovered, clock.now()),
     };
     let broker = broker.map_err(|error| cannot_use(&error))?;
-    if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::api::Broker::directory(&broker))
-    {
+    if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::Broker::directory(&broker)) {
         crate::config::replica_count::warn_if_ignored(cluster.replicas, directory);
     }
     Ok(Loaded { broker, scanned, identity, clock })
@@ -111,7 +109,7 @@ pub(super) fn open<S: Stream>(
         name: "log_opened", target: "storage",
         data = %config.data.display(), report = %wal.report(), "log opened"
     );
-    let boot_epoch = broker.life();
+    let boot_epoch = broker.boot_epoch();
     let queue_limits = DiskQueueLimits {
         queue_bytes_max: config.storage.queue_bytes_max,
         sync_delay_max: Duration::from_millis(u64::from(config.storage.sync_delay_max_ms)),

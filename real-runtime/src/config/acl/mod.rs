@@ -8,9 +8,9 @@ mod shadowing;
 pub(crate) use shadowing::shadowed_rules;
 
 use crate::config::schema::section;
+use broker_core::TopicFilter;
 use broker_core::auth::{Action, Permissions, Rule};
-use broker_core::topic::TopicFilter;
-use broker_core::topic::name::TopicError;
+use broker_core::internal::topic::name::TopicError;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -274,8 +274,8 @@ fn glob(pattern: &str, text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{AclAccess, AclAction, AclRule, UnsafeName, glob, permissions};
+    use broker_core::TopicName;
     use broker_core::auth::Action;
-    use broker_core::topic::TopicName;
     use bytestring::ByteString;
 
     fn rule(user: Option<&str>, access: AclAccess, action: AclAction, filter: &str) -> AclRule {

@@ -4,8 +4,8 @@
 //! and topics. A rule that is only covered by a combination of earlier rules is not detected.
 
 use super::{ANONYMOUS, AclAccess, AclRule, glob};
+use broker_core::TopicFilter;
 use broker_core::auth::{Action, Permissions, Rule};
-use broker_core::topic::TopicFilter;
 use std::collections::BTreeMap;
 
 /// Returns a warning for each shadowed rule. Rules are numbered from 1.

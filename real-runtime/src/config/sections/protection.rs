@@ -1,7 +1,7 @@
 //! The `[protection]` section: limits that keep one client from overloading the node.
 
 use crate::config::schema::section;
-use broker_core::api::RateLimits;
+use broker_core::RateLimits;
 use serde::{Deserialize, Serialize};
 
 section! {

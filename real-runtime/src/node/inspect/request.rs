@@ -1,7 +1,7 @@
 //! Parses monitoring requests to a single node. HTTP requests and requests from other members use
 //! the same path syntax.
 
-use broker_core::topic::TopicFilter;
+use broker_core::TopicFilter;
 use broker_core::view::{ClientOrder, ListQuery, TraceFilter};
 use bytestring::ByteString;
 

@@ -16,7 +16,7 @@ use crate::peer::links::{Action, ConnectionId, Ending, Links};
 use crate::transport::Stream;
 use crate::util::address::Address;
 use crate::util::clock::Clock;
-use broker_core::api::Input;
+use broker_core::Input;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! Tests a complete node over the real network, or over madsim's in simulation builds.
 
-use super::{NodeHandles, ShutdownSignal, attend};
+use super::{NodeHandles, ShutdownSignal, run_node};
 use crate::auth::Anonymous;
 use crate::node::{Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
 use crate::storage::memory::Memory;
@@ -9,10 +9,10 @@ use crate::transport::{Net, Stream, TokioNet};
 use crate::util::clock;
 use crate::util::clock::Clock;
 use crate::util::tasks::run;
-use broker_core::api::{Durability, Setup};
 use broker_core::ids::NodeId;
 use broker_core::limits::Limits;
 use broker_core::wal::{DataId, Wal, WalOptions};
+use broker_core::{Durability, Setup};
 use std::future::Future as _;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ fn node_accepts_connect_and_sends_disconnect_on_shutdown() {
         }));
         let post =
             NodeHandles { node: node(), listeners: vec![listener], peers: None, shutdown_timeout: LONG };
-        timeout(LONG, attend(&TokioNet, post, &mut client)).await.expect("in time").expect("in order");
+        timeout(LONG, run_node(&TokioNet, post, &mut client)).await.expect("in time").expect("in order");
         let Client::Connected(mut stream) = client else { panic!("nobody asked it to stop") };
         let (kind, body) = packet(&mut stream).await;
         assert_eq!((kind, body[0]), (0xE0, 0x8B), "DISCONNECT, the server shuts down");

@@ -3,8 +3,8 @@
 use super::{Bench, LONG};
 use crate::node::{IdleSockets, ParkOutcome, ParkingTask};
 use crate::util::tasks::run_in_virtual_time;
-use broker_core::api::{Input, Output};
 use broker_core::ids::ConnId;
+use broker_core::{Input, Output};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;

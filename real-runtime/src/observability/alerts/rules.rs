@@ -3,7 +3,7 @@
 use crate::config::AlertOptions;
 use crate::os::host_stats::Machine;
 use broker_core::ids::NodeId;
-use broker_core::message::node_of;
+use broker_core::internal::message::node_of;
 use broker_core::time::Duration;
 use broker_core::view::NodeView;
 use broker_core::view::health::{GroupHealth, Health};

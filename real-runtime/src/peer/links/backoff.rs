@@ -1,6 +1,6 @@
 //! Exponential backoff with jitter between the attempts to dial one member.
 
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use std::time::Duration;
 
 /// The first delay. Each further delay is twice as long.

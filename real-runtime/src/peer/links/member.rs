@@ -2,7 +2,7 @@
 
 use super::api::ConnectionId;
 use super::backoff::Backoff;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 
 /// A link that was up this long resets the backoff.

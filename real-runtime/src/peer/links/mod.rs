@@ -32,7 +32,7 @@ use super::handshake::{
 };
 use backoff::Backoff;
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 use established::Established;

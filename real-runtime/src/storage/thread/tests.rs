@@ -2,9 +2,8 @@
 
 use super::{Completions, DiskQueue, DiskQueueLimits, DiskThread, Storage, StorageError};
 use crate::storage::memory::Memory;
-use broker_core::api::{Record, Snapshot};
 use broker_core::ids::{Lsn, NodeId, WriteId};
-use broker_core::wal::{DataId, Wal, WalOptions};
+use broker_core::wal::{DataId, Record, Snapshot, Wal, WalOptions};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -3,9 +3,8 @@
 use super::{Completions, DiskQueueLimits, Storage, StorageError, TimedStorage};
 use crate::storage::memory::Memory;
 use crate::util::tasks::run_in_virtual_time;
-use broker_core::api::{Record, Snapshot};
 use broker_core::ids::{Lsn, NodeId, WriteId};
-use broker_core::wal::{DataId, Wal, WalOptions};
+use broker_core::wal::{DataId, Record, Snapshot, Wal, WalOptions};
 use bytes::Bytes;
 use std::future::poll_fn;
 use std::sync::atomic::Ordering;

@@ -2,7 +2,7 @@
 
 use super::FaultKind;
 use crate::history::ClientNo;
-use broker_core::feature_level::FeatureLevel;
+use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use sans_io_sim::Node;
 

@@ -4,7 +4,7 @@
 mod known;
 
 use broker_core::codec::{DecodeError, Frame, Packet, PacketType, Version, answer_version, decode, encode};
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use bytes::{Bytes, BytesMut};
 use known::{KNOWN, Known};
 use tests::mutate::{corpus, mutant};

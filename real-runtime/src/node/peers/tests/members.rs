@@ -6,7 +6,7 @@ use crate::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode};
 use crate::peer::frames::read_frame;
 use crate::peer::handshake::{OPERATOR, dial};
 use crate::transport::Net as _;
-use broker_core::api::Output;
+use broker_core::Output;
 use broker_core::ids::NodeId;
 use broker_core::membership::Change;
 use bytes::Bytes;

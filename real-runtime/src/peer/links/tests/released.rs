@@ -9,7 +9,7 @@ use crate::peer::frames::Splitter;
 use crate::peer::handshake::{Exchange, HandshakeOutcome, Identity, Nonce, Step};
 use crate::peer::links::{Action, ConnectionId, Ending, Interest, Links, Release};
 use broker_core::ids::NodeId;
-use broker_core::rng::Rng;
+use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
