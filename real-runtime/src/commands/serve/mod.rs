@@ -27,7 +27,7 @@ use crate::config::{ClusterOptions, Config, DurabilityOption, Source};
 use crate::discovery::{Announcement, discover};
 use crate::error::Failure;
 use crate::node::run::{NodeHandles, RunError, run_node};
-use crate::node::{JoinBundleSource, Membership, Node, ParkingTask, SharedNode};
+use crate::node::{JoinBundleSource, Membership, Node, SharedNode};
 use crate::observability::audit::Audit;
 use crate::observability::log;
 use crate::os::fd_budget::FdBudget;
@@ -279,7 +279,7 @@ where
     // Parking is optional: without it, idle clients merely use more memory.
     #[cfg(any(target_os = "linux", target_os = "android"))]
     if let Ok(idle_sockets) = crate::transport::idle_sockets::epoll::EpollIdleSockets::new() {
-        spawn_local(ParkingTask::new(node.clone(), Box::new(idle_sockets)));
+        spawn_local(crate::node::ParkingTask::new(node.clone(), Box::new(idle_sockets)));
     }
     let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));
     let handles = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
