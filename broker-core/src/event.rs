@@ -7,6 +7,7 @@ use crate::membership::IdentityMismatch;
 use bytes::Bytes;
 use bytestring::ByteString;
 use serde::Serialize;
+use std::fmt;
 
 #[doc(hidden)]
 pub use crate::compat::names::event::*;
@@ -245,7 +246,7 @@ pub enum Event {
 }
 
 /// The identity of a client, as far as it is known.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, PartialEq, Eq, Serialize)]
 pub struct ClientIdentity {
     /// Its address.
     pub peer: String,
@@ -253,6 +254,14 @@ pub struct ClientIdentity {
     pub client_id: Option<ByteString>,
     /// Its user name.
     pub user: Option<ByteString>,
+}
+
+// Simulator traces hash this output, so it keeps the type's released name.
+impl fmt::Debug for ClientIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ClientIdentity { peer, client_id, user } = self;
+        f.debug_struct("Who").field("peer", peer).field("client_id", client_id).field("user", user).finish()
+    }
 }
 
 /// The kind of a client incident.

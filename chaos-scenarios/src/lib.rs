@@ -40,7 +40,3 @@ pub mod stories;
 pub mod trial;
 pub mod why;
 mod wire;
-
-/// A scenario makes a few million small allocations, which all live in one thread.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,54 +1,75 @@
 //! The standard campaigns, which are part of `cargo test`. They test the broker alone, as a member
 //! of a cluster, and in every other architecture.
 //!
-//! Each campaign has a thread for every core.
+//! By default the campaigns run 3,000 seeds in all. With `QUORATE_CAMPAIGN=full`, which CI sets,
+//! they run 13,000, and also check that every fault and every situation has occurred.
 
 use chaos_scenarios::architectures;
 use chaos_scenarios::campaign::{self, Summary, Task};
 use chaos_scenarios::situations;
 use chaos_scenarios::trial::Ending;
 use sim::scenario::FaultKind;
+use std::io::{self, Write as _};
 use std::num::NonZeroUsize;
 
-#[test]
-fn two_thousand_seeds_of_one_node() {
-    holds(&campaign::tasks(0, 2_000, None));
+/// Whether the full campaigns were requested.
+fn is_full() -> bool {
+    match std::env::var("QUORATE_CAMPAIGN").as_deref() {
+        Ok("full") => true,
+        Ok("short") | Err(_) => false,
+        Ok(other) => panic!("QUORATE_CAMPAIGN is {other:?}; set it to \"short\" or \"full\""),
+    }
 }
 
 #[test]
-fn five_thousand_seeds_of_clusters() {
-    let summary = holds(&campaign::tasks_of_cluster(0, 5_000));
-    let struck = |name: &&str| summary.faults.get(name).is_some_and(|times| *times > 0);
-    let never: Vec<&str> = FaultKind::ALL_NAMES.iter().copied().filter(|name| !struck(name)).collect();
-    assert!(never.is_empty(), "no seed had {never:?}");
-    let mixed = summary.situations[situations::MIXED];
-    assert!(mixed >= 2_000, "only {mixed} seeds had {}", situations::MIXED);
+fn single_node() {
+    let summary = run("single node", &campaign::tasks(0, if is_full() { 2_000 } else { 1_000 }, None));
+    if is_full() {
+        assert!(summary.never().is_empty(), "no seed reached {:?}", summary.never());
+    }
 }
 
 #[test]
-fn a_thousand_seeds_of_each_other_architecture() {
+fn cluster() {
+    let summary = run("cluster", &campaign::tasks_of_cluster(0, if is_full() { 5_000 } else { 1_100 }));
+    if is_full() {
+        assert!(summary.never().is_empty(), "no seed reached {:?}", summary.never());
+        let injected = |name: &&str| summary.faults.get(name).is_some_and(|times| *times > 0);
+        let never: Vec<&str> = FaultKind::ALL_NAMES.iter().copied().filter(|name| !injected(name)).collect();
+        assert!(never.is_empty(), "no seed had {never:?}");
+        let mixed = summary.situations[situations::MIXED];
+        assert!(mixed >= 2_000, "only {mixed} seeds had {}", situations::MIXED);
+    }
+}
+
+#[test]
+fn other_architectures() {
     for architecture in ["flooding", "flooding-memory", "routes", "routes-refusing", "single-log", "tree"] {
-        let summary = run(&campaign::tasks_of_architecture(architecture, 0, 1_000));
-        assert_eq!(summary.ending(), Ending::Holds, "{}", failures(&summary));
-        let shortcomings = architectures::find(architecture).expect("it is one").shortcomings;
-        for shortcoming in shortcomings {
-            // Each known shortcoming must show. Otherwise the architecture can do it after all.
-            assert!(summary.situations[shortcoming.what] > 0, "{architecture}: {}", shortcoming.what);
+        let seeds = if is_full() { 1_000 } else { 150 };
+        let summary = run(architecture, &campaign::tasks_of_architecture(architecture, 0, seeds));
+        if is_full() {
+            // A known shortcoming that no seed shows has been fixed, or is no longer tested.
+            for shortcoming in architectures::find(architecture).expect("the name is listed").shortcomings {
+                assert!(summary.situations[shortcoming.what] > 0, "{architecture}: {}", shortcoming.what);
+            }
         }
     }
 }
 
-/// Runs all tasks. Checks that every promise holds and that all situations are reached.
-fn holds(tasks: &[Task]) -> Summary {
-    let summary = run(tasks);
-    assert_eq!(summary.ending(), Ending::Holds, "{}", failures(&summary));
-    assert!(summary.never().is_empty(), "no seed reached {:?}", summary.never());
-    summary
-}
-
-fn run(tasks: &[Task]) -> Summary {
+/// Runs `tasks` on all cores, reports progress, and asserts that every invariant holds.
+fn run(name: &str, tasks: &[Task]) -> Summary {
     let jobs = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
-    campaign::run(tasks, jobs, |_| {})
+    let mut done = 0;
+    let summary = campaign::run(tasks, jobs, |_| {
+        done += 1;
+        if done % 250 == 0 || done == tasks.len() {
+            // The test harness captures `eprintln!`, but not direct writes.
+            writeln!(io::stderr(), "campaign {name}: {done} of {} runs", tasks.len())
+                .expect("stderr is open");
+        }
+    });
+    assert_eq!(summary.ending(), Ending::Holds, "{}", failures(&summary));
+    summary
 }
 
 /// The failures, each with the command that replays it.
@@ -58,7 +79,7 @@ fn failures(summary: &Summary) -> String {
         let broken = trial.broken.first().map(|broken| format!("{}: {}", broken.name, broken.because));
         let what = crash.or(broken).unwrap_or_default();
         format!(
-            "cargo run -p chaos-scenarios --bin chaos -- replay {} {}\n    {what}",
+            "cargo run --profile test -p chaos-scenarios --bin chaos -- replay {} {}\n    {what}",
             trial.story, trial.seed
         )
     });

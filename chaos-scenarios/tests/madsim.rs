@@ -7,6 +7,10 @@ mod engine;
 
 use chaos_scenarios::engines::Engine;
 
+/// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[test]
 fn three_hundred_seeds_of_clusters() {
     engine::seeds_hold(Engine::Madsim, 300);

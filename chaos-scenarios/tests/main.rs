@@ -9,3 +9,7 @@ mod determinism;
 mod documents;
 mod full_disks;
 mod turmoil;
+
+/// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

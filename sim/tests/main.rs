@@ -15,3 +15,7 @@ mod wal_crash;
 mod wal_damage;
 mod wal_room;
 mod windows;
+
+/// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -109,7 +109,7 @@ fn fresh_binary(name: &str) -> PathBuf {
         let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
         // With a test target, the dependencies have the features of `cargo test`, and are not
         // built again.
-        cargo.args(["build", "--quiet", "--bin", name, "--test", "systemd"]);
+        cargo.args(["build", "--quiet", "--bin", name, "--test", "odd_machines"]);
         cargo.arg("--profile").arg(profile);
         // Cargo sets these for a test. The build script of `ring` runs again if they change.
         for (name, _) in env::vars_os() {

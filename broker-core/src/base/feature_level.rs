@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// A feature level. Each level includes all lower levels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FeatureLevel(u16);
 
 impl FeatureLevel {
@@ -39,6 +39,13 @@ impl Default for FeatureLevel {
     /// The level assumed for a peer or stored value that specifies none.
     fn default() -> Self {
         FeatureLevel::FIRST
+    }
+}
+
+// Simulator traces hash this output, so it keeps the type's released name.
+impl fmt::Debug for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Level").field(&self.0).finish()
     }
 }
 

@@ -9,6 +9,10 @@ use std::process::Command;
 /// The test target that contains all integration tests of a package, one module each.
 const INTEGRATION: &str = "integration";
 
+/// Builds two programs together, so that they share one compilation of the core.
+const RELEASE_CORE: &str =
+    "--profile release-core -p broker-core -p chaos-scenarios --example load --bin chaos";
+
 /// A cargo command that builds a program.
 pub(crate) struct Build {
     command: Command,
@@ -95,7 +99,12 @@ pub(crate) fn release_quorate() -> Build {
 
 /// The fixed workload whose instructions `ci/count` counts.
 pub(crate) fn release_load_example() -> Build {
-    build("--release -p broker-core --example load", "release/examples/load")
+    build(RELEASE_CORE, "release-core/examples/load")
+}
+
+/// `chaos` without assertions, on the core of a release build.
+pub(crate) fn chaos_with_release_core() -> Build {
+    build(RELEASE_CORE, "release-core/chaos")
 }
 
 /// The `switches` package of this workspace.

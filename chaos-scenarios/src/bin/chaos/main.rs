@@ -33,6 +33,10 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+/// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Exit status: an invariant is violated.
 const VIOLATED: u8 = 1;
 /// Exit status: wrong use.

@@ -16,9 +16,10 @@ Checks that two builds of the simulator produce the same traces.
 Usage: ci/determinism [SEEDS] [--against PATH]
 
 Replays SEEDS (default: 20) seeds, spread over all scenarios, in the build of `cargo test` and
-in a release build. `cargo test` itself compares two runs of one build.
+in a build without assertions, whose core has the release settings. `cargo test` itself compares
+two runs of one build.
 
-  --against PATH   compare with this chaos binary instead of a release build, for example
+  --against PATH   compare with this chaos binary instead of the second build, for example
                    with the binary of an earlier commit";
 
 /// Exit codes of `chaos replay` after which there is no trace. A seed that violates an invariant has a trace.
@@ -42,7 +43,7 @@ fn run(args: &[String]) -> Result<()> {
     let tested = cargo::chaos_of_cargo_test().run()?;
     let (other_name, other) = match against {
         Some(path) => (path.display().to_string(), path),
-        None => ("release".to_owned(), cargo::release_chaos().run()?),
+        None => ("release".to_owned(), cargo::chaos_with_release_core().run()?),
     };
     let listing = Command::new(&tested).arg("list").read()?;
     let scenarios: Vec<&str> = listing.lines().filter_map(|line| line.split_whitespace().next()).collect();
