@@ -12,7 +12,7 @@
 //! | connections | `ConnectionTable` | `Conn`, `ConnectedClient`, `KeepAlive` |
 //! | `connect/` | `Admission`, `Successors` | `AuthState` |
 //! | `inbound/` | | `InboundOrder`, `UnconfirmedRefusals` |
-//! | `outbound/` | `FanOut` | `DeliveryCursors`, `Window`, `Qos0Backlog`, `RetainedBarrier`, `SendBuffer` |
+//! | `outbound/` | `FanOut` | `DeliveryCursors`, `Qos0Backlog`, `RetainedBarrier`, `SendBuffer` |
 //! | `flow_control/` | `LoadShedder` | `Pauses`, `RateLimiter` |
 //! | `stats/` | `Stats`, `SysPublisher`, `PacketTracer` | `ConnCounters` |
 

@@ -220,7 +220,7 @@ impl Harness {
 
     /// Advances time before waking the node, as if its process or host had been suspended.
     pub(crate) fn suspend(&mut self, duration: Duration) {
-        let _ = writeln!(self.timeline, "--- stands still for {} ms", duration.as_millis());
+        let _ = writeln!(self.timeline, "--- suspended for {} ms", duration.as_millis());
         self.now = self.now + duration;
         self.input(Input::Wake);
         self.turn();
@@ -320,8 +320,8 @@ impl Harness {
             }
             for AuthRequest { conn, data, is_first, .. } in self.node.take_auth_requests() {
                 let name = self.clients[&conn].name;
-                let begins = if is_first { "begins" } else { "goes on" };
-                let _ = writeln!(self.timeline, "{name} {begins} to prove: {}", data.escape_ascii());
+                let step = if is_first { "begins" } else { "continues" };
+                let _ = writeln!(self.timeline, "{name} authentication {step}: {}", data.escape_ascii());
                 let answer =
                     self.auth_answers.pop_front().expect("the test must script an answer for each step");
                 self.node.answer_auth(self.now, conn, answer);
@@ -373,8 +373,11 @@ impl Harness {
             }
             Output::ReadClient { conn, on } => {
                 let name = self.clients.get(&conn).map_or("?", |client| client.name);
-                let _ =
-                    writeln!(self.timeline, "{name} {}", if on { "is read again" } else { "is not read" });
+                let _ = writeln!(
+                    self.timeline,
+                    "{name} {}",
+                    if on { "reading resumed" } else { "reading paused" }
+                );
                 false
             }
             Output::Event(event) => {

@@ -95,12 +95,12 @@ fn disk_backpressure_pauses_reading_and_suspends_keep_alive() {
         harness.send("pub", publish("t", "x", QOS1, round + 1));
     }
     let timeline = harness.timeline();
-    assert!(timeline.ends_with("pub is not read\n"), "it ends with {}", &timeline[timeline.len() - 60..]);
+    assert!(timeline.ends_with("pub reading paused\n"), "it ends with {}", &timeline[timeline.len() - 60..]);
     harness.pass(Duration::from_secs(60));
     assert_eq!(harness.timeline(), "--- 60000 ms\n");
     harness.sync();
     let timeline = harness.timeline();
-    assert!(timeline.contains("pub is read again"));
+    assert!(timeline.contains("pub reading resumed"));
     harness.pass(Duration::from_secs(14));
     harness.pass(Duration::from_secs(2));
     assert_snapshot!(harness.timeline());
@@ -114,7 +114,7 @@ fn pubrel_flood_pauses_reading() {
     for _ in 0..4_096 {
         harness.send("pub", Packet::PubRel(ack(1)));
     }
-    assert!(harness.timeline().ends_with("pub is not read\n"));
+    assert!(harness.timeline().ends_with("pub reading paused\n"));
 }
 
 #[test]

@@ -194,7 +194,7 @@ impl Gateway {
         self.close_with_client_reason(id, reason, why, why);
     }
 
-    /// Like [`Gateway::close`], but the client receives `client_text` as the reason while `why` is logged.
+    /// Like [`Gateway::close`], but sends `client_text` to the client and logs `why`.
     fn close_with_client_reason(&mut self, id: ConnId, reason: ReasonCode, client_text: &str, why: &str) {
         self.log_close_reason(id, reason, why);
         self.send_disconnect(id, reason, client_text);

@@ -105,8 +105,7 @@ impl Gateway {
     /// \[MQTT-3.1.4-3\]
     pub fn evict(&mut self, session: Attachment) {
         let Some(id) = self.conns.of_session(session.incarnation) else { return };
-        let state = self.conns.state(id);
-        if !matches!(state, Some(ConnState::Open(connected) | ConnState::Frozen(connected)) if connected.session == session)
+        if self.conns.get(id).and_then(Conn::established).is_none_or(|connected| connected.session != session)
         {
             return;
         }
