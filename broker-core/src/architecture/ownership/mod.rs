@@ -276,7 +276,7 @@ impl Ownership {
                     self.shard_client.renew(gateway, &mut out);
                 }
             }
-            if is_idle && !self.is_transferring_leadership() && !gateway.is_turning_away() {
+            if is_idle && !self.is_transferring_leadership() && !gateway.is_draining() {
                 self.ticks.skip_idle_tick();
             }
         }

@@ -154,7 +154,7 @@ impl Gateway {
     }
 
     /// Whether clients are being redirected to other nodes.
-    pub(crate) fn is_turning_away(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.admission.is_draining()
     }
 
