@@ -340,11 +340,11 @@ fn synced_snapshot_supersedes_unapplied_entries() {
     let piece = Bytes::from_static(b"machine");
     let whole = Wire::Piece { term: Term(2), base: base.clone(), number: 0, count: 1, piece: piece.clone() };
     subject.receive(2, &whole).expect("the snapshot piece is valid");
-    let machine = write(&mut subject);
+    let snapshot = write(&mut subject);
     assert_eq!(subject.group.next_committed(), None, "the snapshot is not synced yet");
     let replica = subject.group.replica(|| panic!("the pending snapshot supersedes the applied state"));
     assert_eq!((replica.base, replica.machine), (base, vec![piece.clone()]));
-    subject.log.persisted(machine);
+    subject.log.persisted(snapshot);
     subject.group.advance(&mut subject.log, &mut Vec::new());
     assert_eq!(
         subject.group.next_committed(),

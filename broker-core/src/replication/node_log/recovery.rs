@@ -67,12 +67,12 @@ pub(super) fn read(
             Body::SnapshotPiece { group, piece } => pieces.entry(group).or_default().push(piece),
             Body::Base { group, base, pieces: count } => {
                 let mut all = pieces.remove(&group).unwrap_or_default();
-                let machine = usize::try_from(count)
+                let snapshot_chunks = usize::try_from(count)
                     .ok()
                     .and_then(|count| all.len().checked_sub(count))
                     .map(|begin| all.split_off(begin))
                     .ok_or(NodeLogError::Malformed(record.lsn))?;
-                let mut replica = Replica::at(base, machine);
+                let mut replica = Replica::at(base, snapshot_chunks);
                 // Keep the previous hard state, unless the snapshot's term is higher: the record of
                 // that term may be lost.
                 let before = found.removed_replicas.remove(&group);

@@ -53,10 +53,10 @@ impl NodeSnapshot {
     }
 
     /// Adds the missing shard states and encodes the complete snapshot.
-    pub fn complete(mut self, machines: impl IntoIterator<Item = (ShardId, Vec<Bytes>)>) -> Snapshot {
-        for (group, machine) in machines {
+    pub fn complete(mut self, states: impl IntoIterator<Item = (ShardId, Vec<Bytes>)>) -> Snapshot {
+        for (group, state) in states {
             if let Some(replica) = self.node_state.replicas.get_mut(&group) {
-                replica.machine = machine;
+                replica.machine = state;
             }
         }
         Snapshot { upto: self.upto, chunks: encode(self.node_state) }
@@ -69,7 +69,7 @@ pub(super) struct SnapshotGroup {
     hard: HardState,
     base: SnapshotMeta,
     /// The number of state machine chunks. They are followed by `entries` chunks of log entries.
-    machine: u32,
+    state_chunks: u32,
     entries: u32,
 }
 
@@ -88,7 +88,7 @@ pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
             group,
             hard: replica.hard,
             base: replica.base,
-            machine: count(replica.machine.len()),
+            state_chunks: count(replica.machine.len()),
             entries: count(entries.len()),
         });
         chunks.extend(replica.machine);
@@ -162,8 +162,8 @@ fn replica<'a>(
     group: SnapshotGroup,
     chunks: &mut impl Iterator<Item = &'a Bytes>,
 ) -> Option<(ShardId, Replica)> {
-    let machine: Vec<Bytes> = chunks.take(index(group.machine)).cloned().collect();
-    if machine.len() != index(group.machine) {
+    let state: Vec<Bytes> = chunks.take(index(group.state_chunks)).cloned().collect();
+    if state.len() != index(group.state_chunks) {
         return None;
     }
     let mut entries: Vec<LogEntry> = Vec::new();
@@ -171,7 +171,7 @@ fn replica<'a>(
         let piece: Vec<LogEntry> = format::exactly(chunks.next()?)?;
         entries.extend(piece);
     }
-    Some((group.group, Replica { hard: group.hard, base: group.base, machine, entries }))
+    Some((group.group, Replica { hard: group.hard, base: group.base, machine: state, entries }))
 }
 
 fn count(chunks: usize) -> u32 {

@@ -65,7 +65,7 @@ impl Space {
         let available = free.saturating_sub(with_margin(self.estimate.bytes()) + 2 * BLOCK_BYTES);
         let bytes = self.reserve_bytes().min(available / BLOCK_BYTES * BLOCK_BYTES);
         // A short reserve file is replaced only by a full-size one.
-        let is_better = |held: &Spare| held.bytes < bytes && bytes == self.reserve_bytes();
+        let is_better = |current: &Spare| current.bytes < bytes && bytes == self.reserve_bytes();
         if bytes == 0 || !self.reserve.as_ref().is_none_or(is_better) {
             return Ok(());
         }

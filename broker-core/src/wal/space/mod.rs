@@ -82,7 +82,7 @@ impl Space {
         }
         // Reuse the file as the reserve file: if the disk is full, a new one cannot be allocated.
         let is_usable = spare.bytes > 0 && spare.bytes.is_multiple_of(budget::BLOCK_BYTES);
-        if is_usable && self.reserve.as_ref().is_none_or(|held| held.bytes < spare.bytes) {
+        if is_usable && self.reserve.as_ref().is_none_or(|current| current.bytes < spare.bytes) {
             self.reserve.replace(spare)
         } else {
             Some(spare)
