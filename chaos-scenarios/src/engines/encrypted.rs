@@ -29,7 +29,7 @@ impl<'a> Certificates<'a> {
     pub(super) fn make(folder: &'a Path, addresses: impl Iterator<Item = IpAddr>) -> io::Result<Self> {
         let names = addresses.fold("node".to_owned(), |names, address| format!("{names},{address}"));
         let args = CertsArgs { folder: folder.to_owned(), names: vec![names], days: DAYS };
-        make(&args, &|_| Ok(())).map_err(|error| io::Error::other(error.to_string()))?;
+        issue(&args, &|_| Ok(())).map_err(|error| io::Error::other(error.to_string()))?;
         Ok(Certificates { folder })
     }
 
