@@ -3,15 +3,14 @@
 use crate::config::ClusterOptions;
 use crate::error::Failure;
 use crate::peer::Secret;
-use crate::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode, has_name};
+use crate::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode, uses_host_name};
 use crate::peer::frames::read_frame;
-use crate::peer::handshake::{ANYBODY, HandshakeError, Identity, OPERATOR, dial, in_time, nonce};
+use crate::peer::handshake::{ANY_NODE, HandshakeError, Identity, OPERATOR, dial, nonce, with_timeout};
 use crate::transport::{Net, connect_to_any};
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory, Refusal, ReplicaCountError};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,14 +22,14 @@ use tokio::time::{Instant, sleep, timeout};
 pub(crate) type Lost = BTreeMap<NodeId, Option<u64>>;
 
 /// Response timeout. It is longer than a member's own timeout for a membership change.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to retry an undecided membership change, and how long to tolerate unresponsive members
 /// while waiting for replicas to move.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a change waits while no member can be reached, as during a restart of the whole cluster.
 const RESTART_GRACE: Duration = Duration::from_secs(10);
 /// Polling interval for progress.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of retries, and the delay between them, for a change that the cluster's feature level
 /// does not allow yet. The level rises shortly after the last member has started.
 const FEATURE_LEVEL_RETRIES: u32 = 4;
@@ -40,9 +39,9 @@ const FEATURE_LEVEL_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct OperatorClient<N: Net> {
     net: N,
     identity: Identity,
-    /// The members to try. `at` is the index of the current one.
+    /// The members to try. `current` is the index of the current one.
     members: Vec<(NodeId, Address)>,
-    at: usize,
+    current: usize,
     connection: Option<N::Stream>,
     configured: BTreeMap<NodeId, Address>,
     /// How long to retry a request while no member can be reached.
@@ -50,50 +49,38 @@ pub(crate) struct OperatorClient<N: Net> {
 }
 
 /// The reason why a request to a member failed.
-#[derive(Debug)]
-enum Trouble {
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AdminError {
+    #[error("{}", describe_handshake_error(.0))]
     Handshake(HandshakeError),
-    Lost(io::Error),
+    #[error(transparent)]
+    Lost(#[from] io::Error),
+    #[error("the member runs an incompatible version; use the `quorate` binary of that version")]
     NotUnderstood,
-    /// Some members run a version that does not support host names in member addresses.
-    NoNames,
+    #[error(
+        "some members run a version without support for host names; upgrade them first, or use an IP address"
+    )]
+    HostNamesUnsupported,
     /// The member's version cannot change the replica count.
+    #[error("{}", ReplicaCountError::NotUpgraded)]
     FixedReplicaCount,
+    #[error("this node is not a member of the cluster; pass the configuration of a member with --config")]
     NotMember,
 }
 
-impl fmt::Display for Trouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Trouble::Handshake(HandshakeError::Lost(error)) | Trouble::Lost(error) => error.fmt(f),
-            Trouble::Handshake(
-                HandshakeError::Refused { why, .. } | HandshakeError::RefusedByThem(Some(why)),
-            ) => why.fmt(f),
-            Trouble::Handshake(error) => error.fmt(f),
-            Trouble::NotUnderstood => f.write_str(
-                "this version cannot talk with the one that it runs; use the `quorate` of that version",
-            ),
-            Trouble::NoNames => f.write_str(
-                "some members run a version that knows no names; upgrade them first, or give the address as a number",
-            ),
-            Trouble::FixedReplicaCount => ReplicaCountError::NotUpgraded.fmt(f),
-            Trouble::NotMember => f.write_str(
-                "it is no member of the cluster; give the configuration of one that is, with --config",
-            ),
-        }
+/// Omits which side refused the handshake, since the remedy is the same.
+fn describe_handshake_error(error: &HandshakeError) -> String {
+    match error {
+        HandshakeError::Lost(error) => error.to_string(),
+        HandshakeError::Refused { why, .. } | HandshakeError::RefusedByThem(Some(why)) => why.to_string(),
+        other => other.to_string(),
     }
 }
 
-impl Trouble {
+impl AdminError {
     /// Whether the connection failed, so that the member may just not be running.
     fn is_lost(&self) -> bool {
-        matches!(self, Trouble::Lost(_) | Trouble::Handshake(HandshakeError::Lost(_)))
-    }
-}
-
-impl From<io::Error> for Trouble {
-    fn from(error: io::Error) -> Self {
-        Trouble::Lost(error)
+        matches!(self, AdminError::Lost(_) | AdminError::Handshake(HandshakeError::Lost(_)))
     }
 }
 
@@ -105,7 +92,15 @@ impl<N: Net> OperatorClient<N> {
         let mut members = cluster.member_addresses();
         members.entry(NodeId(cluster.node)).or_insert_with(|| cluster.listen_address());
         let (members, configured) = (members.into_iter().collect(), cluster.member_addresses());
-        OperatorClient { net, identity, members, at: 0, connection: None, configured, grace: Duration::ZERO }
+        OperatorClient {
+            net,
+            identity,
+            members,
+            current: 0,
+            connection: None,
+            configured,
+            grace: Duration::ZERO,
+        }
     }
 
     /// Retries later requests for a few seconds if no member can be reached.
@@ -122,7 +117,7 @@ impl<N: Net> OperatorClient<N> {
     pub(crate) fn avoid(&mut self, node: NodeId) {
         if self.members.iter().any(|(other, _)| *other != node) {
             self.members.retain(|(other, _)| *other != node);
-            (self.at, self.connection) = (0, None);
+            (self.current, self.connection) = (0, None);
         }
     }
 
@@ -133,7 +128,15 @@ impl<N: Net> OperatorClient<N> {
     {
         let (net, identity) = (self.net.clone(), self.identity.clone());
         let (members, configured) = (vec![(node, address)], BTreeMap::new());
-        OperatorClient { net, identity, members, at: 0, connection: None, configured, grace: Duration::ZERO }
+        OperatorClient {
+            net,
+            identity,
+            members,
+            current: 0,
+            connection: None,
+            configured,
+            grace: Duration::ZERO,
+        }
     }
 
     /// Asks the current member which peers it has no link to. `None` if its version does not report
@@ -142,11 +145,11 @@ impl<N: Net> OperatorClient<N> {
     /// # Errors
     /// If the member does not respond.
     pub(crate) async fn links(&mut self) -> Result<Option<Lost>, Failure> {
-        let (node, address) = self.members[self.at].clone();
+        let (node, address) = self.members[self.current].clone();
         match self.request_from(node, &address, &AdminRequest::Links).await {
             Ok(AdminResponse::Links(lost)) => Ok(Some(lost)),
-            Ok(_) | Err(Trouble::NotUnderstood | Trouble::NotMember) => Ok(None),
-            Err(trouble) => Err(nobody(&[(node, address, trouble)])),
+            Ok(_) | Err(AdminError::NotUnderstood | AdminError::NotMember) => Ok(None),
+            Err(error) => Err(unreachable_failure(&[(node, address, error)])),
         }
     }
 
@@ -155,12 +158,12 @@ impl<N: Net> OperatorClient<N> {
     ///
     /// # Errors
     /// If the member does not respond, or rejects the request.
-    pub(crate) async fn look(&mut self, path: &str) -> Result<Option<String>, Failure> {
-        let (node, address) = self.members[self.at].clone();
+    pub(crate) async fn inspect(&mut self, path: &str) -> Result<Option<String>, Failure> {
+        let (node, address) = self.members[self.current].clone();
         match self.request_from(node, &address, &AdminRequest::Look(path.to_owned())).await {
-            Ok(AdminResponse::Seen(seen)) => seen.map(Some).map_err(Failure::run),
-            Ok(_) | Err(Trouble::NotUnderstood | Trouble::NotMember) => Ok(None),
-            Err(trouble) => Err(nobody(&[(node, address, trouble)])),
+            Ok(AdminResponse::Seen(json)) => json.map(Some).map_err(Failure::run),
+            Ok(_) | Err(AdminError::NotUnderstood | AdminError::NotMember) => Ok(None),
+            Err(error) => Err(unreachable_failure(&[(node, address, error)])),
         }
     }
 
@@ -169,9 +172,9 @@ impl<N: Net> OperatorClient<N> {
     /// # Errors
     /// If no member responds.
     pub(crate) async fn directory(&mut self) -> Result<Directory, Failure> {
-        match self.ask(&AdminRequest::Members).await? {
+        match self.request_from_any_member(&AdminRequest::Members).await? {
             (_, AdminResponse::Members(directory)) => Ok(*directory),
-            (node, _) => Err(nonsense(node)),
+            (node, _) => Err(unexpected_response(node)),
         }
     }
 
@@ -180,24 +183,24 @@ impl<N: Net> OperatorClient<N> {
     /// # Errors
     /// If no member returns that version within a minute.
     pub(crate) async fn directory_since(&mut self, version: u64) -> Result<Directory, Failure> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + RETRY_TIMEOUT;
         loop {
             let failure = match self.directory().await {
                 Ok(directory) if directory.version() >= version => return Ok(directory),
                 Ok(_) => Failure::run(
-                    "no member that answers knows what was decided; see to it that more than half of the members are up",
+                    "no reachable member has applied the change; make sure that a majority of the members is running",
                 ),
                 Err(failure) => failure,
             };
             if Instant::now() >= end {
                 return Err(failure);
             }
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Submits `change` and retries for up to a minute until it is decided. Returns the version of
-    /// the cluster directory that contains the change. Calls `tell` with a message on each retry of
+    /// the cluster directory that contains the change. Calls `report` with a message on each retry of
     /// an undecided change.
     ///
     /// # Errors
@@ -205,13 +208,14 @@ impl<N: Net> OperatorClient<N> {
     pub(crate) async fn decide(
         &mut self,
         change: &Change,
-        mut tell: impl FnMut(&str) -> Result<(), Failure>,
+        mut report: impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<u64, Failure> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + RETRY_TIMEOUT;
         let mut level_retries = FEATURE_LEVEL_RETRIES;
         loop {
-            let (node, answer) = self.ask(&AdminRequest::Change(change.clone())).await?;
-            match answer {
+            let (node, response) =
+                self.request_from_any_member(&AdminRequest::Change(change.clone())).await?;
+            match response {
                 AdminResponse::Changed(Ok(version)) => return Ok(version),
                 AdminResponse::Changed(Err(Refusal::ReplicaCount(ReplicaCountError::NotUpgraded)))
                     if level_retries > 0 =>
@@ -222,14 +226,16 @@ impl<N: Net> OperatorClient<N> {
                 }
                 AdminResponse::Changed(Err(refusal)) => return Err(Failure::run(refusal.to_string())),
                 AdminResponse::Undecided if Instant::now() < end => {
-                    tell(&format!("node {node} cannot tell whether it is decided; it is asked for again"))?;
+                    report(&format!(
+                        "node {node} does not know yet whether the change is committed; retrying"
+                    ))?;
                     self.advance_to_next_member();
                 }
                 AdminResponse::Undecided => {
                     return Err(Failure::run(format!(
-                        "the cluster has not decided within {} s, and may do so later; see to it that more than half of the members are up, \
-                         and ask again",
-                        PATIENCE.as_secs()
+                        "the cluster has not committed the change within {} s, but may do so later; make sure \
+                         that a majority of the members is running, and repeat the command",
+                        RETRY_TIMEOUT.as_secs()
                     )));
                 }
                 AdminResponse::Members(_)
@@ -237,109 +243,110 @@ impl<N: Net> OperatorClient<N> {
                 | AdminResponse::Seen(_)
                 | AdminResponse::Papers(_)
                 | AdminResponse::NotUnderstood => {
-                    return Err(nonsense(node));
+                    return Err(unexpected_response(node));
                 }
             }
         }
     }
 
     /// Waits without a time limit until a cluster directory of at least `version` shows that
-    /// rebalancing has finished. Calls `tell` whenever the number of replicas left to move changes.
+    /// rebalancing has finished. Calls `report` whenever the number of replicas left to move changes.
     ///
     /// # Errors
     /// If no member responds for a minute.
     pub(crate) async fn settled(
         &mut self,
         version: u64,
-        mut tell: impl FnMut(&str) -> Result<(), Failure>,
+        mut report: impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<Directory, Failure> {
-        let mut told = None;
+        let mut reported = None;
         loop {
             let directory = self.directory_since(version).await?;
             if directory.is_at_rest() {
                 return Ok(directory);
             }
             let left = directory.to_move();
-            if told.replace(left) != Some(left) {
-                tell(&progress(&directory))?;
+            if reported.replace(left) != Some(left) {
+                report(&progress(&directory))?;
             }
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Tries the members in turn. Returns the first response and the member that sent it.
-    async fn ask(&mut self, question: &AdminRequest) -> Result<(NodeId, AdminResponse), Failure> {
+    async fn request_from_any_member(
+        &mut self,
+        request: &AdminRequest,
+    ) -> Result<(NodeId, AdminResponse), Failure> {
         let end = Instant::now() + self.grace;
         loop {
-            match self.ask_each_once(question).await {
-                Ok(answered) => return Ok(answered),
-                Err(troubles)
-                    if Instant::now() < end && troubles.iter().all(|(.., trouble)| trouble.is_lost()) =>
-                {
-                    sleep(ASK_EVERY).await;
+            match self.try_each_member(request).await {
+                Ok(response) => return Ok(response),
+                Err(errors) if Instant::now() < end && errors.iter().all(|(.., error)| error.is_lost()) => {
+                    sleep(POLL_INTERVAL).await;
                 }
-                Err(troubles) => return Err(nobody(&troubles)),
+                Err(errors) => return Err(unreachable_failure(&errors)),
             }
         }
     }
 
-    async fn ask_each_once(
+    async fn try_each_member(
         &mut self,
-        question: &AdminRequest,
-    ) -> Result<(NodeId, AdminResponse), Vec<(NodeId, Address, Trouble)>> {
-        let mut troubles = Vec::new();
+        request: &AdminRequest,
+    ) -> Result<(NodeId, AdminResponse), Vec<(NodeId, Address, AdminError)>> {
+        let mut errors = Vec::new();
         for _ in 0..self.members.len() {
-            let (node, address) = self.members[self.at].clone();
-            match self.request_from(node, &address, question).await {
-                Ok(answer) => return Ok((node, answer)),
-                Err(Trouble::NotUnderstood) if matches!(question, AdminRequest::Change(change) if has_name(change)) =>
+            let (node, address) = self.members[self.current].clone();
+            match self.request_from(node, &address, request).await {
+                Ok(response) => return Ok((node, response)),
+                Err(AdminError::NotUnderstood) if matches!(request, AdminRequest::Change(change) if uses_host_name(change)) =>
                 {
-                    troubles.push((node, address, Trouble::NoNames));
+                    errors.push((node, address, AdminError::HostNamesUnsupported));
                 }
-                Err(Trouble::NotUnderstood)
-                    if matches!(question, AdminRequest::Change(Change::Replicas(_))) =>
+                Err(AdminError::NotUnderstood)
+                    if matches!(request, AdminRequest::Change(Change::Replicas(_))) =>
                 {
-                    troubles.push((node, address, Trouble::FixedReplicaCount));
+                    errors.push((node, address, AdminError::FixedReplicaCount));
                 }
-                Err(trouble) => troubles.push((node, address, trouble)),
+                Err(error) => errors.push((node, address, error)),
             }
             self.advance_to_next_member();
         }
-        Err(troubles)
+        Err(errors)
     }
 
     fn advance_to_next_member(&mut self) {
         self.connection = None;
-        self.at = (self.at + 1) % self.members.len();
+        self.current = (self.current + 1) % self.members.len();
     }
 
     async fn request_from(
         &mut self,
         node: NodeId,
         address: &Address,
-        question: &AdminRequest,
-    ) -> Result<AdminResponse, Trouble> {
+        request: &AdminRequest,
+    ) -> Result<AdminResponse, AdminError> {
         if let Some(mut stream) = self.connection.take()
-            && let Ok(answer) = converse(&mut stream, node, question).await
+            && let Ok(response) = round_trip(&mut stream, node, request).await
         {
             self.connection = Some(stream);
-            return Ok(answer);
+            return Ok(response);
         }
         // There is no usable connection: this is the first request, or the member has restarted.
-        let numbers = self.net.look_up(address).await?;
+        let resolved = self.net.look_up(address).await?;
         let handshake = async {
-            let mut stream = connect_to_any(&self.net, address, &numbers).await?;
+            let mut stream = connect_to_any(&self.net, address, &resolved).await?;
             dial(&mut stream, &self.identity, node, nonce()?, 0).await?;
             Ok(stream)
         };
-        let mut stream = in_time(handshake).await.map_err(Trouble::Handshake)?;
-        let answer = converse(&mut stream, node, question).await?;
+        let mut stream = with_timeout(handshake).await.map_err(AdminError::Handshake)?;
+        let response = round_trip(&mut stream, node, request).await?;
         self.connection = Some(stream);
-        Ok(answer)
+        Ok(response)
     }
 }
 
-/// Sends `question` to the member at `number`, regardless of its node ID. `number` is a socket
+/// Sends `request` to the member at `socket_addr`, regardless of its node ID. `socket_addr` is a socket
 /// address that `address` resolves to.
 ///
 /// # Errors
@@ -348,62 +355,62 @@ pub(crate) async fn request_from_any_node<N: Net>(
     net: &N,
     identity: &Identity,
     address: &Address,
-    number: SocketAddr,
-    question: &AdminRequest,
-) -> Result<AdminResponse, String> {
-    let asking = async {
-        let handshake = async {
-            let mut stream = net.connect_to(address, number).await?;
-            dial(&mut stream, identity, ANYBODY, nonce()?, 0).await?;
-            Ok(stream)
-        };
-        let mut stream = in_time(handshake).await.map_err(Trouble::Handshake)?;
-        converse(&mut stream, ANYBODY, question).await
+    socket_addr: SocketAddr,
+    request: &AdminRequest,
+) -> Result<AdminResponse, AdminError> {
+    let handshake = async {
+        let mut stream = net.connect_to(address, socket_addr).await?;
+        dial(&mut stream, identity, ANY_NODE, nonce()?, 0).await?;
+        Ok(stream)
     };
-    asking.await.map_err(|trouble: Trouble| trouble.to_string())
+    let mut stream = with_timeout(handshake).await.map_err(AdminError::Handshake)?;
+    round_trip(&mut stream, ANY_NODE, request).await
 }
 
-async fn converse<S>(stream: &mut S, node: NodeId, question: &AdminRequest) -> Result<AdminResponse, Trouble>
+async fn round_trip<S>(
+    stream: &mut S,
+    node: NodeId,
+    request: &AdminRequest,
+) -> Result<AdminResponse, AdminError>
 where
     S: crate::transport::Stream,
 {
-    let asking = async {
-        stream.write_all(&encode(question)).await?;
+    let exchange = async {
+        stream.write_all(&encode(request)).await?;
         stream.flush().await?;
         read_frame(stream).await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
     };
-    let frame = timeout(ANSWER_MAX, asking).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    let frame =
+        timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     match decode(&frame) {
-        None | Some(AdminResponse::NotUnderstood) => Err(Trouble::NotUnderstood),
+        None | Some(AdminResponse::NotUnderstood) => Err(AdminError::NotUnderstood),
         // A node that has not joined yet has an empty directory, and a node that has left has a
         // stale one.
         Some(AdminResponse::Members(directory))
-            if directory.version() == 0 || (node != ANYBODY && !directory.members().contains_key(&node)) =>
+            if directory.version() == 0 || (node != ANY_NODE && !directory.members().contains_key(&node)) =>
         {
-            Err(Trouble::NotMember)
+            Err(AdminError::NotMember)
         }
-        Some(answer) => Ok(answer),
+        Some(response) => Ok(response),
     }
 }
 
 /// Builds the error for the case that no member responded. Actionable errors take precedence over
 /// connection failures, which may only mean that a member is not running.
-fn nobody(troubles: &[(NodeId, Address, Trouble)]) -> Failure {
-    if let Some((node, address, trouble)) = troubles.iter().find(|(.., trouble)| !trouble.is_lost()) {
-        return Failure::run(format!("node {node} at {address}: {trouble}"));
+fn unreachable_failure(errors: &[(NodeId, Address, AdminError)]) -> Failure {
+    if let Some((node, address, error)) = errors.iter().find(|(.., error)| !error.is_lost()) {
+        return Failure::run(format!("node {node} at {address}: {error}"));
     }
-    let each: Vec<String> = troubles
-        .iter()
-        .map(|(node, address, trouble)| format!("node {node} at {address}: {trouble}"))
-        .collect();
+    let each: Vec<String> =
+        errors.iter().map(|(node, address, error)| format!("node {node} at {address}: {error}")).collect();
     Failure::run(format!(
-        "no member answers ({}); start one of them, or give the configuration of a member that runs with --config",
+        "no member answers ({}); start one of them, or pass the configuration of a running member with --config",
         each.join("; ")
     ))
 }
 
-fn nonsense(node: NodeId) -> Failure {
-    Failure::run(format!("node {node}: {}", Trouble::NotUnderstood))
+fn unexpected_response(node: NodeId) -> Failure {
+    Failure::run(format!("node {node}: {}", AdminError::NotUnderstood))
 }
 
 /// Describes the progress of rebalancing.

@@ -7,7 +7,7 @@ use std::io::{self, Write as _};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     kind: Kind,
-    sentence: String,
+    message: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +18,13 @@ enum Kind {
 
 impl Failure {
     /// An invalid command line or configuration: exit status 2.
-    pub fn usage(sentence: impl Into<String>) -> Self {
-        Failure { kind: Kind::Usage, sentence: sentence.into() }
+    pub fn usage(message: impl Into<String>) -> Self {
+        Failure { kind: Kind::Usage, message: message.into() }
     }
 
     /// A failure caused by the host, the data or the network: exit status 1.
-    pub fn run(sentence: impl Into<String>) -> Self {
-        Failure { kind: Kind::Run, sentence: sentence.into() }
+    pub fn run(message: impl Into<String>) -> Self {
+        Failure { kind: Kind::Run, message: message.into() }
     }
 
     /// The exit status of the process.
@@ -45,7 +45,7 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.sentence)
+        f.write_str(&self.message)
     }
 }
 

@@ -117,7 +117,7 @@ fn check_reads_the_data() {
     assert!(check(folder).status.success());
 
     write(folder, "q.toml", &format!("{BASE}{}", cluster()));
-    both_refuse(folder, "cannot become a member's");
+    both_refuse(folder, "cannot be used by a cluster member");
 
     write(folder, "q.toml", BASE);
     let has_message = |(path, bytes): (PathBuf, Option<Vec<u8>>)| {

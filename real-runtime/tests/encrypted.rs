@@ -125,17 +125,17 @@ fn handshake_failures_are_logged_with_their_cause() {
     let address = broker.address_of("mqtts");
     let mut plain = dial(address);
     plain.write_all(b"\x10\x0d\0\x04MQTT\x04\x02\0\x3c\0\x01c").expect("it listens");
-    broker.log_line("it does not speak TLS, and this port does");
+    broker.log_line("the client sent plaintext to a TLS port");
     let stranger = tempdir().expect("a temporary folder");
     certify(stranger.path(), &["lamp"]);
     let mut trusts_others = encrypt(stranger.path(), address, None);
     trusts_others.flush().expect_err("the broker is not of its authority");
-    broker.log_line("it does not accept this node's certificate");
+    broker.log_line("the peer rejected this node's certificate");
     let mut nobody = encrypt(folder.path(), address, None);
     // In TLS 1.3 the client completes its handshake before the broker detects the missing
     // certificate.
     let _ = nobody.flush();
-    broker.log_line("it has no certificate, and without one nobody is let in here");
+    broker.log_line("the peer sent no certificate, but this listener requires one");
     broker.terminate();
     assert!(broker.end().status.success());
 }
@@ -190,15 +190,15 @@ fn invalid_certificate_files_are_rejected_at_startup() {
     assert!(sentence.contains("broker.key does not belong to the certificate in"), "{sentence}");
     std::fs::copy(certs.join("lamp.key"), certs.join("broker.crt")).expect("writable");
     let sentence = refusal(folder.path());
-    assert!(sentence.contains("has no certificate; give a file in PEM"), "{sentence}");
+    assert!(sentence.contains("contains no certificate; use a PEM file"), "{sentence}");
     std::fs::write(certs.join("broker.crt"), b"\x30\x82\x01\x0a\x02\x82").expect("writable");
     let sentence = refusal(folder.path());
-    assert!(sentence.contains("broker.crt is not in PEM; write it anew: openssl x509"), "{sentence}");
+    assert!(sentence.contains("broker.crt is not in PEM format; convert it: openssl x509"), "{sentence}");
     std::fs::remove_file(certs.join("broker.crt")).expect("it was there");
     certify(folder.path(), &["broker"]);
     std::fs::copy(certs.join("lamp.crt"), certs.join("ca.crt")).expect("writable");
     let sentence = refusal(folder.path());
-    assert!(sentence.contains("ca.crt has a certificate that is not of an authority"), "{sentence}");
+    assert!(sentence.contains("ca.crt contains a certificate that is not a CA certificate"), "{sentence}");
     std::fs::remove_file(certs.join("ca.key")).expect("it was there");
     let more = run(quorate().arg("certs").arg(&certs).arg("bulb"));
     assert!(more.sentence(1).contains("has ca.crt but no ca.key; restore the missing file"), "{more:?}");

@@ -73,7 +73,7 @@ fn new_host_joins_with_a_token() {
 
     let mut joined = Running::start(in_folder(folder, &["join", token]).stdin(Stdio::null()));
     joined.line("cluster ready");
-    members[0].log_line("a machine came with an invitation: it got the cluster's secret");
+    members[0].log_line("a host presented an invitation: sent the cluster secret");
     let own = folder.join("quorate-node");
     assert_eq!(fs::read_to_string(own.join("cluster-secret")).expect("written"), secret);
     assert!(fs::read_to_string(own.join("passwords")).expect("written").contains("alice"));

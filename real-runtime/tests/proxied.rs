@@ -83,7 +83,7 @@ fn missing_proxy_header_is_refused_and_logged() {
     assert_eq!(Client::over(own, "the proxy itself", true, None).1, [0, 0]);
     let mqtt = b"\x10\x0d\0\x04MQTT\x04\x02\0\x3c\0\x01a";
     let _plain = forward(address, mqtt);
-    node.log_line("does not begin with the address of its client");
+    node.log_line("sent no PROXY header");
     // A peer that is not a trusted proxy cannot spoof its address with a PROXY header.
     let mut liar = dial(address);
     liar.write_all(&header(9)).expect("it reads");
@@ -92,5 +92,5 @@ fn missing_proxy_header_is_refused_and_logged() {
     let ended = node.end();
     assert!(ended.status.success() && !ended.stderr.contains("192.0.2.9"), "{ended:?}");
     let audit = fs::read_to_string(folder.path().join("audit")).expect("it is there");
-    assert!(!audit.contains("hung up") && !audit.contains("broke"), "{audit}");
+    assert!(!audit.contains("closed the connection") && !audit.contains("cannot read"), "{audit}");
 }

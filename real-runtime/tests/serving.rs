@@ -156,7 +156,7 @@ fn second_signal_exits_immediately() {
     broker.terminate();
     let ended = broker.end();
     assert_eq!(ended.status.code(), Some(1));
-    assert!(ended.stderr.contains("quorate: stopped at once by a second signal"), "{ended:?}");
+    assert!(ended.stderr.contains("quorate: stopped immediately by a second signal"), "{ended:?}");
 }
 
 #[test]

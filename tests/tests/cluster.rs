@@ -43,7 +43,7 @@ fn members_that_encrypt_are_a_cluster_for_their_operator_too() {
     // A member that was not told to encrypt is told what is wrong.
     let in_the_clear = cluster.members_with(1, "ca = ", "# ca = ");
     assert!(!in_the_clear.status.success(), "{in_the_clear:?}");
-    cluster.await_line(1, "it does not encrypt, and this member does; set `cluster.ca`");
+    cluster.await_line(1, "the peer does not use TLS, but this member does; set `cluster.ca`");
     go_on_at_another_node(cluster);
 }
 

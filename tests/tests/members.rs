@@ -111,8 +111,8 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
 
     // A fourth joins: it is given its share, and nothing moves but to it.
     cluster.start_joiner(4, "");
-    let not_yet = cluster.await_line(4, "no link with a member");
-    assert!(not_yet.contains("take it in with `quorate members join`"), "{not_yet}");
+    let not_yet = cluster.await_line(4, "the handshake with a member failed");
+    assert!(not_yet.contains("add it with `quorate members join`"), "{not_yet}");
     let address = cluster.members_address(4).to_string();
     let (moved, lines) = change(cluster, 1, &["join", "4", &address]);
     assert_eq!(lines[0], "node 4 joins");
@@ -145,7 +145,7 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
         .expect("the folder is writable");
     let refused = cluster.members_with(2, "/secret\"", "/wrong\"");
     let sentence = format!(
-        "quorate: node 1 at {}: the secrets differ; give all members the same `cluster.secret_file`",
+        "quorate: node 1 at {}: the cluster secrets differ; give all members the same `cluster.secret_file`",
         cluster.members_address(1)
     );
     assert_eq!((refused.status.code(), &refused.lines[..]), (Some(1), &[sentence][..]));
@@ -155,7 +155,7 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     assert_eq!((moved, lines[0].as_str()), (0, "node 1 leaves"));
     cluster.await_line(
         1,
-        "this node is no member of the cluster any more, and holds nothing: it may be switched off",
+        "this node is no member of the cluster any more, and holds no data: it may be switched off",
     );
     cluster.stop(1);
     await_all(news, "without the first node");

@@ -122,7 +122,7 @@ impl Fuzz {
             }),
             target("password files", text(&[PASSWORDS]), |input, folder| {
                 let read = Passwords::read(&written(folder, &input[0]));
-                read.is_ok_and(|passwords| !passwords.knows("nobody"))
+                read.is_ok_and(|passwords| !passwords.contains_user("nobody"))
             }),
             target("access files of mosquitto", text(&[ACCESS]), |input, _| {
                 str::from_utf8(&input[0]).is_ok_and(|text| convert(text).is_ok())

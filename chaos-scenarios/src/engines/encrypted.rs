@@ -52,7 +52,7 @@ impl<'a> Certificates<'a> {
         let text = "[cluster]\nname = \"run\"\nnode = 1\nlisten = \"127.0.0.1:1\"\nmembers = []";
         let mut config: Config = toml::from_str(text).map_err(io::Error::other)?;
         self.encrypt(&mut config)?;
-        let keys = Keys::of(&config).map_err(io::Error::other)?;
+        let keys = Keys::load(&config).map_err(io::Error::other)?;
         Ok(EncryptedNet { net: SecureNet::new(net, keys), members_port })
     }
 }

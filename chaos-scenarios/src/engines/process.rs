@@ -219,8 +219,8 @@ async fn conduct(
 ) -> io::Result<Option<String>> {
     let mut signals = match watch {
         Watch::Nothing => None,
-        Watch::Signals => Some(StopSignals::catch()?),
-        Watch::SignalsAndInput => Some(StopSignals::catch()?.and_end_of_input()?),
+        Watch::Signals => Some(StopSignals::install()?),
+        Watch::SignalsAndInput => Some(StopSignals::install()?.with_stdin_eof()?),
     };
     let at_work = operator.clone();
     spawn_local(async move { at_work.work().await });

@@ -154,7 +154,7 @@ async fn conduct(
     folder: &Path,
     begun: &Cell<Option<std::time::Instant>>,
 ) -> io::Result<Option<String>> {
-    let mut signals = StopSignals::catch()?;
+    let mut signals = StopSignals::install()?;
     loopback::check_available()?;
     let net = free_net(recipe.nodes);
     let mut hosts = Vec::new();

@@ -58,7 +58,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     /// If the path is unknown or the query is invalid.
     pub(super) async fn answer(&self, path: &str, query: &str) -> Result<Value, String> {
         let fields = Query::parse(query);
-        let limit = fields.wanted()?.limit;
+        let limit = fields.list_query().map_err(|error| error.to_string())?.limit;
         match path {
             "/cluster" => self.picture().await,
             "/clients" => {
@@ -140,8 +140,9 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     /// # Errors
     /// If the local node rejects the request. Members that fail are omitted instead.
     pub(super) async fn ask(&self, path: impl Fn(NodeId) -> String) -> Result<Answers, String> {
-        let own =
-            ApiRequest::parse(&path(self.own)).and_then(|inquiry| self.node.borrow_mut().look(&inquiry))?;
+        let own = ApiRequest::parse(&path(self.own))
+            .and_then(|request| self.node.borrow_mut().inspect(&request))
+            .map_err(|error| error.to_string())?;
         let mut answers = Answers::from([(self.own, own)]);
         let Some((_, client)) = &self.membership else { return Ok(answers) };
         let mut asked = JoinSet::new();
@@ -151,7 +152,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
             let free = self.connections.borrow_mut().remove(&node);
             let (mut client, path) = (free.unwrap_or_else(|| client.for_one(node, address)), path(node));
             asked.spawn_local(async move {
-                let seen = timeout(ANSWER_MAX, client.look(&path)).await.ok()?.ok()??;
+                let seen = timeout(ANSWER_MAX, client.inspect(&path)).await.ok()?.ok()??;
                 Some((node, client, serde_json::from_str(&seen).ok()?))
             });
         }

@@ -53,7 +53,7 @@ where
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                if server.cluster.node().borrow_mut().not_accepted("the dashboard", error) {
+                if server.cluster.node().borrow_mut().on_accept_error("the dashboard", error) {
                     sleep(BACK_OFF).await;
                 }
                 continue;
@@ -141,7 +141,7 @@ impl<N: Net + Clone + 'static> Server<N> {
         let mut node = self.cluster.node().borrow_mut();
         let alerts = node.alert_tracker().active().map(|notice| notice.alert).collect();
         let concerns = Concerns { alerts, certificate: self.certificate() };
-        let text = metrics::text(node.numbers(), node.health(), concerns);
+        let text = metrics::text(node.metrics(), node.health(), concerns);
         respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.into())
     }
 

@@ -39,7 +39,7 @@ pub(super) fn begin<N: Net + Clone + 'static>(server: Rc<Server<N>>, query: &Que
     let pair = |name: &str| query.get(name).map(|value| (name.to_owned(), value.to_owned()));
     let pairs: Vec<(String, String)> = ["client", "topic"].into_iter().filter_map(pair).collect();
     let wanted = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
-    ApiRequest::parse(&format!("/trace?{wanted}"))?;
+    ApiRequest::parse(&format!("/trace?{wanted}")).map_err(|error| error.to_string())?;
     let reading =
         Reading { server, wanted, after: BTreeMap::new(), end: Instant::now() + TRACE_DURATION_MAX };
     let lines = stream::unfold(reading, |mut reading| async {

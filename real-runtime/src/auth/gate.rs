@@ -2,8 +2,8 @@
 //! determine its permissions.
 
 use super::password_cache::PasswordCache;
-use super::{Exchange, Passwords};
-use crate::config::{AclRule, permissions};
+use super::{Exchange, Passwords, ScramError};
+use crate::config::{self, AclRule};
 use broker_core::auth::{AuthProvider, Credentials, Decision, Permissions};
 use bytes::Bytes;
 use std::sync::{Arc, LazyLock};
@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock};
 #[derive(Clone, Debug)]
 pub struct Anonymous {
     acl: Arc<[AclRule]>,
-    names_are_proven: bool,
+    are_names_reserved: bool,
 }
 
 /// Authenticates clients by user name and password.
@@ -21,20 +21,20 @@ pub struct PasswordGate {
     acl: Arc<[AclRule]>,
     passwords: Arc<Passwords>,
     /// Cache of successful checks against `passwords`.
-    remembered: Arc<PasswordCache>,
-    anonymous_too: bool,
+    cache: Arc<PasswordCache>,
+    allows_anonymous: bool,
 }
 
 impl Anonymous {
-    /// Creates a gatekeeper that authorizes clients with `acl`.
+    /// Creates a provider that authorizes clients with `acl`.
     pub fn new(acl: Arc<[AclRule]>) -> Self {
-        Anonymous { acl, names_are_proven: false }
+        Anonymous { acl, are_names_reserved: false }
     }
 
     /// Reserves user names for clients that authenticate with a certificate. Any other client that
     /// sends a user name is refused.
-    pub fn where_names_are_proven(self) -> Self {
-        Anonymous { names_are_proven: true, ..self }
+    pub fn reserve_user_names(self) -> Self {
+        Anonymous { are_names_reserved: true, ..self }
     }
 
     /// Whether there are access rules.
@@ -48,32 +48,32 @@ impl Anonymous {
     }
 
     /// The permissions of a client, or `None` if it must not be connected. `user` is the name that
-    /// it claims, and `proven` is the name in its verified certificate.
-    pub fn rights(
+    /// it claims, and `certified_user` is the name in its verified certificate.
+    pub fn permissions(
         &self,
         client_id: &str,
         user: Option<&str>,
-        proven: Option<&str>,
+        certified_user: Option<&str>,
     ) -> Option<Arc<Permissions>> {
-        if self.names_are_proven && user.is_some() && proven.is_none() {
+        if self.are_names_reserved && user.is_some() && certified_user.is_none() {
             return None;
         }
         // An unauthenticated user name grants no permissions.
-        rights(&self.acl, client_id, proven)
+        permissions_under(&self.acl, client_id, certified_user)
     }
 }
 
 impl PasswordGate {
-    /// Creates a gatekeeper that authorizes clients with `acl`. If `anonymous_too` is set, it also
+    /// Creates a provider that authorizes clients with `acl`. If `allows_anonymous` is set, it also
     /// accepts clients without a user name.
-    pub fn new(acl: Arc<[AclRule]>, passwords: Arc<Passwords>, anonymous_too: bool) -> Self {
-        PasswordGate { acl, passwords, remembered: Arc::new(PasswordCache::new()), anonymous_too }
+    pub fn new(acl: Arc<[AclRule]>, passwords: Arc<Passwords>, allows_anonymous: bool) -> Self {
+        PasswordGate { acl, passwords, cache: Arc::new(PasswordCache::new()), allows_anonymous }
     }
 
     /// Replaces the passwords and clears the cache. Checks in progress finish with the old
     /// passwords.
     pub fn replace(&mut self, passwords: Arc<Passwords>) {
-        (self.passwords, self.remembered) = (passwords, Arc::new(PasswordCache::new()));
+        (self.passwords, self.cache) = (passwords, Arc::new(PasswordCache::new()));
     }
 
     /// Starts a SCRAM-SHA-256 exchange from the client's first message. Returns the exchange and
@@ -81,8 +81,8 @@ impl PasswordGate {
     ///
     /// # Errors
     /// If the message is invalid or no random nonce can be generated.
-    pub fn begin_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), String> {
-        self.passwords.begin_scram(message)
+    pub fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
+        self.passwords.start_scram(message)
     }
 
     /// Whether there are access rules.
@@ -96,59 +96,61 @@ impl PasswordGate {
     }
 
     /// The current permissions of a client that authenticated as `user`, or `None` if it must no
-    /// longer be connected. `proven` is the user name in its verified certificate.
-    pub fn rights(
+    /// longer be connected. `certified_user` is the user name in its verified certificate.
+    pub fn permissions(
         &self,
         client_id: &str,
         user: Option<&str>,
-        proven: Option<&str>,
+        certified_user: Option<&str>,
     ) -> Option<Arc<Permissions>> {
-        let may_be_here = match (proven, user) {
+        let is_allowed = match (certified_user, user) {
             (Some(_), _) => true,
-            (None, Some(user)) => self.passwords.knows(user),
-            (None, None) => self.anonymous_too,
+            (None, Some(user)) => self.passwords.contains_user(user),
+            (None, None) => self.allows_anonymous,
         };
-        may_be_here.then(|| rights(&self.acl, client_id, proven.or(user)))?
+        is_allowed.then(|| permissions_under(&self.acl, client_id, certified_user.or(user)))?
     }
 
     /// Whether authenticating `credentials` requires hashing the password, which takes tens of
     /// milliseconds. A cached password does not.
     pub fn is_slow(&self, credentials: &Credentials) -> bool {
         match (&credentials.user_name, &credentials.password) {
-            (Some(user), Some(password)) => !self.remembered.has(user, password.reveal()),
+            (Some(user), Some(password)) => !self.cache.has(user, password.reveal()),
             _ => false,
         }
     }
 
-    fn knows(&self, user: &str, password: &[u8]) -> bool {
-        if self.remembered.has(user, password) {
+    fn verify(&self, user: &str, password: &[u8]) -> bool {
+        if self.cache.has(user, password) {
             return true;
         }
-        let is_right = self.passwords.verify(user, password);
-        if is_right {
-            self.remembered.add(user, password);
+        let is_valid = self.passwords.verify(user, password);
+        if is_valid {
+            self.cache.add(user, password);
         }
-        is_right
+        is_valid
     }
 }
 
 impl AuthProvider for Anonymous {
     fn authenticate(&mut self, credentials: &Credentials) -> Decision {
-        if self.names_are_proven && credentials.user_name.is_some() {
+        if self.are_names_reserved && credentials.user_name.is_some() {
             return Decision::BadUserNameOrPassword;
         }
         // The user name is unauthenticated, so it must not match any rule.
-        decision(rights(&self.acl, &credentials.client_id, None))
+        decision(permissions_under(&self.acl, &credentials.client_id, None))
     }
 }
 
 impl AuthProvider for PasswordGate {
     fn authenticate(&mut self, credentials: &Credentials) -> Decision {
         match (&credentials.user_name, &credentials.password) {
-            (None, _) if self.anonymous_too => decision(rights(&self.acl, &credentials.client_id, None)),
+            (None, _) if self.allows_anonymous => {
+                decision(permissions_under(&self.acl, &credentials.client_id, None))
+            }
             (None, _) => Decision::NotAuthorized,
-            (Some(user), Some(password)) if self.knows(user, password.reveal()) => {
-                decision(rights(&self.acl, &credentials.client_id, Some(user)))
+            (Some(user), Some(password)) if self.verify(user, password.reveal()) => {
+                decision(permissions_under(&self.acl, &credentials.client_id, Some(user)))
             }
             (Some(_), _) => Decision::BadUserNameOrPassword,
         }
@@ -157,18 +159,18 @@ impl AuthProvider for PasswordGate {
 
 /// The client's permissions under `acl`. `None` if substituting its names would change the meaning
 /// of a rule's filter.
-fn rights(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Option<Arc<Permissions>> {
+fn permissions_under(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Option<Arc<Permissions>> {
     /// The allow-all permissions for an empty ACL, shared by all clients.
     static WITHOUT_RULES: LazyLock<Option<Arc<Permissions>>> =
-        LazyLock::new(|| permissions(&[], "", None).map(Arc::new).ok());
+        LazyLock::new(|| config::permissions(&[], "", None).map(Arc::new).ok());
     if acl.is_empty() {
         return WITHOUT_RULES.clone();
     }
-    permissions(acl, client_id, user).map(Arc::new).ok()
+    config::permissions(acl, client_id, user).map(Arc::new).ok()
 }
 
-pub(crate) fn decision(rights: Option<Arc<Permissions>>) -> Decision {
-    rights.map_or(Decision::NotAuthorized, Decision::Allowed)
+pub(crate) fn decision(permissions: Option<Arc<Permissions>>) -> Decision {
+    permissions.map_or(Decision::NotAuthorized, Decision::Allowed)
 }
 
 #[cfg(test)]
@@ -191,7 +193,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("passwords");
         Passwords::set(&path, "alice", b"one").expect("a new file");
-        Arc::new(Passwords::read(&path).expect("what we wrote"))
+        Arc::new(Passwords::read(&path).expect("the file is valid"))
     }
 
     #[test]
@@ -233,11 +235,11 @@ mod tests {
         let config: crate::config::Config = toml::from_str(text).expect("a rule");
         let acl: Arc<[AclRule]> = Arc::from(config.acl);
         let topic = TopicName::parse(ByteString::from_static("a")).expect("valid");
-        let Decision::Allowed(pretender) =
+        let Decision::Allowed(unverified) =
             Anonymous::new(acl).authenticate(&credentials(Some("alice"), None))
         else {
-            panic!("anonymous clients are let in");
+            panic!("anonymous clients are accepted");
         };
-        assert!(!pretender.allows(Action::Publish, &topic));
+        assert!(!unverified.allows(Action::Publish, &topic));
     }
 }

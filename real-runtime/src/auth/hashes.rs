@@ -12,7 +12,7 @@ use std::cell::RefCell;
 use subtle::ConstantTimeEq as _;
 
 /// The Argon2 version assumed if a hash does not state one: the original version 1.0.
-const UNNAMED_VERSION: u32 = 0x10;
+const DEFAULT_ARGON2_VERSION: u32 = 0x10;
 
 /// Maximum number of PBKDF2 rounds. More would take longer than any client waits.
 /// `mosquitto_passwd` uses 101.
@@ -39,41 +39,42 @@ pub(super) enum StoredHash {
 impl StoredHash {
     /// Parses a stored hash. The error describes the defect.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
-        let bytes = |text: &str| STANDARD.decode(text).map_err(|_| "its password hash is damaged");
+        let bytes = |text: &str| STANDARD.decode(text).map_err(|_| "the password hash is not valid base64");
         let sha512 = |text: &str| {
             bytes(text).and_then(|hash| match hash.len() {
                 64 => Ok(hash),
-                _ => Err("its password hash is not as long as one of SHA-512"),
+                _ => Err("the password hash has the wrong length for SHA-512"),
             })
         };
         match text.split('$').collect::<Vec<_>>()[..] {
             ["", "6", salt, hash] => Ok(StoredHash::Sha512 { salt: bytes(salt)?, hash: sha512(hash)? }),
             ["", "7", rounds, salt, hash] => {
                 let rounds = rounds.parse().ok().filter(|rounds| (1..=ROUNDS_MAX).contains(rounds));
-                let rounds = rounds.ok_or("its password hash has no number of rounds from 1 to 10000000")?;
+                let rounds = rounds
+                    .ok_or("the number of rounds in the password hash is not between 1 and 10000000")?;
                 Ok(StoredHash::Pbkdf2 { rounds, salt: bytes(salt)?, hash: sha512(hash)? })
             }
             [METHOD, ..] => {
-                Verifier::parse(text).map(StoredHash::Scram).ok_or("its entry for SCRAM-SHA-256 is damaged")
+                Verifier::parse(text).map(StoredHash::Scram).ok_or("the SCRAM-SHA-256 verifier is malformed")
             }
             _ => Self::argon2(text),
         }
     }
 
     fn argon2(text: &str) -> Result<Self, &'static str> {
-        let mut parsed = PasswordHash::new(text).map_err(|_| "what follows ':' is no password hash")?;
+        let mut parsed = PasswordHash::new(text).map_err(|_| "the text after ':' is not a password hash")?;
         if parsed.algorithm.as_str() != "argon2id" || parsed.hash.is_none() {
-            return Err("its password hash is neither of Argon2id nor made by mosquitto_passwd");
+            return Err("the password hash is neither Argon2id nor a format of mosquitto_passwd");
         }
-        let version = *parsed.version.get_or_insert(UNNAMED_VERSION);
+        let version = *parsed.version.get_or_insert(DEFAULT_ARGON2_VERSION);
         if Version::try_from(version).is_err() {
-            return Err("its password hash is of a version of Argon2 that is not known");
+            return Err("the password hash uses an unknown Argon2 version");
         }
         Ok(StoredHash::Argon2(Box::new(parsed)))
     }
 
     /// Whether `password` matches this hash.
-    pub(super) fn is_of(&self, password: &[u8]) -> bool {
+    pub(super) fn matches(&self, password: &[u8]) -> bool {
         match self {
             StoredHash::Argon2(hash) => verify_argon2(hash, password).unwrap_or(false),
             StoredHash::Sha512 { salt, hash } => {
@@ -85,7 +86,7 @@ impl StoredHash {
                 pbkdf2_hmac::<Sha512>(password, salt, *rounds, &mut computed);
                 computed.as_slice().ct_eq(hash).into()
             }
-            StoredHash::Scram(verifier) => verifier.is_of(password),
+            StoredHash::Scram(verifier) => verifier.matches(password),
         }
     }
 }
@@ -131,16 +132,16 @@ mod tests {
     fn passwords_from_mosquitto_are_checked() {
         for text in BY_MOSQUITTO {
             let hash = StoredHash::parse(text).expect("a hash");
-            assert!(hash.is_of(b"secret") && !hash.is_of(b"Secret") && !hash.is_of(b""), "{text}");
+            assert!(hash.matches(b"secret") && !hash.matches(b"Secret") && !hash.matches(b""), "{text}");
         }
     }
 
     #[test]
     fn invalid_hash_is_rejected_with_the_reason() {
         let refusal = |text: &str| StoredHash::parse(text).err().unwrap_or_else(|| panic!("{text}"));
-        assert!(refusal("secret").contains("is no password hash"));
-        assert!(refusal("$6$PdCs$LtoW").contains("not as long"));
-        assert!(refusal("$6$PdCs$L toW").contains("damaged"));
+        assert!(refusal("secret").contains("is not a password hash"));
+        assert!(refusal("$6$PdCs$LtoW").contains("wrong length"));
+        assert!(refusal("$6$PdCs$L toW").contains("base64"));
         for rounds in ["0", "-1", "", "10000001", "x"] {
             assert!(refusal(&BY_MOSQUITTO[0].replace("$101$", &format!("${rounds}$"))).contains("rounds"));
         }

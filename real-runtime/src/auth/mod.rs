@@ -11,4 +11,4 @@ pub use gate::{Anonymous, PasswordGate};
 #[cfg(not(madsim))]
 pub(crate) use passwords::check_name;
 pub use passwords::{NameError, PasswordFileError, Passwords};
-pub use scram::{Exchange, METHOD as SCRAM};
+pub use scram::{Exchange, METHOD as SCRAM, ScramError};

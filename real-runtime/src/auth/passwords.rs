@@ -5,7 +5,7 @@
 //! atomically, so neither a crash nor a concurrent reader can observe a partial file.
 
 use super::hashes::StoredHash;
-use super::scram::{Exchange, METHOD, Verifier};
+use super::scram::{Exchange, METHOD, ScramError, Verifier};
 use crate::util::text_file;
 use argon2::Argon2;
 use argon2::password_hash::PasswordHasher as _;
@@ -30,8 +30,8 @@ const MODE: u32 = 0o600;
 pub struct Passwords {
     hashes: BTreeMap<String, String>,
     /// A dummy hash to verify against if the file has no users. Its random salt is also the secret
-    /// key that selects the stand-in hash for each unknown user.
-    decoy: String,
+    /// key that selects the substitute hash for each unknown user.
+    dummy_hash: String,
     /// The secret from which fake SCRAM salts for unknown users are derived. Like real salts, they
     /// must be stable across restarts, so this is the entry of a real SCRAM user if there is one.
     scram_secret: String,
@@ -92,7 +92,7 @@ impl Passwords {
     }
 
     /// Whether `user` is in the file.
-    pub fn knows(&self, user: &str) -> bool {
+    pub fn contains_user(&self, user: &str) -> bool {
         self.hashes.contains_key(user)
     }
 
@@ -100,8 +100,8 @@ impl Passwords {
     /// user exists.
     pub fn verify(&self, user: &str, password: &[u8]) -> bool {
         let hash = self.hashes.get(user);
-        let text = hash.map_or_else(|| self.stand_in(user), String::as_str);
-        let verified = StoredHash::parse(text).is_ok_and(|stored| stored.is_of(password));
+        let text = hash.map_or_else(|| self.substitute(user), String::as_str);
+        let verified = StoredHash::parse(text).is_ok_and(|stored| stored.matches(password));
         hash.is_some() && verified
     }
 
@@ -110,28 +110,26 @@ impl Passwords {
     ///
     /// # Errors
     /// If the message is invalid or no random nonce can be generated.
-    pub fn begin_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), String> {
+    pub fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
         let mut nonce = [0; 18];
-        getrandom::fill(&mut nonce)
-            .map_err(|error| format!("the system gives no random numbers: {error}"))?;
+        getrandom::fill(&mut nonce).map_err(|error| ScramError::Random(error.to_string()))?;
         let verifier = |hash: &String| match StoredHash::parse(hash) {
             Ok(StoredHash::Scram(verifier)) => Some(verifier),
             _ => None,
         };
         let find = |user: &str| self.hashes.get(user).and_then(verifier);
         Exchange::begin(message, &STANDARD.encode(nonce), self.scram_secret.as_bytes(), find)
-            .map_err(str::to_owned)
     }
 
     /// The hash to verify against for an unknown user: that of a real user, chosen
     /// deterministically from the name. Hashes can differ in cost, so this keeps the response time
     /// from revealing that the user does not exist.
-    fn stand_in(&self, user: &str) -> &str {
+    fn substitute(&self, user: &str) -> &str {
         let mut hasher = DefaultHasher::new();
-        (&self.decoy, user).hash(&mut hasher);
-        let place = hasher.finish() % self.hashes.len().max(1) as u64;
-        let place = usize::try_from(place).expect("less than a length");
-        self.hashes.values().nth(place).unwrap_or(&self.decoy)
+        (&self.dummy_hash, user).hash(&mut hasher);
+        let index = hasher.finish() % self.hashes.len().max(1) as u64;
+        let index = usize::try_from(index).expect("the index is less than the number of users");
+        self.hashes.values().nth(index).unwrap_or(&self.dummy_hash)
     }
 
     /// Sets the password of `user` in the file at `path`, creating the file if necessary.
@@ -200,18 +198,18 @@ impl Passwords {
                 continue;
             }
             let bad = |why| PasswordFileError::BadLine { path: path.to_owned(), line: index + 1, why };
-            let (user, hash) = line.split_once(':').ok_or_else(|| bad("it has no ':'"))?;
-            check_name(user).map_err(|_| bad("its user name is empty or has control characters"))?;
+            let (user, hash) = line.split_once(':').ok_or_else(|| bad("the separator ':' is missing"))?;
+            check_name(user).map_err(|_| bad("the user name is empty or contains control characters"))?;
             let hash = hash.trim();
             StoredHash::parse(hash).map_err(bad)?;
             if hashes.insert(user.to_owned(), hash.to_owned()).is_some() {
-                return Err(bad("its user is on an earlier line too"));
+                return Err(bad("the user already appears on an earlier line"));
             }
         }
-        let decoy = hash(b"")?;
+        let dummy_hash = hash(b"")?;
         let for_scram = hashes.values().find(|hash| hash.starts_with(METHOD));
-        let scram_secret = for_scram.unwrap_or(&decoy).clone();
-        Ok(Passwords { hashes, decoy, scram_secret })
+        let scram_secret = for_scram.unwrap_or(&dummy_hash).clone();
+        Ok(Passwords { hashes, dummy_hash, scram_secret })
     }
 }
 
@@ -264,7 +262,7 @@ impl fmt::Display for PasswordFileError {
             ),
             PasswordFileError::BadLine { path, line, why } => write!(
                 f,
-                "{}:{line}: the line is not USER:HASH: {why}; remove it, and set the password with `quorate passwd`",
+                "{}:{line}: the line is not USER:HASH: {why}; remove the line, and set the password with `quorate passwd`",
                 path.display()
             ),
             PasswordFileError::TooLarge(path) => {
@@ -274,13 +272,13 @@ impl fmt::Display for PasswordFileError {
                 write!(f, "{} has no user `{user}`; nothing was changed", path.display())
             }
             PasswordFileError::BadName(NameError::Empty) => {
-                f.write_str("a user name has at least one character")
+                f.write_str("the user name is empty; choose a name of at least one character")
             }
             PasswordFileError::BadName(NameError::Character) => f.write_str(
-                "a user name cannot begin with '#', nor have ':' or control characters; choose another",
+                "a user name cannot begin with '#' or contain ':' or control characters; choose another name",
             ),
             PasswordFileError::Hash(why) => {
-                write!(f, "the password cannot be hashed: {why}; choose a shorter one")
+                write!(f, "cannot hash the password: {why}; choose a shorter password")
             }
         }
     }
@@ -306,17 +304,21 @@ mod tests {
         assert_eq!(fs::metadata(&file).expect("it exists").permissions().mode() & 0o777, 0o600);
         Passwords::set(&file, "bob", b"two").expect("a second user");
         Passwords::set(&file, "alice", b"three").expect("a new password");
-        let passwords = Passwords::read(&file).expect("what we wrote");
+        let passwords = Passwords::read(&file).expect("the file is valid");
         assert!(passwords.verify("alice", b"three") && passwords.verify("bob", b"two"));
         assert!(
             !passwords.verify("alice", b"one")
                 && !passwords.verify("carol", b"")
                 && !passwords.verify("", b"")
         );
-        Passwords::delete(&file, "alice").expect("she is there");
-        assert!(!Passwords::read(&file).expect("still good").verify("alice", b"three"));
+        Passwords::delete(&file, "alice").expect("the user exists");
+        assert!(!Passwords::read(&file).expect("the file is still valid").verify("alice", b"three"));
         assert!(matches!(Passwords::delete(&file, "alice"), Err(PasswordFileError::NoSuchUser(..))));
-        assert_eq!(fs::read_dir(folder.path()).expect("ours").count(), 1, "nothing is left beside the file");
+        assert_eq!(
+            fs::read_dir(folder.path()).expect("the input is valid").count(),
+            1,
+            "no temporary file remains"
+        );
     }
 
     #[test]
@@ -324,17 +326,17 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("passwords");
         Passwords::set(&file, "alice", b"one").expect("a new file");
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).expect("it is ours");
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).expect("this process owns the file");
         // Only root can change the owner of a file.
         let (uid, gid) = if rustix::process::getuid().is_root() {
-            chown(&file, Some(12_345), Some(12_346)).expect("root may");
+            chown(&file, Some(12_345), Some(12_346)).expect("root can change the owner");
             (12_345, 12_346)
         } else {
             let own = fs::metadata(&file).expect("it exists");
             (own.uid(), own.gid())
         };
         Passwords::set(&file, "bob", b"two").expect("a second user");
-        Passwords::delete(&file, "alice").expect("she is there");
+        Passwords::delete(&file, "alice").expect("the user exists");
         let kept = fs::metadata(&file).expect("it exists");
         assert_eq!((kept.uid(), kept.gid(), kept.mode() & 0o777), (uid, gid, 0o640));
     }
@@ -357,17 +359,20 @@ mod tests {
             format!("old:{unnamed}\nfirst:{}\nnew:{}\n", hash_of(b"two", 0x10), hash_of(b"three", 0x13));
         assert_eq!(text.matches("$v=").count(), 2, "{text}");
         fs::write(&file, &text).expect("writable");
-        let passwords = Passwords::read(&file).expect("all are known");
+        let passwords = Passwords::read(&file).expect("all Argon2 versions are known");
         for (user, password) in [("old", "one"), ("first", "two"), ("new", "three")] {
             assert!(passwords.verify(user, password.as_bytes()), "{user}");
             assert!(!passwords.verify(user, b"wrong") && !passwords.verify("nobody", password.as_bytes()));
         }
-        assert!(passwords.stand_in("nobody").contains("$m=64,"), "it takes as long as that of a user");
-        assert_eq!(passwords.stand_in("nobody"), passwords.stand_in("nobody"));
+        assert!(
+            passwords.substitute("nobody").contains("$m=64,"),
+            "the substitute hash costs as much as a real one"
+        );
+        assert_eq!(passwords.substitute("nobody"), passwords.substitute("nobody"));
 
         fs::write(&file, text.replace("$v=19", "$v=20")).expect("writable");
-        let refused = Passwords::read(&file).expect_err("nobody can check it").to_string();
-        assert!(refused.contains(":3: ") && refused.contains("version of Argon2"), "{refused}");
+        let refused = Passwords::read(&file).expect_err("the Argon2 version is unknown").to_string();
+        assert!(refused.contains(":3: ") && refused.contains("Argon2 version"), "{refused}");
     }
 
     #[test]

@@ -28,6 +28,63 @@ const MESSAGE_BYTES_MAX: usize = 4_096;
 
 type Key = [u8; KEY_BYTES];
 
+/// The reason why a SCRAM exchange failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ScramError {
+    /// The client's message is not UTF-8, or exceeds the size limit.
+    InvalidMessage,
+    /// The client requested channel binding or an authorization identity.
+    UnsupportedHeader,
+    /// The first message has no user name.
+    MissingUser,
+    /// The first message has no nonce.
+    MissingNonce,
+    /// The final message has no proof.
+    MissingProof,
+    /// The final message does not repeat the header and the nonce of this exchange.
+    NonceMismatch,
+    /// The proof is not 32 bytes in base64.
+    MalformedProof,
+    /// The user is not in the password file, or has no SCRAM verifier.
+    UnknownUser,
+    /// The proof does not match the stored verifier.
+    WrongPassword,
+    /// The operating system's random number generator failed, with this message.
+    Random(String),
+}
+
+impl ScramError {
+    /// The message, without the operating system's error.
+    pub(crate) fn summary(&self) -> &'static str {
+        match self {
+            ScramError::InvalidMessage => "the SCRAM message is not UTF-8, or is too long",
+            ScramError::UnsupportedHeader => {
+                "SCRAM channel binding and authorization identities are not supported; disable them in the client"
+            }
+            ScramError::MissingUser => "the first SCRAM message has no user name",
+            ScramError::MissingNonce => "the first SCRAM message has no nonce",
+            ScramError::MissingProof => "the final SCRAM message has no proof",
+            ScramError::NonceMismatch => "the final SCRAM message belongs to another exchange",
+            ScramError::MalformedProof => "the SCRAM proof is malformed",
+            ScramError::UnknownUser => "there is no such user, or the password was set without `--scram`",
+            ScramError::WrongPassword => "the password is wrong",
+            ScramError::Random(_) => "cannot generate a random SCRAM nonce",
+        }
+    }
+}
+
+impl fmt::Display for ScramError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ScramError::Random(cause) => write!(f, "{}: {cause}", self.summary()),
+            _ => f.write_str(self.summary()),
+        }
+    }
+}
+
+impl std::error::Error for ScramError {}
+
 /// The credentials that the server stores in place of a password.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Verifier {
@@ -45,7 +102,7 @@ pub struct Exchange {
     /// end of the exchange.
     verifier: Option<Verifier>,
     /// The signed transcript so far: the start of the `AuthMessage` of RFC 5802.
-    said: String,
+    transcript: String,
     nonce: String,
     /// The client's GS2 header in base64, which the client must repeat in its final message.
     header: String,
@@ -77,7 +134,7 @@ impl Verifier {
     }
 
     /// Whether the plaintext `password` matches this verifier.
-    pub(super) fn is_of(&self, password: &[u8]) -> bool {
+    pub(super) fn matches(&self, password: &[u8]) -> bool {
         Self::with(password, self.salt.clone(), self.iterations).stored_key.ct_eq(&self.stored_key).into()
     }
 }
@@ -106,28 +163,27 @@ impl Exchange {
         own_nonce: &str,
         secret: &[u8],
         find: impl FnOnce(&str) -> Option<Verifier>,
-    ) -> Result<(Self, Bytes), &'static str> {
+    ) -> Result<(Self, Bytes), ScramError> {
         let text = text(message)?;
         // The flag `y` means that the client supports channel binding but believes that the server
         // does not.
         let is_plain = ["n,,", "y,,"].into_iter().find(|header| text.starts_with(header));
-        let header = is_plain.ok_or("it wants to bind SCRAM to its TLS connection, or to be another user")?;
+        let header = is_plain.ok_or(ScramError::UnsupportedHeader)?;
         let bare = &text[header.len()..];
         let mut parts = bare.split(',');
-        let name = parts.next().and_then(|part| part.strip_prefix("n=")).ok_or("its message has no user")?;
-        let nonce =
-            parts.next().and_then(|part| part.strip_prefix("r=")).ok_or("its message has no nonce")?;
+        let name = parts.next().and_then(|part| part.strip_prefix("n=")).ok_or(ScramError::MissingUser)?;
+        let nonce = parts.next().and_then(|part| part.strip_prefix("r=")).ok_or(ScramError::MissingNonce)?;
         let user = name.replace("=2C", ",").replace("=3D", "=");
         let verifier = find(&user);
         // Give unknown users a stable fake salt, to prevent user enumeration.
-        let stand_in = || (sign(secret, user.as_bytes())[..SALT_BYTES].to_vec(), ITERATIONS);
+        let substitute = || (sign(secret, user.as_bytes())[..SALT_BYTES].to_vec(), ITERATIONS);
         let (salt, iterations) =
-            verifier.as_ref().map_or_else(stand_in, |found| (found.salt.clone(), found.iterations));
+            verifier.as_ref().map_or_else(substitute, |found| (found.salt.clone(), found.iterations));
         let nonce = format!("{nonce}{own_nonce}");
-        let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
-        let said = format!("{bare},{answer}");
-        let exchange = Exchange { user, verifier, said, nonce, header: STANDARD.encode(header) };
-        Ok((exchange, Bytes::from(answer)))
+        let challenge = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
+        let transcript = format!("{bare},{challenge}");
+        let exchange = Exchange { user, verifier, transcript, nonce, header: STANDARD.encode(header) };
+        Ok((exchange, Bytes::from(challenge)))
     }
 
     /// Verifies the client's final message. Returns the user name and the server's final message,
@@ -135,47 +191,47 @@ impl Exchange {
     ///
     /// # Errors
     /// If the message is malformed, the user has no verifier, or the proof is wrong.
-    pub fn finish(self, message: &[u8]) -> Result<(String, Bytes), &'static str> {
+    pub fn verify_proof(self, message: &[u8]) -> Result<(String, Bytes), ScramError> {
         let text = text(message)?;
-        let (unsigned, proof) = text.rsplit_once(",p=").ok_or("its message has no proof")?;
+        let (unsigned, proof) = text.rsplit_once(",p=").ok_or(ScramError::MissingProof)?;
         if unsigned != format!("c={},r={}", self.header, self.nonce) {
-            return Err("its proof is for another exchange");
+            return Err(ScramError::NonceMismatch);
         }
         let proof: Key = STANDARD
             .decode(proof)
             .ok()
             .and_then(|proof| proof.try_into().ok())
-            .ok_or("its proof is damaged")?;
+            .ok_or(ScramError::MalformedProof)?;
         let Some(verifier) = self.verifier else {
-            return Err("there is no such user, or its password was set without `--scram`");
+            return Err(ScramError::UnknownUser);
         };
-        let said = format!("{},{unsigned}", self.said);
-        let signature = sign(&verifier.stored_key, said.as_bytes());
+        let transcript = format!("{},{unsigned}", self.transcript);
+        let signature = sign(&verifier.stored_key, transcript.as_bytes());
         let client_key: Vec<u8> = proof.iter().zip(signature).map(|(proof, signed)| proof ^ signed).collect();
-        let is_right: bool = Sha256::digest(client_key).as_slice().ct_eq(&verifier.stored_key).into();
-        if !is_right {
-            return Err("the password is wrong");
+        let is_valid: bool = Sha256::digest(client_key).as_slice().ct_eq(&verifier.stored_key).into();
+        if !is_valid {
+            return Err(ScramError::WrongPassword);
         }
-        let own = STANDARD.encode(sign(&verifier.server_key, said.as_bytes()));
+        let own = STANDARD.encode(sign(&verifier.server_key, transcript.as_bytes()));
         Ok((self.user, Bytes::from(format!("v={own}"))))
     }
 }
 
-fn text(message: &[u8]) -> Result<&str, &'static str> {
+fn text(message: &[u8]) -> Result<&str, ScramError> {
     str::from_utf8(message)
         .ok()
         .filter(|text| text.len() <= MESSAGE_BYTES_MAX)
-        .ok_or("its message is no text, or too long")
+        .ok_or(ScramError::InvalidMessage)
 }
 
 fn sign(key: &[u8], message: &[u8]) -> Key {
-    let mac = Hmac::<Sha256>::new_from_slice(key).expect("a key may have any length");
+    let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
     mac.chain_update(message).finalize().into_bytes().into()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Exchange, STANDARD, Verifier};
+    use super::{Exchange, STANDARD, ScramError, Verifier};
     use base64::Engine as _;
 
     const OWN_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
@@ -188,14 +244,14 @@ mod tests {
 
     #[test]
     fn matches_the_rfc_7677_test_vector() {
-        let (exchange, answer) =
+        let (exchange, challenge) =
             Exchange::begin(FIRST, OWN_NONCE, b"", |_| Some(verifier())).expect("a message");
         let server_first =
             "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-        assert_eq!(answer, server_first);
+        assert_eq!(challenge, server_first);
         let proof = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
                      p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
-        let (user, own) = exchange.finish(proof.as_bytes()).expect("the right proof");
+        let (user, own) = exchange.verify_proof(proof.as_bytes()).expect("the right proof");
         assert_eq!((&*user, &*own), ("user", &b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="[..]));
     }
 
@@ -203,7 +259,7 @@ mod tests {
     fn verifier_round_trips() {
         let (kept, new) = (verifier(), Verifier::new(b"pencil").expect("random numbers"));
         assert_eq!(Verifier::parse(&kept.to_string()), Some(kept.clone()));
-        assert!(new != kept && new.is_of(b"pencil") && !new.is_of(b"pen"));
+        assert!(new != kept && new.matches(b"pencil") && !new.matches(b"pen"));
         for wrong in ["SCRAM-SHA-256$0:QQ==$QQ==:QQ==", "SCRAM-SHA-256$4096:QQ==", "SCRAM-SHA-1$1:a$b:c"] {
             assert_eq!(Verifier::parse(wrong), None, "{wrong}");
         }
@@ -212,11 +268,11 @@ mod tests {
     #[test]
     fn unknown_user_gets_a_stable_fake_salt() {
         let begin = |secret: &[u8]| Exchange::begin(FIRST, OWN_NONCE, secret, |_| None).expect("a message");
-        let (exchange, answer) = begin(b"secret");
-        assert_eq!(answer, begin(b"secret").1, "the same salt each time");
-        assert_ne!(answer, begin(b"another").1);
+        let (exchange, challenge) = begin(b"secret");
+        assert_eq!(challenge, begin(b"secret").1, "the same salt each time");
+        assert_ne!(challenge, begin(b"another").1);
         let proof = format!("c=biws,r=rOprNGfwEbeRWgbNEkqO{OWN_NONCE},p={}", STANDARD.encode([0; 32]));
-        assert!(exchange.finish(proof.as_bytes()).is_err_and(|why| why.contains("no such user")));
+        assert_eq!(exchange.verify_proof(proof.as_bytes()), Err(ScramError::UnknownUser));
     }
 
     #[test]
@@ -228,8 +284,9 @@ mod tests {
         }
         assert!(refused(b"\xFF") && refused(&[b'n'; 5_000]));
         for last in ["", "c=biws,r=x", "c=biws,r=other,p=QQ==", "c=eSws,r=rOprNGfwEbeRWgbNEkqO,p=QQ=="] {
-            let (exchange, _) = Exchange::begin(FIRST, OWN_NONCE, b"", |_| Some(verifier())).expect("one");
-            assert!(exchange.finish(last.as_bytes()).is_err(), "{last}");
+            let (exchange, _) =
+                Exchange::begin(FIRST, OWN_NONCE, b"", |_| Some(verifier())).expect("the message is valid");
+            assert!(exchange.verify_proof(last.as_bytes()).is_err(), "{last}");
         }
     }
 }

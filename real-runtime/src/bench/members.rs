@@ -43,7 +43,10 @@ pub(crate) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
     out += &row("---:", titles.map(|_| "---:".to_owned()).into_iter());
     let nodes = start("ownership", ArchitectureOption::Ownership)?;
     let most = |read: fn(u32) -> Result<u64, Failure>| {
-        nodes.iter().map(|node| read(node.process())).try_fold(0, |most, each| Ok(each?.max(most)))
+        nodes
+            .iter()
+            .map(|node| read(node.process()))
+            .try_fold(0, |most, each| Ok::<_, Failure>(each?.max(most)))
     };
     let mut messages = 0;
     for round in 0..*rounds {

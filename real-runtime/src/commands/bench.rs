@@ -157,14 +157,14 @@ fn order(options: &ArgMatches, password: Option<OsString>) -> Result<Order, Fail
     let wanted = names.filter_map(|name| Workload::ALL.into_iter().find(|known| known.name() == name));
     let plans: Result<Vec<Plan>, String> = wanted.map(|workload| Plan::new(workload, &wishes)).collect();
     let tls = match options.get_one::<PathBuf>("cafile") {
-        Some(path) => Some(trust::only(path)),
+        Some(path) => Some(trust::with_ca_file(path)),
         None => options.get_flag("tls").then(trust::with_system_roots),
     };
     Ok(Order {
         brokers: brokers(options)?,
         plans: plans.map_err(Failure::usage)?,
         rounds: preset("rounds"),
-        tls: tls.transpose().map_err(Failure::usage)?,
+        tls: tls.transpose().map_err(|error| Failure::usage(error.to_string()))?,
         login: login(options, password)?,
         prefix: options.get_one::<String>("prefix").cloned().expect("it has a default"),
         json: options.get_flag("json"),

@@ -266,7 +266,7 @@ fn checked(text: String) -> Result<Config, Failure> {
 /// Fetches the cluster's secrets and settings from a member, authenticating with the token. During
 /// a rolling upgrade, prefers a member that sends its complete settings.
 async fn fetch_bundle(token: &Token, config: &Config) -> Result<(JoinBundle, Settings), Failure> {
-    let net = SecureNet::new(TokioNet, Keys::of(config).map_err(Failure::run)?);
+    let net = SecureNet::new(TokioNet, Keys::load(config)?);
     let secret = Secret::from_bytes(token.key.clone());
     let identity =
         Identity { cluster: token.cluster.clone(), node: INVITED, life: token.expires_at_s, secret };

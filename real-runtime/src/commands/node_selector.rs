@@ -127,7 +127,7 @@ fn read_monitoring(path: &Path) -> Result<MonitoringOptions, SelectError> {
 
 /// Picks the address at which to reach a local node that listens on `listen`, preferring loopback.
 fn local_address(listen: &[Address]) -> Result<Address, SelectError> {
-    let connect_address = |address: &Address| match address.number() {
+    let connect_address = |address: &Address| match address.socket_addr() {
         Some(number) if number.ip().is_unspecified() => {
             let loopback: IpAddr =
                 if number.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };

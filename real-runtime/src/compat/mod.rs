@@ -12,3 +12,6 @@ mod cli;
 mod config;
 pub(crate) mod modules;
 pub(crate) mod names;
+mod node_methods;
+#[cfg(not(madsim))]
+mod process_methods;

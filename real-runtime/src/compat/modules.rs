@@ -29,7 +29,7 @@ pub mod audit {
 }
 
 pub mod belongs {
-    pub use crate::storage::data_dir_identity::{PendingIdentity as Mark, check, judge};
+    pub use crate::storage::data_dir_identity::{PendingIdentity as Mark, check, verify as judge};
 }
 
 #[cfg(not(madsim))]
@@ -129,7 +129,7 @@ pub mod passwd {
 }
 
 pub mod peers {
-    pub use crate::peer::{Refusal, SECRET_BYTES_LEAST, Secret, new_secret};
+    pub use crate::peer::{Refusal, SECRET_BYTES_MIN as SECRET_BYTES_LEAST, Secret, new_secret};
 
     pub mod frames {
         pub use crate::peer::frames::{
@@ -140,15 +140,15 @@ pub mod peers {
 
     pub mod handshake {
         pub use crate::peer::handshake::{
-            ANYBODY, HandshakeError, INVITED, Identity, NAME_BYTES_MAX, Nonce, OPERATOR, Peer, answer, dial,
-            in_time, nonce,
+            ANY_NODE as ANYBODY, HandshakeError, INVITED, Identity, NAME_BYTES_MAX, Nonce, OPERATOR, Peer,
+            accept as answer, dial, nonce, with_timeout as in_time,
         };
     }
 
     pub mod operator {
         pub use crate::peer::admin_protocol::{
             AdminRequest as Question, AdminResponse as Answer, JoinBundle as Papers, decode, encode,
-            has_name, is_feasible,
+            is_valid_change as is_feasible, uses_host_name as has_name,
         };
     }
 }
@@ -183,7 +183,7 @@ pub mod signals {
 
 #[cfg(not(madsim))]
 pub mod systemd {
-    pub use crate::os::systemd::{Reload, ready, reassure, status, stopping};
+    pub use crate::os::systemd::{Reload, ready, run_watchdog as reassure, status, stopping};
 }
 
 pub mod text_file {

@@ -140,7 +140,7 @@ mod tests {
         for (text, expected) in [
             (
                 "\nlisten = [\"localhost:1\",\n \"here\"]".to_owned(),
-                "q.toml:3: `listen`: \"here\" is no address; write it like",
+                "q.toml:3: `listen`: \"here\" is not a valid address; write it like",
             ),
             (format!("{cluster}listen = \"a:b\"\nmembers = []"), "q.toml:4: `cluster.listen`: \"a:b\" is no"),
             (

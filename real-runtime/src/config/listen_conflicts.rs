@@ -50,7 +50,7 @@ fn conflicts(one: &Address, other: &Address) -> bool {
     if one.port() != other.port() || one.port() == 0 {
         return false;
     }
-    let (Some(first), Some(second)) = (one.number(), other.number()) else { return one == other };
+    let (Some(first), Some(second)) = (one.socket_addr(), other.socket_addr()) else { return one == other };
     let has_wildcard = first.ip().is_unspecified() || second.ip().is_unspecified();
     first == second || (has_wildcard && first.is_ipv4() == second.is_ipv4())
 }

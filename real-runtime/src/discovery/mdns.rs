@@ -4,7 +4,7 @@
 //! name in the `cluster` property. Announcing and browsing use only the network interface of
 //! `cluster.listen`.
 
-use super::Place;
+use super::Candidate;
 use crate::config::ClusterOptions;
 use crate::util::address::Address;
 use mdns_sd::{IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
@@ -58,25 +58,25 @@ pub(super) struct Browser {
     events: Receiver<ServiceEvent>,
     cluster: String,
     /// The addresses of each announced service, keyed by its full name.
-    found: BTreeMap<String, Vec<Place>>,
+    found: BTreeMap<String, Vec<Candidate>>,
 }
 
 impl Browser {
     /// Starts browsing for members of `cluster`.
     pub(super) fn start(cluster: &ClusterOptions) -> mdns_sd::Result<Self> {
         let listen = cluster.listen_address();
-        let near = match listen.number() {
-            Some(number) => number.ip(),
+        let interface_ip = match listen.socket_addr() {
+            Some(socket_addr) => socket_addr.ip(),
             None if listen.is_loopback() => Ipv4Addr::LOCALHOST.into(),
             None => Ipv4Addr::UNSPECIFIED.into(),
         };
-        let daemon = daemon(near)?;
+        let daemon = daemon(interface_ip)?;
         let events = daemon.browse(SERVICE)?;
         Ok(Browser { daemon, events, cluster: cluster.handshake_name(), found: BTreeMap::new() })
     }
 
     /// Processes pending mDNS events and returns all candidate addresses discovered so far.
-    pub(super) fn found(&mut self) -> Vec<Place> {
+    pub(super) fn found(&mut self) -> Vec<Candidate> {
         for event in self.events.try_iter() {
             match event {
                 ServiceEvent::ServiceResolved(service)
@@ -84,12 +84,12 @@ impl Browser {
                         && self.found.len() < FOUND_MAX =>
                 {
                     let port = service.get_port();
-                    let numbers = service.get_addresses().iter();
-                    let places = numbers.map(|address| {
-                        let number = SocketAddr::new(address.to_ip_addr(), port);
-                        (Address::Number(number), number)
+                    let resolved = service.get_addresses().iter();
+                    let candidates = resolved.map(|address| {
+                        let socket_addr = SocketAddr::new(address.to_ip_addr(), port);
+                        (Address::Number(socket_addr), socket_addr)
                     });
-                    self.found.insert(service.get_fullname().to_owned(), places.collect());
+                    self.found.insert(service.get_fullname().to_owned(), candidates.collect());
                 }
                 ServiceEvent::ServiceRemoved(_, name) => drop(self.found.remove(&name)),
                 _ => {}
@@ -105,14 +105,14 @@ impl Drop for Browser {
     }
 }
 
-/// Starts an mDNS daemon on the interface of `near`, or on all interfaces if `near` is unspecified.
-fn daemon(near: IpAddr) -> mdns_sd::Result<ServiceDaemon> {
+/// Starts an mDNS daemon on the interface of `interface_ip`, or on all interfaces if `interface_ip` is unspecified.
+fn daemon(interface_ip: IpAddr) -> mdns_sd::Result<ServiceDaemon> {
     let daemon = ServiceDaemon::new()?;
-    let only = match near {
-        near if near.is_unspecified() => return Ok(daemon),
+    let only = match interface_ip {
+        interface_ip if interface_ip.is_unspecified() => return Ok(daemon),
         // All loopback addresses share one interface.
-        IpAddr::V4(near) if near.is_loopback() => IfKind::LoopbackV4,
-        near => IfKind::Addr(near),
+        IpAddr::V4(interface_ip) if interface_ip.is_loopback() => IfKind::LoopbackV4,
+        interface_ip => IfKind::Addr(interface_ip),
     };
     daemon.disable_interface(IfKind::All)?;
     daemon.enable_interface(only)?;

@@ -8,7 +8,7 @@ mod mdns;
 
 pub(crate) use mdns::Announcement;
 
-use crate::admin_client::request_from_any_node;
+use crate::admin_client::{AdminError, request_from_any_node};
 use crate::config::{ClusterOptions, Discovery};
 use crate::node::SharedNode;
 use crate::peer::Secret;
@@ -25,9 +25,22 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Retry interval while no member has responded.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Refresh interval while the node waits to be added, since member addresses may change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The reason why an attempt found no member.
+#[derive(Debug, thiserror::Error)]
+enum DiscoveryError {
+    #[error("the DNS lookup failed: {0}")]
+    Resolve(std::io::Error),
+    #[error("no address was discovered")]
+    NoCandidates,
+    #[error("{0}: the response contains no member list")]
+    NoDirectory(SocketAddr),
+    #[error("{0}: {1}")]
+    Request(SocketAddr, AdminError),
+}
 
 /// Periodically passes the members' addresses to `node`, until it has been added to the cluster.
 pub(crate) async fn discover<N: Net>(
@@ -43,47 +56,46 @@ pub(crate) async fn discover<N: Net>(
         Discovery::Multicast => match Browser::start(&cluster) {
             Ok(browser) => Some(browser),
             Err(error) => {
-                tracing::error!(name: "cannot_discover", target: "peers", %error, "cannot look for members on the local network; list some in `cluster.members`");
+                tracing::error!(name: "cannot_discover", target: "peers", %error, "cannot start mDNS discovery; list some members in `cluster.members`");
                 return;
             }
         },
     };
     if browser.is_some() {
         // Give the members time to answer the mDNS query.
-        sleep(LOOK_EVERY).await;
+        sleep(RETRY_INTERVAL).await;
     }
-    let mut told = "";
+    // Only changes of the outcome are logged.
+    let mut was_found = None;
     while !node.borrow().knows_members() {
         let found = match (&cluster.discover, &mut browser) {
-            (Discovery::Dns(name), _) => look_up(&net, name).await,
+            (Discovery::Dns(name), _) => resolve(&net, name).await,
             (_, Some(browser)) => Ok(browser.found()),
             _ => return,
         };
-        let asked = match found {
+        let fetched = match found {
             Ok(found) => fetch_directory(&net, &identity, found).await,
-            Err(why) => Err(why),
+            Err(error) => Err(error),
         };
-        match asked {
+        match fetched {
             Ok(directory) => {
-                if told != "found" {
-                    told = "found";
+                if was_found.replace(true) != Some(true) {
                     let members = directory.members().len();
                     tracing::info!(
                         name: "cluster_found", target: "peers",
                         members,
-                        "found the cluster; waiting to be taken in with `quorate members join`"
+                        "found the cluster; waiting to be added with `quorate members join`"
                     );
                 }
-                node.borrow_mut().meet(addresses(&directory));
+                node.borrow_mut().dial_discovered(addresses(&directory));
                 sleep(REFRESH_INTERVAL).await;
             }
-            Err(why) => {
-                if told != "lost" {
-                    told = "lost";
+            Err(error) => {
+                if was_found.replace(false) != Some(false) {
                     let by = cluster.discover.to_string();
-                    tracing::warn!(name: "cluster_not_found", target: "peers", by, "found no member that answers: {why}; looking again");
+                    tracing::warn!(name: "cluster_not_found", target: "peers", by, "discovery found no reachable member: {error}; retrying");
                 }
-                sleep(LOOK_EVERY).await;
+                sleep(RETRY_INTERVAL).await;
             }
         }
     }
@@ -91,11 +103,11 @@ pub(crate) async fn discover<N: Net>(
 
 /// A candidate member: its address, possibly with a host name, and a socket address that it
 /// resolves to.
-type Place = (Address, SocketAddr);
+type Candidate = (Address, SocketAddr);
 
-async fn look_up<N: Net>(net: &N, name: &Address) -> Result<Vec<Place>, String> {
-    let numbers = net.look_up(name).await.map_err(|error| error.to_string())?;
-    Ok(numbers.into_iter().map(|number| (name.clone(), number)).collect())
+async fn resolve<N: Net>(net: &N, name: &Address) -> Result<Vec<Candidate>, DiscoveryError> {
+    let resolved = net.look_up(name).await.map_err(DiscoveryError::Resolve)?;
+    Ok(resolved.into_iter().map(|socket_addr| (name.clone(), socket_addr)).collect())
 }
 
 /// Returns the cluster directory from the first candidate that responds and is a member. The
@@ -103,17 +115,17 @@ async fn look_up<N: Net>(net: &N, name: &Address) -> Result<Vec<Place>, String> 
 async fn fetch_directory<N: Net>(
     net: &N,
     identity: &Identity,
-    places: Vec<Place>,
-) -> Result<Directory, String> {
-    let mut why = "there is none".to_owned();
-    for (address, number) in places {
-        match request_from_any_node(net, identity, &address, number, &AdminRequest::Members).await {
+    candidates: Vec<Candidate>,
+) -> Result<Directory, DiscoveryError> {
+    let mut last_error = DiscoveryError::NoCandidates;
+    for (address, socket_addr) in candidates {
+        match request_from_any_node(net, identity, &address, socket_addr, &AdminRequest::Members).await {
             Ok(AdminResponse::Members(directory)) => return Ok(*directory),
-            Ok(_) => why = format!("{number}: it does not say who the members are"),
-            Err(trouble) => why = format!("{number}: {trouble}"),
+            Ok(_) => last_error = DiscoveryError::NoDirectory(socket_addr),
+            Err(error) => last_error = DiscoveryError::Request(socket_addr, error),
         }
     }
-    Err(why)
+    Err(last_error)
 }
 
 fn addresses(directory: &Directory) -> BTreeMap<NodeId, Address> {

@@ -61,7 +61,7 @@ impl Endpoint {
     /// # Errors
     /// If the file contains no usable CA certificate.
     pub fn encrypted(address: SocketAddr, authority: &Path) -> Result<Self, Failure> {
-        let tls = trust::only(authority).map_err(Failure::run)?;
+        let tls = trust::with_ca_file(authority)?;
         Ok(Endpoint { tls: Some(tls), ..Endpoint::from(address) })
     }
 

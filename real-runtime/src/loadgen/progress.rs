@@ -32,7 +32,7 @@ impl Watcher {
     /// If the handlers cannot be installed.
     pub(super) fn new() -> io::Result<Self> {
         let is_terminal = io::stderr().is_terminal();
-        let signals = StopSignals::catch()?;
+        let signals = StopSignals::install()?;
         Ok(Watcher { signals, has_stopped: false, is_terminal, title: String::new(), last: None })
     }
 

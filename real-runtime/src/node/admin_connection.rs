@@ -4,7 +4,7 @@
 use super::{Node, SharedNode};
 use crate::node::inspect::request::ApiRequest;
 use crate::peer::admin_protocol::{
-    AdminRequest, AdminResponse, JoinBundle, decode, encode, has_name, is_feasible,
+    AdminRequest, AdminResponse, JoinBundle, decode, encode, is_valid_change, uses_host_name,
 };
 use crate::peer::frames::read_frame;
 use crate::peer::handshake::INVITED;
@@ -24,40 +24,40 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 /// An admin connection is closed if a read or write makes no progress for this long.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for the outcome of a membership change. Slightly longer than the core keeps retrying.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Loads the secrets that a joining node needs, or returns an error message.
-pub(crate) type JoinBundleSource = Box<dyn Fn() -> Result<JoinBundle, String>>;
+/// Loads the secrets that a joining node needs.
+pub(crate) type JoinBundleSource = Box<dyn Fn() -> Result<JoinBundle, Box<dyn std::error::Error>>>;
 
 /// Pending membership changes, and the source of the secrets for invited nodes.
 #[derive(Default)]
-pub(super) struct Operators {
+pub(super) struct AdminState {
     last_request: u64,
-    asked: BTreeMap<u64, Asked>,
-    papers: Option<JoinBundleSource>,
+    pending: BTreeMap<u64, PendingChange>,
+    join_bundle: Option<JoinBundleSource>,
 }
 
-impl fmt::Debug for Operators {
+impl fmt::Debug for AdminState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Operators").field("asked", &self.asked).finish_non_exhaustive()
+        f.debug_struct("AdminState").field("pending", &self.pending).finish_non_exhaustive()
     }
 }
 
 #[derive(Debug)]
-struct Asked {
+struct PendingChange {
     result: Option<Result<u64, Refusal>>,
     waker: Waker,
 }
 
-impl Operators {
+impl AdminState {
     /// Delivers the result of a membership change. The admin task may have timed out already.
     pub(super) fn decided(&mut self, request: u64, result: Result<u64, Refusal>) {
-        if let Some(asked) = self.asked.get_mut(&request) {
-            asked.result = Some(result);
-            asked.waker.wake_by_ref();
+        if let Some(pending) = self.pending.get_mut(&request) {
+            pending.result = Some(result);
+            pending.waker.wake_by_ref();
         }
     }
 }
@@ -67,84 +67,87 @@ impl<S: Stream> Node<S> {
     /// support host names.
     fn can_dial(&self, change: &Change) -> bool {
         let level = self.broker.directory().map(Directory::level).unwrap_or_default();
-        level > FeatureLevel::FIRST || !has_name(change)
+        level > FeatureLevel::FIRST || !uses_host_name(change)
     }
 
-    /// Sets the source of the secrets handed to invited nodes. Without one, they get nothing.
-    pub(crate) fn set_join_bundle_source(&mut self, papers: JoinBundleSource) {
-        self.operators.papers = Some(papers);
+    /// Sets the source of the secrets handed to invited nodes. Without a source, their requests are refused.
+    pub(crate) fn set_join_bundle_source(&mut self, join_bundle: JoinBundleSource) {
+        self.admin.join_bundle = Some(join_bundle);
     }
 
     /// Answers a node that has authenticated with an invitation.
-    fn answer_invited(&mut self, from: SocketAddr) -> AdminResponse {
-        let papers = self.operators.papers.as_ref().map(|read| read());
-        let (outcome, answer) = match papers {
-            Some(Ok(papers)) => ("it got the cluster's secret".to_owned(), AdminResponse::Papers(papers)),
-            Some(Err(why)) => (why, AdminResponse::NotUnderstood),
+    fn serve_invited(&mut self, from: SocketAddr) -> AdminResponse {
+        let join_bundle = self.admin.join_bundle.as_ref().map(|read| read());
+        let (outcome, response) = match join_bundle {
+            Some(Ok(join_bundle)) => {
+                ("sent the cluster secret".to_owned(), AdminResponse::Papers(join_bundle))
+            }
+            Some(Err(error)) => (error.to_string(), AdminResponse::NotUnderstood),
             None => (
-                "this member does not encrypt, so it tells no secret".to_owned(),
+                "the cluster secret was not sent, because this member does not use TLS (`cluster.ca`)"
+                    .to_owned(),
                 AdminResponse::NotUnderstood,
             ),
         };
         self.audit.tell("invited", json!({ "address": from.to_string(), "result": outcome }));
-        tracing::info!(name: "invited", target: "peers", %from, "a machine came with an invitation: {outcome}");
-        answer
+        tracing::info!(name: "invited", target: "peers", %from, "a host presented an invitation: {outcome}");
+        response
     }
 
     fn request_change(&mut self, change: Change) -> u64 {
-        self.operators.last_request += 1;
-        let request = self.operators.last_request;
-        self.operators.asked.insert(request, Asked { result: None, waker: Waker::noop().clone() });
+        self.admin.last_request += 1;
+        let request = self.admin.last_request;
+        self.admin.pending.insert(request, PendingChange { result: None, waker: Waker::noop().clone() });
         self.handle(Input::ChangeMembers { request, change });
         request
     }
 }
 
-/// Serves `who`, an admin client or an invited node, until it closes the connection, times out, or
+/// Serves `peer`, an admin client or an invited node, until it closes the connection, times out, or
 /// sends a malformed request.
 pub(super) async fn serve_admin<S: Stream>(
     mut stream: S,
     from: SocketAddr,
-    who: NodeId,
+    peer: NodeId,
     shared: SharedNode<S>,
 ) {
-    let answering = async {
-        while let Some(frame) = in_time(read_frame(&mut stream)).await? {
-            let question = decode(&frame);
-            let answer = match question.clone() {
-                Some(AdminRequest::Papers) if who == INVITED => shared.borrow_mut().answer_invited(from),
-                // An invited node may only fetch the secret. With that it can reconnect as an
+    let serving = async {
+        while let Some(frame) = with_timeout(read_frame(&mut stream)).await? {
+            let admin_request = decode(&frame);
+            let response = match admin_request.clone() {
+                Some(AdminRequest::Papers) if peer == INVITED => shared.borrow_mut().serve_invited(from),
+                // An invited node may only fetch the secret, with which it can reconnect as an
                 // admin.
-                Some(_) if who == INVITED => AdminResponse::NotUnderstood,
-                Some(question) => answer(&shared, from, question).await,
+                Some(_) if peer == INVITED => AdminResponse::NotUnderstood,
+                Some(admin_request) => handle_request(&shared, from, admin_request).await,
                 None => AdminResponse::NotUnderstood,
             };
-            in_time(stream.write_all(&encode(&answer))).await?;
-            in_time(stream.flush()).await?;
-            if question.is_none() {
+            with_timeout(stream.write_all(&encode(&response))).await?;
+            with_timeout(stream.flush()).await?;
+            if admin_request.is_none() {
                 break;
             }
         }
         Ok::<_, io::Error>(())
     };
-    if let Err(error) = answering.await {
+    if let Err(error) = serving.await {
         tracing::debug!(
             name: "operator_lost", target: "peers",
-            %from, "the connection with an operator ended: {error}"
+            %from, "an admin connection failed: {error}"
         );
     }
 }
 
-async fn in_time<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(SILENCE_MAX, future).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+async fn with_timeout<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(IO_TIMEOUT, future).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn answer<S: Stream>(
+async fn handle_request<S: Stream>(
     shared: &SharedNode<S>,
     from: SocketAddr,
-    question: AdminRequest,
+    admin_request: AdminRequest,
 ) -> AdminResponse {
-    match question {
+    match admin_request {
         AdminRequest::Members => {
             let node = shared.borrow();
             let directory = node.broker.directory().cloned();
@@ -153,15 +156,16 @@ async fn answer<S: Stream>(
         }
         AdminRequest::Links => AdminResponse::Links(shared.borrow().lost_members()),
         AdminRequest::Look(path) => {
-            let looked = ApiRequest::parse(&path).and_then(|inquiry| shared.borrow_mut().look(&inquiry));
-            AdminResponse::Seen(looked.map(|seen| seen.to_string()))
+            let response =
+                ApiRequest::parse(&path).and_then(|api_request| shared.borrow_mut().inspect(&api_request));
+            AdminResponse::Seen(response.map(|json| json.to_string()).map_err(|error| error.to_string()))
         }
-        AdminRequest::Change(change) if is_feasible(&change) && shared.borrow().can_dial(&change) => {
+        AdminRequest::Change(change) if is_valid_change(&change) && shared.borrow().can_dial(&change) => {
             let request = shared.borrow_mut().request_change(change.clone());
             let decision = timeout(DECISION_TIMEOUT, decision(shared, request)).await;
-            shared.borrow_mut().operators.asked.remove(&request);
+            shared.borrow_mut().admin.pending.remove(&request);
             let outcome = match &decision {
-                Ok(Ok(version)) => format!("it is so by version {version} of the directory"),
+                Ok(Ok(version)) => format!("committed in version {version} of the cluster directory"),
                 Ok(Err(refusal)) => format!("refused, because {refusal}"),
                 Err(_) => "not decided in time".to_owned(),
             };
@@ -171,7 +175,7 @@ async fn answer<S: Stream>(
             shared.borrow_mut().audit.tell("changed", details);
             tracing::info!(
                 name: "members_change_asked", target: "peers",
-                %from, ?change, "an operator asked for a change of the members: {outcome}"
+                %from, ?change, "an operator requested a membership change: {outcome}"
             );
             decision.map_or(AdminResponse::Undecided, AdminResponse::Changed)
         }
@@ -182,9 +186,10 @@ async fn answer<S: Stream>(
 async fn decision<S: Stream>(shared: &SharedNode<S>, request: u64) -> Result<u64, Refusal> {
     poll_fn(|context| {
         let mut node = shared.borrow_mut();
-        let asked = node.operators.asked.get_mut(&request).expect("who asked removes it");
-        asked.waker.clone_from(context.waker());
-        asked.result.take().map_or(Poll::Pending, Poll::Ready)
+        let pending =
+            node.admin.pending.get_mut(&request).expect("only the requesting task removes the entry");
+        pending.waker.clone_from(context.waker());
+        pending.result.take().map_or(Poll::Pending, Poll::Ready)
     })
     .await
 }

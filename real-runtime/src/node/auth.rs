@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Authenticator {
     gate: Gate,
-    bounds: AuthLimits,
+    limits: AuthLimits,
     /// Number of password checks in progress.
     running: u32,
     /// Clients waiting for a password check.
@@ -24,10 +24,10 @@ pub struct Authenticator {
     /// SCRAM exchanges in progress.
     exchanges: BTreeMap<ConnId, Exchange>,
     /// Clients that have completed SCRAM and whose permissions the core will request next.
-    proven: BTreeSet<ConnId>,
+    scram_verified: BTreeSet<ConnId>,
     /// Clients that connected with an empty client identifier, with their user names. Their
     /// permissions can depend on the identifier that the broker will assign.
-    nameless: BTreeMap<ConnId, Option<ByteString>>,
+    users_without_client_id: BTreeMap<ConnId, Option<ByteString>>,
 }
 
 /// Limits on password checks.
@@ -45,12 +45,13 @@ enum Gate {
     Passwords(PasswordGate),
 }
 
-/// When an authentication request is answered.
-enum When {
-    Now(Decision),
-    Later,
+/// The result of the fast path of authentication.
+enum FastPath {
+    Decided(Decision),
+    /// The password must be hashed on a blocking thread.
+    NeedsCheck,
     /// The queue of password checks is full.
-    Never,
+    QueueFull,
 }
 
 impl Authenticator {
@@ -60,24 +61,24 @@ impl Authenticator {
     }
 
     /// Checks passwords with `gate`.
-    pub fn passwords(gate: PasswordGate, bounds: AuthLimits) -> Self {
-        Self::with(Gate::Passwords(gate), bounds)
+    pub fn passwords(gate: PasswordGate, limits: AuthLimits) -> Self {
+        Self::with(Gate::Passwords(gate), limits)
     }
 
-    fn with(gate: Gate, bounds: AuthLimits) -> Self {
+    fn with(gate: Gate, limits: AuthLimits) -> Self {
         Authenticator {
             gate,
-            bounds,
+            limits,
             running: 0,
             waiting: VecDeque::new(),
             exchanges: BTreeMap::new(),
-            proven: BTreeSet::new(),
-            nameless: BTreeMap::new(),
+            scram_verified: BTreeSet::new(),
+            users_without_client_id: BTreeMap::new(),
         }
     }
 
     /// Replaces the passwords, if password authentication is enabled.
-    pub(super) fn replace(&mut self, passwords: Arc<Passwords>) {
+    pub(super) fn replace_passwords(&mut self, passwords: Arc<Passwords>) {
         match &mut self.gate {
             Gate::Anonymous(_) => {}
             Gate::Passwords(gate) => gate.replace(passwords),
@@ -100,88 +101,96 @@ impl Authenticator {
     }
 
     /// The permissions of a client that was admitted as `user`, or `None` if it must be
-    /// disconnected. `proven` is the user authenticated by the transport, without a password.
-    pub(super) fn rights(
+    /// disconnected. `certified_user` is the user authenticated by the transport, without a password.
+    pub(super) fn permissions(
         &self,
         client_id: &str,
         user: Option<&str>,
-        proven: Option<&str>,
+        certified_user: Option<&str>,
     ) -> Option<Arc<Permissions>> {
         match &self.gate {
-            Gate::Anonymous(gate) => gate.rights(client_id, user, proven),
-            Gate::Passwords(gate) => gate.rights(client_id, user, proven),
+            Gate::Anonymous(gate) => gate.permissions(client_id, user, certified_user),
+            Gate::Passwords(gate) => gate.permissions(client_id, user, certified_user),
         }
     }
 
-    /// Decides immediately unless a slow password check is needed. `proven` is the user
+    /// Decides immediately unless a slow password check is needed. `certified_user` is the user
     /// authenticated by the transport, without a password.
-    fn answer(&mut self, credentials: &Credentials, proven: Option<&str>) -> When {
-        if proven.is_some() {
-            return When::Now(decision(self.rights(&credentials.client_id, None, proven)));
+    fn try_decide(&mut self, credentials: &Credentials, certified_user: Option<&str>) -> FastPath {
+        if certified_user.is_some() {
+            return FastPath::Decided(decision(self.permissions(
+                &credentials.client_id,
+                None,
+                certified_user,
+            )));
         }
         match &mut self.gate {
-            Gate::Anonymous(gate) => When::Now(gate.authenticate(credentials)),
-            Gate::Passwords(gate) if !gate.is_slow(credentials) => When::Now(gate.authenticate(credentials)),
-            Gate::Passwords(_)
-                if self.running as usize + self.waiting.len() >= self.bounds.waiting_max as usize =>
-            {
-                When::Never
+            Gate::Anonymous(gate) => FastPath::Decided(gate.authenticate(credentials)),
+            Gate::Passwords(gate) if !gate.is_slow(credentials) => {
+                FastPath::Decided(gate.authenticate(credentials))
             }
-            Gate::Passwords(_) => When::Later,
+            Gate::Passwords(_)
+                if self.running as usize + self.waiting.len() >= self.limits.waiting_max as usize =>
+            {
+                FastPath::QueueFull
+            }
+            Gate::Passwords(_) => FastPath::NeedsCheck,
         }
     }
 
     /// Processes one step of a client's SCRAM exchange.
-    pub(super) fn judge(&mut self, request: &AuthRequest) -> AuthAnswer {
+    pub(super) fn step_scram(&mut self, request: &AuthRequest) -> AuthAnswer {
         let Gate::Passwords(gate) = &self.gate else {
-            return AuthAnswer::Refused("there is no password file".to_owned());
+            return AuthAnswer::Refused("SCRAM needs a password file, and none is configured".to_owned());
         };
         if request.is_first {
-            return match gate.begin_scram(&request.data) {
+            return match gate.start_scram(&request.data) {
                 Ok((exchange, answer)) => {
                     self.exchanges.insert(request.conn, exchange);
                     AuthAnswer::Continue(answer)
                 }
-                Err(why) => AuthAnswer::Refused(why),
+                Err(error) => AuthAnswer::Refused(error.to_string()),
             };
         }
         let Some(exchange) = self.exchanges.remove(&request.conn) else {
-            return AuthAnswer::Refused("it has not begun to prove anything".to_owned());
+            return AuthAnswer::Refused(
+                "the client continued a SCRAM exchange that it had not started".to_owned(),
+            );
         };
-        match exchange.finish(&request.data) {
+        match exchange.verify_proof(&request.data) {
             Ok((user, data)) => {
-                self.proven.insert(request.conn);
+                self.scram_verified.insert(request.conn);
                 AuthAnswer::Proven { user: user.into(), data }
             }
-            Err(why) => AuthAnswer::Refused(why.to_owned()),
+            Err(error) => AuthAnswer::Refused(error.to_string()),
         }
     }
 
     /// Drops the state of a closed connection.
     pub(super) fn forget(&mut self, conn: ConnId) {
         self.exchanges.remove(&conn);
-        self.proven.remove(&conn);
-        self.nameless.remove(&conn);
+        self.scram_verified.remove(&conn);
+        self.users_without_client_id.remove(&conn);
     }
 
     /// Remembers the user name of a client that connects with an empty client identifier.
     pub(super) fn remember_user_without_client_id(&mut self, conn: ConnId, credentials: &Credentials) {
         if credentials.client_id.is_empty() && self.has_rules() {
-            self.nameless.insert(conn, credentials.user_name.clone());
+            self.users_without_client_id.insert(conn, credentials.user_name.clone());
         }
     }
 
     /// Called once a client is connected. Returns its user name if the broker assigned its client
     /// identifier.
     pub(super) fn take_user_without_client_id(&mut self, conn: ConnId) -> Option<Option<ByteString>> {
-        self.nameless.remove(&conn)
+        self.users_without_client_id.remove(&conn)
     }
 
     /// Dequeues the longest-waiting client that is still connected, if the concurrency limit allows
     /// another check.
     fn next_check(&mut self) -> Option<(ConnId, Credentials, PasswordGate)> {
         let Gate::Passwords(gate) = &self.gate else { return None };
-        if self.running >= self.bounds.at_once_max {
+        if self.running >= self.limits.at_once_max {
             return None;
         }
         self.waiting.pop_front().map(|(conn, credentials)| (conn, credentials, gate.clone()))
@@ -190,26 +199,26 @@ impl Authenticator {
 
 /// Authenticates a client and reports the decision to the core, immediately or after a password
 /// check.
-pub(super) fn ask<S: Stream>(shared: &SharedNode<S>, conn: ConnId, credentials: Credentials) {
+pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, credentials: Credentials) {
     let mut node = shared.borrow_mut();
     let Node { authenticator, broker, .. } = &mut *node;
-    let proven = broker.proven_user(conn);
-    let answer = match authenticator.proven.remove(&conn) {
+    let certified_user = broker.proven_user(conn);
+    let answer = match authenticator.scram_verified.remove(&conn) {
         // SCRAM has already verified the user, so only the permissions need to be looked up.
-        true => When::Now(decision(authenticator.rights(
+        true => FastPath::Decided(decision(authenticator.permissions(
             &credentials.client_id,
             credentials.user_name.as_deref(),
             None,
         ))),
-        false => authenticator.answer(&credentials, proven),
+        false => authenticator.try_decide(&credentials, certified_user),
     };
     match answer {
-        When::Now(decision) => node.authenticated(conn, decision),
-        When::Never => {
+        FastPath::Decided(decision) => node.authenticated(conn, decision),
+        FastPath::QueueFull => {
             node.limit_reached("auth.checks_waiting_max", &credentials.peer);
             node.authenticated(conn, Decision::Unavailable);
         }
-        When::Later => {
+        FastPath::NeedsCheck => {
             node.authenticator.waiting.push_back((conn, credentials));
             drop(node);
             check_next(shared);
@@ -223,8 +232,8 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
     let mut node = shared.borrow_mut();
     let (conn, credentials, mut gate) = loop {
         let Some(check) = node.authenticator.next_check() else { return };
-        // A waiting client is idle, so its socket may be parked. `link` finds those too.
-        if node.link(check.0).is_some() {
+        // A waiting client is idle, so its socket may be parked. `client` unparks it.
+        if node.client(check.0).is_some() {
             break check;
         }
     };
@@ -236,7 +245,7 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
         let answer = check.await.unwrap_or_else(|error| {
             tracing::error!(
                 name: "password_check_failed", target: "auth",
-                %error, "a password check broke off"
+                %error, "a password check panicked, so the client was refused; please report this bug"
             );
             Decision::Unavailable
         });
@@ -246,7 +255,7 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
             // Users and rules may have been reloaded since the check began.
             let answer = match answer {
                 Decision::Allowed(_) => {
-                    decision(node.authenticator.rights(&client_id, user.as_deref(), None))
+                    decision(node.authenticator.permissions(&client_id, user.as_deref(), None))
                 }
                 refused => refused,
             };

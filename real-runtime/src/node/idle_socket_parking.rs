@@ -2,19 +2,19 @@
 //!
 //! Most devices are idle most of the time. For each active socket, tokio keeps a task and an I/O
 //! registration, which take as much memory as all the node's other state for that client. So an
-//! idle socket is parked on a [`IdleSockets`], and unparked when it becomes readable or there is
+//! idle socket is parked in an [`IdleSockets`] store, and unparked when it becomes readable or there is
 //! something to write.
 //!
 //! ```text
-//!               idle for a while
-//!   LinkTask ─────────────────────► Shelf
-//!      ▲    bytes to read or write    │
-//!      └──────────────────────────────┘
+//!                 idle for a while
+//!   ClientTask ─────────────────────► IdleSockets
+//!       ▲     bytes to read or write      │
+//!       └─────────────────────────────────┘
 //! ```
 //! To avoid repeatedly parking a client that sends occasionally, the idle threshold is much longer
 //! once a client has been active after its CONNECT.
 
-use super::link::{Link, LinkTask, Seen};
+use super::client::{Activity, ClientConnection, ClientTask};
 use super::{Node, SharedNode};
 use crate::transport::{IdleSockets, ParkOutcome, Stream};
 use crate::util::deadline_timer::DeadlineTimer;
@@ -33,28 +33,28 @@ use std::time::Duration;
 const NEW_IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Interval of idle checks for all other connections.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A node's parked sockets, and the idle-check schedule of its active connections.
-pub(super) struct Silent<S> {
-    shelf: Option<Box<dyn IdleSockets<S>>>,
+pub(super) struct ParkingState<S> {
+    idle_sockets: Option<Box<dyn IdleSockets<S>>>,
     /// Connections with the time of their last idle check. Both queues are ordered by that time.
     new: VecDeque<(ConnId, Instant)>,
-    others: VecDeque<(ConnId, Instant)>,
+    established: VecDeque<(ConnId, Instant)>,
     waker: Waker,
 }
 
-impl<S> Default for Silent<S> {
+impl<S> Default for ParkingState<S> {
     fn default() -> Self {
-        let (new, others) = Default::default();
-        Silent { shelf: None, new, others, waker: Waker::noop().clone() }
+        let (new, established) = Default::default();
+        ParkingState { idle_sockets: None, new, established, waker: Waker::noop().clone() }
     }
 }
 
-impl<S: Stream> Silent<S> {
+impl<S: Stream> ParkingState<S> {
     /// Schedules idle checks for a new connection.
-    pub(super) fn note_new(&mut self, conn: ConnId, now: Instant) {
-        if self.shelf.is_some() {
+    pub(super) fn track_new(&mut self, conn: ConnId, now: Instant) {
+        if self.idle_sockets.is_some() {
             self.new.push_back((conn, now));
             if self.new.len() == 1 {
                 self.waker.wake_by_ref();
@@ -66,14 +66,14 @@ impl<S: Stream> Silent<S> {
 /// The task that parks idle sockets and unparks readable ones.
 pub struct ParkingTask<S> {
     node: SharedNode<S>,
-    alarm: DeadlineTimer,
+    deadline_timer: DeadlineTimer,
 }
 
 impl<S: Stream> ParkingTask<S> {
-    /// Enables parking on `node`, using `shelf`.
-    pub fn new(node: SharedNode<S>, shelf: Box<dyn IdleSockets<S>>) -> Self {
-        node.borrow_mut().silent.shelf = Some(shelf);
-        ParkingTask { node, alarm: DeadlineTimer::new() }
+    /// Enables parking on `node`, using `idle_sockets`.
+    pub fn new(node: SharedNode<S>, idle_sockets: Box<dyn IdleSockets<S>>) -> Self {
+        node.borrow_mut().parking.idle_sockets = Some(idle_sockets);
+        ParkingTask { node, deadline_timer: DeadlineTimer::new() }
     }
 }
 
@@ -81,16 +81,18 @@ impl<S: Stream> Future for ParkingTask<S> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let rounds = &mut *self;
-        let mut node = rounds.node.borrow_mut();
-        if !node.silent.waker.will_wake(context.waker()) {
-            node.silent.waker.clone_from(context.waker());
+        let task = &mut *self;
+        let mut node = task.node.borrow_mut();
+        if !node.parking.waker.will_wake(context.waker()) {
+            node.parking.waker.clone_from(context.waker());
         }
-        while let Some(Poll::Ready(conn)) = node.silent.shelf.as_mut().map(|shelf| shelf.poll_next(context)) {
-            node.fetch(conn);
+        while let Some(Poll::Ready(conn)) =
+            node.parking.idle_sockets.as_mut().map(|idle_sockets| idle_sockets.poll_next(context))
+        {
+            node.unpark(conn);
         }
         while let Some(at) = node.check_idle_connections() {
-            if rounds.alarm.poll(node.clock.timer(at), context).is_pending() {
+            if task.deadline_timer.poll(node.clock.timer(at), context).is_pending() {
                 break;
             }
         }
@@ -103,92 +105,93 @@ impl<S: Stream> Node<S> {
     /// the time of the next check.
     fn check_idle_connections(&mut self) -> Option<Instant> {
         let now = self.clock.now();
-        let Node { links, silent: Silent { new, others, .. }, .. } = self;
+        let Node { clients, parking: ParkingState { new, established, .. }, .. } = self;
         let due = |queue: &VecDeque<_>, every| {
-            queue.front().map(|(_, looked_at): &(ConnId, Instant)| *looked_at + every)
+            queue.front().map(|(_, checked_at): &(ConnId, Instant)| *checked_at + every)
         };
         while due(new, NEW_IDLE_CHECK_INTERVAL).is_some_and(|at| at <= now) {
             let Some(conn) = new.pop_front().map(|(conn, _)| conn) else { break };
-            match links.get(&conn).map(|link| link.look()) {
-                Some(Seen::New) => new.push_back((conn, now)),
-                Some(Seen::Something) => others.push_back((conn, now)),
-                Some(Seen::Nothing) | None => {}
+            match clients.get(&conn).map(|client| client.take_activity()) {
+                Some(Activity::New) => new.push_back((conn, now)),
+                Some(Activity::Active) => established.push_back((conn, now)),
+                Some(Activity::Idle) | None => {}
             }
         }
-        while due(others, LOOK_EVERY).is_some_and(|at| at <= now) {
-            let Some(conn) = others.pop_front().map(|(conn, _)| conn) else { break };
-            if links.get(&conn).is_some_and(|link| link.look() != Seen::Nothing) {
-                others.push_back((conn, now));
+        while due(established, IDLE_CHECK_INTERVAL).is_some_and(|at| at <= now) {
+            let Some(conn) = established.pop_front().map(|(conn, _)| conn) else { break };
+            if clients.get(&conn).is_some_and(|client| client.take_activity() != Activity::Idle) {
+                established.push_back((conn, now));
             }
         }
         // Delay the next check a little, to batch it with others that are due soon.
         let next = due(new, NEW_IDLE_CHECK_INTERVAL).map(|at| at.max(now + NEW_IDLE_CHECK_INTERVAL / 2));
-        let next_of_others = due(others, LOOK_EVERY).map(|at| at.max(now + LOOK_EVERY / 4));
-        next.into_iter().chain(next_of_others).min()
+        let next_established =
+            due(established, IDLE_CHECK_INTERVAL).map(|at| at.max(now + IDLE_CHECK_INTERVAL / 4));
+        next.into_iter().chain(next_established).min()
     }
 
-    /// Parks the socket of a connection if it is still idle. Otherwise returns the link to its
+    /// Parks the socket of a connection if it is still idle. Otherwise returns the connection to its
     /// task.
-    pub(super) fn park(&mut self, link: Rc<Link<S>>) -> Option<Rc<Link<S>>> {
-        let conn = link.conn();
-        let Some(shelf) = self.silent.shelf.as_mut().filter(|_| link.is_silent()) else {
-            self.silent.others.push_back((conn, self.clock.now()));
-            return Some(link);
+    pub(super) fn park(&mut self, client: Rc<ClientConnection<S>>) -> Option<Rc<ClientConnection<S>>> {
+        let conn = client.conn();
+        let Some(idle_sockets) = self.parking.idle_sockets.as_mut().filter(|_| client.is_idle()) else {
+            self.parking.established.push_back((conn, self.clock.now()));
+            return Some(client);
         };
-        self.links.remove(&conn)?;
-        let stays = match Rc::try_unwrap(link) {
-            Ok(link) => match shelf.put(conn, link.into_stream()) {
+        self.clients.remove(&conn)?;
+        let client = match Rc::try_unwrap(client) {
+            Ok(client) => match idle_sockets.put(conn, client.into_stream()) {
                 ParkOutcome::Done => return None,
                 ParkOutcome::Lost => {
-                    self.lose(conn);
+                    self.on_parking_error(conn);
                     return None;
                 }
-                ParkOutcome::Refused(stream) => Rc::new(Link::new(conn, stream)),
+                ParkOutcome::Refused(stream) => Rc::new(ClientConnection::new(conn, stream)),
                 ParkOutcome::NotYet(stream) => {
-                    self.silent.others.push_back((conn, self.clock.now()));
-                    Rc::new(Link::new(conn, stream))
+                    self.parking.established.push_back((conn, self.clock.now()));
+                    Rc::new(ClientConnection::new(conn, stream))
                 }
             },
-            // The link is still referenced elsewhere and about to be used.
-            Err(link) => {
-                self.silent.others.push_back((conn, self.clock.now()));
-                link
+            // The connection is still referenced elsewhere and about to be used.
+            Err(client) => {
+                self.parking.established.push_back((conn, self.clock.now()));
+                client
             }
         };
-        self.links.insert(conn, stays.clone());
-        Some(stays)
+        self.clients.insert(conn, client.clone());
+        Some(client)
     }
 
     /// Looks up an open connection, unparking it if necessary.
-    pub(super) fn link(&mut self, conn: ConnId) -> Option<&Rc<Link<S>>> {
-        if !self.links.contains_key(&conn) {
-            self.fetch(conn);
+    pub(super) fn client(&mut self, conn: ConnId) -> Option<&Rc<ClientConnection<S>>> {
+        if !self.clients.contains_key(&conn) {
+            self.unpark(conn);
         }
-        self.links.get(&conn)
+        self.clients.get(&conn)
     }
 
     /// Unparks the socket of a connection, if it is parked.
-    pub(super) fn fetch(&mut self, conn: ConnId) {
-        match self.silent.shelf.as_mut().and_then(|shelf| shelf.take(conn)) {
+    pub(super) fn unpark(&mut self, conn: ConnId) {
+        match self.parking.idle_sockets.as_mut().and_then(|idle_sockets| idle_sockets.take(conn)) {
             Some(Ok(stream)) => {
-                self.start(conn, stream);
-                self.silent.others.push_back((conn, self.clock.now()));
+                self.spawn_client_task(conn, stream);
+                self.parking.established.push_back((conn, self.clock.now()));
             }
-            Some(Err(_)) => self.lose(conn),
+            Some(Err(_)) => self.on_parking_error(conn),
             None => {}
         }
     }
 
     /// Spawns the task of a connection.
-    pub(super) fn start(&mut self, conn: ConnId, stream: S) {
-        let Some(node) = self.me.upgrade() else { return };
-        let link = Rc::new(Link::new(conn, stream));
-        self.links.insert(conn, link.clone());
-        tokio::task::spawn_local(LinkTask::new(link, node));
+    pub(super) fn spawn_client_task(&mut self, conn: ConnId, stream: S) {
+        let Some(node) = self.weak_self.upgrade() else { return };
+        let client = Rc::new(ClientConnection::new(conn, stream));
+        self.clients.insert(conn, client.clone());
+        tokio::task::spawn_local(ClientTask::new(client, node));
     }
 
-    fn lose(&mut self, conn: ConnId) {
-        self.ended();
+    fn on_parking_error(&mut self, conn: ConnId) {
+        self.on_socket_closed();
         self.handle(Input::ClientClosed { conn });
     }
 }

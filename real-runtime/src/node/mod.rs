@@ -2,13 +2,13 @@
 //!
 //! Everything runs on one thread, except password checks ([`auth`]), disk writes, and sockets that
 //! a busy node offloads to I/O threads ([`OffloadPool`]). Each connection's task reads bytes and passes
-//! them directly to the core. The [`TurnTask`] task then executes the core's outputs in one batch, an
+//! them directly to the core. The [`TurnTask`] then executes the core's outputs in one batch, an
 //! *event-loop turn*, for all connections that were ready at the same time:
 //!
 //! ```text
-//!   sockets ─► LinkTask ─┐                     ┌─► outbox of each touched link ─► one writev each
-//!   sockets ─► LinkTask ─┼─► core.handle ─► Turns: core.drain ─► Storage ─► reports ─► core.handle
-//!   sockets ─► LinkTask ─┘                     └─► requests to the authenticator
+//!   socket ─► ClientTask ─┐                      ┌─► outbox of each client ─► one writev each
+//!   socket ─► ClientTask ─┼─► core.handle ─► TurnTask: core.drain ─► Storage ─► core.handle
+//!   socket ─► ClientTask ─┘                      └─► requests to the authenticator
 //! ```
 //! Inbound and outbound connections with other cluster members are handled in the same way
 //! ([`peers`]). Each admin connection is served by its own task ([`admin_connection`]). Messages do not
@@ -17,9 +17,9 @@
 pub mod accept_loop;
 mod admin_connection;
 mod auth;
+mod client;
 mod idle_socket_parking;
 pub(crate) mod inspect;
-mod link;
 mod offload;
 mod outbox;
 mod peers;
@@ -44,8 +44,7 @@ use crate::storage::{Storage, StorageError};
 use crate::transport::{RejectedConnection, Stream};
 use crate::util::clock;
 use crate::util::clock::Clock;
-use admin_connection::Operators;
-use auth::ask;
+use admin_connection::AdminState;
 use broker_core::auth::{Credentials, Decision};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
@@ -54,11 +53,11 @@ use broker_core::time::Instant;
 use broker_core::wal::DiskSpace;
 use broker_core::{Broker, Connected, Input, MemoryPressure, Output};
 use bytes::Bytes;
-use idle_socket_parking::Silent;
-use inspect::AdminState;
-use link::Link;
+use client::ClientConnection;
+use idle_socket_parking::ParkingState;
+use inspect::InspectState;
 use peers::Peers;
-use read_buffer::Scratch;
+use read_buffer::ReadBuffer;
 use serde_json::json;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -77,10 +76,10 @@ pub type SharedNode<S> = Rc<RefCell<Node<S>>>;
 
 /// Number of connections accepted beyond `connections_max`, so that the core can reject them with
 /// an MQTT packet.
-const CONNECTIONS_TO_REFUSE_MAX: usize = 64;
+const REFUSAL_SLOTS: usize = 64;
 
 /// Reason code of a connection that the client closed with DISCONNECT.
-const BY_CLIENT: u8 = 0x00;
+const NORMAL_DISCONNECTION: u8 = 0x00;
 
 /// The components from which a node is built.
 pub struct NodeParts {
@@ -113,7 +112,7 @@ pub struct Node<S> {
     broker: Box<dyn Broker>,
     storage: Box<dyn Storage>,
     /// The available disk space last reported to the core.
-    room: DiskSpace,
+    disk_space: DiskSpace,
     authenticator: Authenticator,
     clock: Clock,
     events: EventLog,
@@ -121,66 +120,68 @@ pub struct Node<S> {
     connections_max: usize,
     outbox_bytes_max: usize,
     close_timeout: Duration,
-    me: Weak<RefCell<Node<S>>>,
+    weak_self: Weak<RefCell<Node<S>>>,
     /// The client connections known to the core, except [parked](idle_socket_parking) ones.
-    links: BTreeMap<ConnId, Rc<Link<S>>>,
+    clients: BTreeMap<ConnId, Rc<ClientConnection<S>>>,
     last_conn: ConnId,
     /// Number of open client sockets, including parked ones and those being closed.
-    alive: usize,
-    scratch: Scratch,
+    open_sockets: usize,
+    read_buffer: ReadBuffer,
     /// Connections whose reads are paused by storage backpressure.
-    stalled: Vec<Rc<Link<S>>>,
+    stalled: Vec<Rc<ClientConnection<S>>>,
     /// Whether an event-loop turn is scheduled. If so, the turn task has already been woken.
-    pending: bool,
+    is_turn_scheduled: bool,
     turn_waker: Waker,
     stopping: bool,
     /// Whether the core produced no output in the last turn.
     idle: bool,
     outputs: Vec<Output>,
-    touched: Vec<Rc<Link<S>>>,
+    /// Connections with output to flush at the end of the current turn.
+    to_flush: Vec<Rc<ClientConnection<S>>>,
     peers: Peers<S>,
-    operators: Operators,
-    spread: Option<Box<dyn OffloadPool<S>>>,
-    silent: Silent<S>,
-    questions: Vec<(ConnId, Credentials)>,
-    looked: AdminState,
+    admin: AdminState,
+    offload_pool: Option<Box<dyn OffloadPool<S>>>,
+    parking: ParkingState<S>,
+    /// Authentication requests of the current turn, which the turn task starts afterwards.
+    pending_auth: Vec<(ConnId, Credentials)>,
+    inspect_state: InspectState,
 }
 
 impl<S: Stream> Node<S> {
     /// Creates a node without connections.
     pub fn new(parts: NodeParts) -> SharedNode<S> {
         let NodeParts { broker, storage, authenticator, clock, bounds } = parts;
-        let node = |me: &Weak<RefCell<Node<S>>>| Node {
-            me: me.clone(),
+        let node = |weak_self: &Weak<RefCell<Node<S>>>| Node {
+            weak_self: weak_self.clone(),
             broker,
             storage,
-            room: DiskSpace::AMPLE,
+            disk_space: DiskSpace::AMPLE,
             authenticator,
             clock,
             events: EventLog::default(),
             audit: Audit::default(),
-            connections_max: (bounds.connections_max as usize).saturating_add(CONNECTIONS_TO_REFUSE_MAX),
+            connections_max: (bounds.connections_max as usize).saturating_add(REFUSAL_SLOTS),
             outbox_bytes_max: bounds.outbox_bytes_max as usize,
             close_timeout: bounds.close_timeout,
-            links: BTreeMap::new(),
+            clients: BTreeMap::new(),
             last_conn: ConnId(0),
-            alive: 0,
-            scratch: Scratch::default(),
+            open_sockets: 0,
+            read_buffer: ReadBuffer::default(),
             stalled: Vec::new(),
-            pending: true,
+            is_turn_scheduled: true,
             turn_waker: Waker::noop().clone(),
             stopping: false,
             idle: false,
             outputs: Vec::new(),
-            touched: Vec::new(),
+            to_flush: Vec::new(),
             peers: Peers::default(),
-            operators: Operators::default(),
-            spread: None,
-            silent: Silent::default(),
-            questions: Vec::new(),
-            looked: AdminState::default(),
+            admin: AdminState::default(),
+            offload_pool: None,
+            parking: ParkingState::default(),
+            pending_auth: Vec::new(),
+            inspect_state: InspectState::default(),
         };
-        Rc::new_cyclic(|me| RefCell::new(node(me)))
+        Rc::new_cyclic(|weak_self| RefCell::new(node(weak_self)))
     }
 
     /// Registers a client connection and spawns its task. If the connection limit is reached or the
@@ -193,23 +194,23 @@ impl<S: Stream> Node<S> {
     /// The client needs no password and gets that user's permissions.
     pub fn open_as(shared: &SharedNode<S>, stream: S, peer: SocketAddr, user: Option<&str>) -> bool {
         let mut node = shared.borrow_mut();
-        if node.alive >= node.connections_max {
+        if node.open_sockets >= node.connections_max {
             node.limit_reached("connections_max", &peer.to_string());
             return false;
         }
         if node.stopping {
             return false;
         }
-        node.alive += 1;
+        node.open_sockets += 1;
         node.last_conn = node.last_conn.next();
         let conn = node.last_conn;
         node.handle(Input::ClientOpened { conn, peer: peer.to_string() });
         if let Some(user) = user {
             node.broker.prove_user(conn, user);
         }
-        node.start(conn, stream);
+        node.spawn_client_task(conn, stream);
         let now = node.clock.now();
-        node.silent.note_new(conn, now);
+        node.parking.track_new(conn, now);
         true
     }
 
@@ -217,43 +218,43 @@ impl<S: Stream> Node<S> {
     pub(crate) fn set_memory(&mut self, memory: MemoryPressure) {
         let now = self.clock.now();
         self.broker.set_memory(now, memory);
-        self.mark();
+        self.schedule_turn();
     }
 
     /// Accepts at most `count` connections beyond the core's connection limit. Used when the
     /// process has a low file descriptor limit.
-    pub fn refuse_at_most(&mut self, count: u32) {
-        let fewer = CONNECTIONS_TO_REFUSE_MAX.saturating_sub(count as usize);
+    pub fn limit_refusal_slots(&mut self, count: u32) {
+        let fewer = REFUSAL_SLOTS.saturating_sub(count as usize);
         self.connections_max = self.connections_max.saturating_sub(fewer);
     }
 
-    /// Logs a failed accept. `whose` names the listener: clients or members. Returns true if the
+    /// Logs a failed accept. `listener` names the listener in the log line. Returns true if the
     /// error comes from the operating system rather than from one peer, in which case the listener
     /// should back off.
-    pub(crate) fn not_accepted(&mut self, whose: &'static str, error: io::Error) -> bool {
+    pub(crate) fn on_accept_error(&mut self, listener: &'static str, error: io::Error) -> bool {
         let now = self.clock.now();
         match error.downcast::<RejectedConnection>() {
-            Ok(unserved) => {
-                let details = json!({ "address": unserved.peer.to_string(), "why": unserved.why });
+            Ok(rejected) => {
+                let details = json!({ "address": rejected.peer.to_string(), "why": rejected.why });
                 self.audit.tell("refused", details);
-                self.events.unserved(now, &unserved);
+                self.events.unserved(now, &rejected);
                 false
             }
             Err(error) => {
-                self.events.cannot_accept(now, whose, &error);
+                self.events.cannot_accept(now, listener, &error);
                 true
             }
         }
     }
 
-    /// Starts a graceful shutdown. The [`TurnTask`] task ends once all client connections are closed.
+    /// Starts a graceful shutdown. The [`TurnTask`] ends once all client connections are closed.
     pub fn shut_down(&mut self) {
         self.stopping = true;
         self.handle(Input::Shutdown);
     }
 
     /// Flushes and closes the audit log.
-    pub fn end_audit(&mut self) {
+    pub fn close_audit(&mut self) {
         self.audit.finish();
     }
 
@@ -266,7 +267,7 @@ impl<S: Stream> Node<S> {
     /// longer exist.
     pub fn replace_passwords(&mut self, passwords: Arc<Passwords>) {
         self.audit.tell("changed", json!({ "what": "users", "users": passwords.users() }));
-        self.authenticator.replace(passwords);
+        self.authenticator.replace_passwords(passwords);
         self.refresh_permissions();
     }
 
@@ -294,40 +295,40 @@ impl<S: Stream> Node<S> {
     }
 
     fn apply_permissions(&mut self, conn: ConnId, client_id: &str, user: Option<&str>) {
-        let proven = self.broker.proven_user(conn);
-        let rights = self.authenticator.rights(client_id, user, proven);
-        self.broker.set_permissions(conn, rights);
-        self.mark();
+        let certified_user = self.broker.proven_user(conn);
+        let permissions = self.authenticator.permissions(client_id, user, certified_user);
+        self.broker.set_permissions(conn, permissions);
+        self.schedule_turn();
     }
 
     /// Number of open client connections.
     pub fn connections(&self) -> usize {
-        self.alive
+        self.open_sockets
     }
 
     fn limit_reached(&mut self, limit: &'static str, client: &str) {
         self.events.limit_reached(self.clock.now(), limit, client);
     }
 
-    fn received(&mut self, conn: ConnId, bytes: Bytes) {
+    fn on_received(&mut self, conn: ConnId, bytes: Bytes) {
         self.handle(Input::ClientBytes { conn, bytes });
     }
 
-    fn sent(&mut self, conn: ConnId, bytes: usize) {
+    fn on_sent(&mut self, conn: ConnId, bytes: usize) {
         self.handle(Input::ClientSent { conn, bytes });
     }
 
     /// Reports to the core that the socket of `conn` has failed, unless the core already closed the
     /// connection in the same turn.
-    fn closed(&mut self, conn: ConnId) {
-        if self.links.remove(&conn).is_some() {
+    fn on_read_error(&mut self, conn: ConnId) {
+        if self.clients.remove(&conn).is_some() {
             self.handle(Input::ClientClosed { conn });
         }
     }
 
     /// Reports end of stream on `conn` to the core. The core closes the connection once it has
     /// handled all bytes received earlier.
-    fn hung_up(&mut self, conn: ConnId) {
+    fn on_eof(&mut self, conn: ConnId) {
         self.handle(Input::ClientClosed { conn });
     }
 
@@ -336,23 +337,23 @@ impl<S: Stream> Node<S> {
     }
 
     /// Records that a client connection has ended.
-    fn ended(&mut self) {
-        self.alive -= 1;
+    fn on_socket_closed(&mut self) {
+        self.open_sockets -= 1;
         if self.stopping {
-            self.mark();
+            self.schedule_turn();
         }
     }
 
     fn handle(&mut self, input: Input) {
         let now = self.clock.now();
         self.broker.handle(now, input);
-        self.mark();
+        self.schedule_turn();
     }
 
     /// Schedules an event-loop turn.
-    fn mark(&mut self) {
-        if !self.pending {
-            self.pending = true;
+    fn schedule_turn(&mut self) {
+        if !self.is_turn_scheduled {
+            self.is_turn_scheduled = true;
             self.turn_waker.wake_by_ref();
         }
     }
@@ -362,7 +363,7 @@ impl<S: Stream> Node<S> {
     }
 
     fn is_finished(&self) -> bool {
-        self.stopping && self.alive == 0 && self.idle && self.broker.may_stop()
+        self.stopping && self.open_sockets == 0 && self.idle && self.broker.may_stop()
     }
 
     /// Runs one event-loop turn: reports completed disk writes to the core, executes the core's
@@ -371,55 +372,55 @@ impl<S: Stream> Node<S> {
         if !self.turn_waker.will_wake(context.waker()) {
             self.turn_waker.clone_from(context.waker());
         }
-        let reports = self.storage.poll(context)?;
+        let completions = self.storage.poll(context)?;
         if !self.storage.is_full() {
-            self.stalled.drain(..).for_each(|link| link.resume());
+            self.stalled.drain(..).for_each(|client| client.resume());
             self.peers.resume();
         }
         let now = self.clock.now();
-        let has_told = self.report_disk_space(now);
+        let has_reported = self.report_disk_space(now);
         let due = self.deadline().is_some_and(|deadline| deadline <= now);
-        if !self.pending && !due && !has_told && reports.is_empty() {
+        if !self.is_turn_scheduled && !due && !has_reported && completions.is_empty() {
             return Ok(());
         }
         // Bypass `Self::handle`: these inputs belong to the current turn and need not schedule
         // another one.
-        if let Some(write) = reports.persisted {
+        if let Some(write) = completions.persisted {
             self.broker.handle(now, Input::Persisted { write });
         }
-        for upto in reports.snapshots {
+        for upto in completions.snapshots {
             self.broker.handle(now, Input::SnapshotStored { upto });
         }
         if due {
             self.broker.handle(now, Input::Wake);
         }
         self.broker.set_wall(self.clock.now(), clock::wall());
-        if let Some(threads) = &mut self.spread {
+        if let Some(threads) = &mut self.offload_pool {
             threads.look(now);
         }
-        self.pending = false;
+        self.is_turn_scheduled = false;
         let mut outputs = std::mem::take(&mut self.outputs);
         self.broker.drain(&mut outputs);
         self.idle = outputs.is_empty();
         for output in outputs.drain(..) {
-            self.carry_out(now, output);
+            self.execute(now, output);
         }
         self.outputs = outputs;
         let mut requests = self.broker.take_auth_requests();
-        requests.retain(|request| self.link(request.conn).is_some());
+        requests.retain(|request| self.client(request.conn).is_some());
         for request in requests {
-            let answer = self.authenticator.judge(&request);
+            let answer = self.authenticator.step_scram(&request);
             self.broker.answer_auth(now, request.conn, answer);
-            self.mark();
+            self.schedule_turn();
         }
         self.report_disk_space(now);
-        self.gather_traces(now);
+        self.collect_traces(now);
         // Flush peers first, so that they process their frames while this node writes to clients.
         self.flush_peers();
         self.flush_clients();
         if self.stopping && !self.idle {
             // Shutdown completes only after a turn without output, so schedule another.
-            self.mark();
+            self.schedule_turn();
         }
         Ok(())
     }
@@ -430,56 +431,56 @@ impl<S: Stream> Node<S> {
     fn report_disk_space(&mut self, now: Instant) -> bool {
         let given_up = self.storage.take_given_up();
         given_up.into_iter().for_each(|upto| self.broker.snapshot_given_up(now, upto));
-        let room = self.storage.room();
-        let has_changed = std::mem::replace(&mut self.room, room) != room;
+        let disk_space = self.storage.room();
+        let has_changed = std::mem::replace(&mut self.disk_space, disk_space) != disk_space;
         if has_changed {
-            self.broker.set_room(now, room);
+            self.broker.set_room(now, disk_space);
         }
         has_changed || given_up.is_some()
     }
 
-    fn carry_out(&mut self, now: Instant, output: Output) {
+    fn execute(&mut self, now: Instant, output: Output) {
         match output {
             Output::SendClient { conn, bytes } => {
                 // If the connection is gone, the core has been notified or is about to be.
-                if let Some(link) = self.link(conn)
-                    && link.push(bytes)
+                if let Some(client) = self.client(conn)
+                    && client.push(bytes)
                 {
-                    let link = link.clone();
-                    self.touched.push(link);
+                    let client = client.clone();
+                    self.to_flush.push(client);
                 }
             }
             Output::CloseClient { conn } => {
-                self.link(conn);
-                if let Some(link) = self.links.remove(&conn) {
-                    link.close();
+                self.client(conn);
+                if let Some(client) = self.clients.remove(&conn) {
+                    client.close();
                 }
                 self.authenticator.forget(conn);
                 self.audit.forget(conn);
             }
             Output::ReadClient { conn, on } => {
-                if let Some(link) = self.link(conn) {
-                    link.set_reading(on);
+                if let Some(client) = self.client(conn) {
+                    client.set_reading(on);
                 }
             }
             Output::SendPeer { peer, frame } => self.send_peer(peer, frame),
             Output::Authenticate { conn, credentials } => {
                 self.audit.asks(conn, &credentials);
                 self.authenticator.remember_user_without_client_id(conn, &credentials);
-                self.questions.push((conn, credentials));
+                self.pending_auth.push((conn, credentials));
             }
             Output::Persist { write, records, urgent } => self.storage.persist(write, records, urgent),
             Output::Snapshot(snapshot) => self.storage.snapshot(snapshot),
             Output::Members { version, members } => self.set_members(version, &members),
-            Output::MembersChanged { request, result } => self.operators.decided(request, result),
+            Output::MembersChanged { request, result } => self.admin.decided(request, result),
             Output::Event(event) => {
                 if let Event::LeaderKnown { shard, .. } = event {
                     self.peers.leader_known(shard);
                 }
-                if let Event::Disconnected { conn, code: BY_CLIENT, .. } = &event
-                    && let Some(link) = self.links.get(conn)
+                if let Event::Disconnected { conn, code: NORMAL_DISCONNECTION, .. } = &event
+                    && let Some(client) = self.clients.get(conn)
                 {
-                    link.mark_disconnect_received();
+                    client.mark_disconnect_received();
                 }
                 if let Event::Connected { conn, client_id, .. } = &event
                     && let Some(user) = self.authenticator.take_user_without_client_id(*conn)

@@ -1,37 +1,38 @@
 //! Offloads client socket I/O to other threads, if any are configured.
 
 use super::Node;
-use super::link::Link;
+use super::client::ClientConnection;
 use crate::transport::{OffloadPool, Stream};
 
 impl<S: Stream> Node<S> {
     /// Enables offloading of sockets to `threads`.
-    pub fn spread_over(&mut self, threads: Box<dyn OffloadPool<S>>) {
-        self.spread = Some(threads);
+    pub fn set_offload_pool(&mut self, threads: Box<dyn OffloadPool<S>>) {
+        self.offload_pool = Some(threads);
     }
 
     /// Flushes every connection with new output. Offloaded connections go first, so that all
     /// threads make their system calls in parallel.
     pub(super) fn flush_clients(&mut self) {
-        let mut touched = std::mem::take(&mut self.touched);
-        touched.retain(|link| {
-            let is_away = self.spread.as_deref().is_some_and(|threads| link.is_served_by(threads));
-            if is_away {
-                self.flush_client(link);
+        let mut to_flush = std::mem::take(&mut self.to_flush);
+        to_flush.retain(|client| {
+            let is_offloaded =
+                self.offload_pool.as_deref().is_some_and(|threads| client.is_served_by(threads));
+            if is_offloaded {
+                self.flush_client(client);
             }
-            !is_away
+            !is_offloaded
         });
-        if let Some(threads) = &self.spread {
+        if let Some(threads) = &self.offload_pool {
             threads.wake();
         }
-        touched.drain(..).for_each(|link| self.flush_client(&link));
-        self.touched = touched;
+        to_flush.drain(..).for_each(|client| self.flush_client(&client));
+        self.to_flush = to_flush;
     }
 
-    fn flush_client(&mut self, link: &Link<S>) {
-        let sent = link.flush(&mut self.spread);
+    fn flush_client(&mut self, client: &ClientConnection<S>) {
+        let sent = client.flush(&mut self.offload_pool);
         if sent > 0 {
-            self.sent(link.conn(), sent);
+            self.on_sent(client.conn(), sent);
         }
     }
 }

@@ -14,18 +14,18 @@ const SLICES_MAX: usize = 256;
 /// byte is reported to it. For a cluster member, `queue_bytes_max` bounds it.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    pieces: VecDeque<Bytes>,
+    chunks: VecDeque<Bytes>,
     len: usize,
     /// Whether the stream may still buffer bytes that it has accepted, as a TLS stream does.
     unflushed: bool,
 }
 
 impl Outbox {
-    /// Appends `piece`.
-    pub(super) fn push(&mut self, piece: Bytes) {
-        if !piece.is_empty() {
-            self.len += piece.len();
-            self.pieces.push_back(piece);
+    /// Appends `chunk`.
+    pub(super) fn push(&mut self, chunk: Bytes) {
+        if !chunk.is_empty() {
+            self.len += chunk.len();
+            self.chunks.push_back(chunk);
         }
     }
 
@@ -53,14 +53,14 @@ impl Outbox {
         sent: &mut usize,
     ) -> Poll<io::Result<()>> {
         let mut stream = Pin::new(stream);
-        while let Some(first) = self.pieces.front() {
-            let taken = if self.pieces.len() == 1 {
+        while let Some(first) = self.chunks.front() {
+            let taken = if self.chunks.len() == 1 {
                 ready!(stream.as_mut().poll_write(context, first))?
             } else {
                 let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-                let count = self.pieces.len().min(SLICES_MAX);
-                for (slice, piece) in slices.iter_mut().zip(&self.pieces) {
-                    *slice = IoSlice::new(piece);
+                let count = self.chunks.len().min(SLICES_MAX);
+                for (slice, chunk) in slices.iter_mut().zip(&self.chunks) {
+                    *slice = IoSlice::new(chunk);
                 }
                 ready!(stream.as_mut().poll_write_vectored(context, &slices[..count]))?
             };
@@ -72,7 +72,7 @@ impl Outbox {
             self.advance(taken);
         }
         // Free the queue's allocation, since most connections are idle most of the time.
-        self.pieces = VecDeque::new();
+        self.chunks = VecDeque::new();
         // Flushing is a no-op on TCP, but a TLS or simulated stream may buffer bytes until flushed.
         ready!(stream.poll_flush(context))?;
         self.unflushed = false;
@@ -81,13 +81,13 @@ impl Outbox {
 
     fn advance(&mut self, mut taken: usize) {
         self.len -= taken;
-        while let Some(first) = self.pieces.front_mut() {
+        while let Some(first) = self.chunks.front_mut() {
             if taken < first.len() {
                 first.advance(taken);
                 return;
             }
             taken -= first.len();
-            self.pieces.pop_front();
+            self.chunks.pop_front();
         }
     }
 }
@@ -97,9 +97,9 @@ mod tests {
     use super::{AsyncWrite, Bytes, Context, IoSlice, Outbox, Pin, Poll, io};
     use std::task::Waker;
 
-    /// A writer that accepts up to `room` bytes in each of the first `calls` calls, then blocks.
+    /// A writer that accepts up to `capacity` bytes in each of the first `calls` calls, then blocks.
     struct LimitedWriter {
-        room: usize,
+        capacity: usize,
         calls: usize,
         taken: Vec<u8>,
     }
@@ -114,7 +114,7 @@ mod tests {
                 return Poll::Pending;
             }
             self.calls -= 1;
-            let count = bytes.len().min(self.room);
+            let count = bytes.len().min(self.capacity);
             self.taken.extend_from_slice(&bytes[..count]);
             Poll::Ready(Ok(count))
         }
@@ -139,18 +139,18 @@ mod tests {
 
     #[test]
     fn partial_writes_preserve_order() {
-        for room in 1..12 {
+        for capacity in 1..12 {
             let mut outbox = Outbox::default();
-            for piece in ["ab", "", "cde", "f"] {
-                outbox.push(Bytes::from_static(piece.as_bytes()));
+            for chunk in ["ab", "", "cde", "f"] {
+                outbox.push(Bytes::from_static(chunk.as_bytes()));
             }
             assert_eq!(outbox.len(), 6);
-            let mut stream = LimitedWriter { room, calls: 1, taken: Vec::new() };
+            let mut stream = LimitedWriter { capacity, calls: 1, taken: Vec::new() };
             let mut context = Context::from_waker(Waker::noop());
             let mut sent = 0;
             let first = outbox.poll_send(&mut stream, &mut context, &mut sent);
-            assert_eq!(first.is_pending(), room < 6, "room for {room}");
-            assert_eq!(sent, room.min(6));
+            assert_eq!(first.is_pending(), capacity < 6, "capacity {capacity}");
+            assert_eq!(sent, capacity.min(6));
             stream.calls = 6;
             assert!(outbox.poll_send(&mut stream, &mut context, &mut sent).is_ready());
             assert_eq!((stream.taken.as_slice(), sent, outbox.len()), (b"abcdef".as_slice(), 6, 0));
@@ -160,7 +160,7 @@ mod tests {
     /// A writer that accepts everything, but completes only the second flush.
     #[derive(Default)]
     struct SlowFlushWriter {
-        asked: u32,
+        flushes: u32,
     }
 
     impl AsyncWrite for SlowFlushWriter {
@@ -169,8 +169,8 @@ mod tests {
         }
 
         fn poll_flush(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-            self.asked += 1;
-            if self.asked < 2 { Poll::Pending } else { Poll::Ready(Ok(())) }
+            self.flushes += 1;
+            if self.flushes < 2 { Poll::Pending } else { Poll::Ready(Ok(())) }
         }
 
         fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -197,7 +197,7 @@ mod tests {
         for _ in 0..1000 {
             outbox.push(Bytes::from_static(b"x"));
         }
-        let mut stream = LimitedWriter { room: usize::MAX, calls: 4, taken: Vec::new() };
+        let mut stream = LimitedWriter { capacity: usize::MAX, calls: 4, taken: Vec::new() };
         let mut sent = 0;
         let sending = outbox.poll_send(&mut stream, &mut Context::from_waker(Waker::noop()), &mut sent);
         assert!(sending.is_ready() && outbox.is_empty());

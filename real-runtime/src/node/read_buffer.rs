@@ -18,7 +18,7 @@ const COPIED_BELOW: usize = 1 << 10;
 
 /// One read buffer for all sockets of a thread, so that an idle connection needs none.
 #[derive(Debug, Default)]
-pub(super) struct Scratch {
+pub(super) struct ReadBuffer {
     buffer: BytesMut,
 }
 
@@ -31,20 +31,20 @@ pub(super) struct Read {
     pub(super) filled: bool,
 }
 
-impl Scratch {
-    /// Reads at most `portion` bytes from `stream`.
+impl ReadBuffer {
+    /// Reads at most `read_budget` bytes from `stream`.
     pub(super) fn poll_read<S: AsyncRead + Unpin>(
         &mut self,
         stream: &mut S,
-        portion: ReadBudget,
+        read_budget: ReadBudget,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<Read>> {
         if self.buffer.capacity() < SPARE_CAPACITY_MIN {
             self.buffer.reserve(READ_BYTES);
         }
-        let room = self.buffer.capacity().min(portion.bytes());
+        let limit = self.buffer.capacity().min(read_budget.bytes());
         // `read_buf` keeps no state between polls, so creating a new future each time is safe.
-        let count = ready!(pin!(stream.read_buf(&mut (&mut self.buffer).limit(room))).poll(context))?;
+        let count = ready!(pin!(stream.read_buf(&mut (&mut self.buffer).limit(limit))).poll(context))?;
         let bytes = if count < COPIED_BELOW {
             let copy = Bytes::copy_from_slice(&self.buffer);
             self.buffer.clear();
@@ -52,24 +52,25 @@ impl Scratch {
         } else {
             self.buffer.split().freeze()
         };
-        Poll::Ready(Ok(Read { bytes, filled: count == room }))
+        Poll::Ready(Ok(Read { bytes, filled: count == limit }))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{COPIED_BELOW, Context, Poll, READ_BYTES, ReadBudget, Scratch};
+    use super::{COPIED_BELOW, Context, Poll, READ_BYTES, ReadBudget, ReadBuffer};
     use std::task::Waker;
 
     #[test]
     fn large_stream_is_read_completely() {
         let data: Vec<u8> = (0..300_000_u32).map(|i| i.to_le_bytes()[0]).collect();
         let mut stream = data.as_slice();
-        let mut scratch = Scratch::default();
+        let mut read_buffer = ReadBuffer::default();
         let mut context = Context::from_waker(Waker::noop());
         let mut kept = Vec::new();
         loop {
-            let Poll::Ready(Ok(read)) = scratch.poll_read(&mut stream, ReadBudget::FULL, &mut context) else {
+            let Poll::Ready(Ok(read)) = read_buffer.poll_read(&mut stream, ReadBudget::FULL, &mut context)
+            else {
                 panic!("a slice is always ready");
             };
             if read.bytes.is_empty() {
@@ -83,17 +84,17 @@ mod tests {
 
     #[test]
     fn small_read_does_not_pin_the_buffer() {
-        let mut scratch = Scratch::default();
+        let mut read_buffer = ReadBuffer::default();
         let mut stream: &[u8] = &[7; COPIED_BELOW - 1];
         let mut context = Context::from_waker(Waker::noop());
-        let Poll::Ready(Ok(read)) = scratch.poll_read(&mut stream, ReadBudget::FULL, &mut context) else {
+        let Poll::Ready(Ok(read)) = read_buffer.poll_read(&mut stream, ReadBudget::FULL, &mut context) else {
             panic!("a slice is always ready");
         };
-        let before = scratch.buffer.as_ptr();
+        let before = read_buffer.buffer.as_ptr();
         assert_eq!(read.bytes.len(), COPIED_BELOW - 1);
         assert!(!read.filled);
         let mut more: &[u8] = &[8; 10];
-        assert!(scratch.poll_read(&mut more, ReadBudget::FULL, &mut context).is_ready());
-        assert_eq!(scratch.buffer.as_ptr(), before, "the same memory is read into again");
+        assert!(read_buffer.poll_read(&mut more, ReadBudget::FULL, &mut context).is_ready());
+        assert_eq!(read_buffer.buffer.as_ptr(), before, "the same memory is read into again");
     }
 }

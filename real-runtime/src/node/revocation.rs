@@ -7,13 +7,13 @@ impl<S: Stream> Node<S> {
     /// Returns a closure that disconnects the client of the next [`Node::open_as`] call as not
     /// authorized, like a user removed from the password file. It is valid only while that client's
     /// stream exists.
-    pub(crate) fn disconnector_of_next(&self) -> impl FnOnce() + use<S> {
-        let (node, conn) = (self.me.clone(), self.last_conn.next());
+    pub(crate) fn next_client_disconnector(&self) -> impl FnOnce() + use<S> {
+        let (node, conn) = (self.weak_self.clone(), self.last_conn.next());
         move || {
             let Some(node) = node.upgrade() else { return };
             let mut node = node.borrow_mut();
             node.broker.set_permissions(conn, None);
-            node.mark();
+            node.schedule_turn();
         }
     }
 }

@@ -49,13 +49,13 @@ pub enum RunError {
 /// If the disk fails, the event loop panics, or a second shutdown request arrives.
 pub async fn run_node<N>(
     net: &N,
-    post: NodeHandles<N>,
+    handles: NodeHandles<N>,
     stop: &mut impl ShutdownSignal,
 ) -> Result<(), RunError>
 where
     N: Net + Clone + 'static,
 {
-    let NodeHandles { node, listeners, peers, shutdown_timeout } = post;
+    let NodeHandles { node, listeners, peers, shutdown_timeout } = handles;
     let accepting: Vec<_> =
         listeners.into_iter().map(|listener| spawn_local(accept(listener, node.clone()))).collect();
     if let Some((listener, membership)) = peers {
@@ -63,11 +63,11 @@ where
     }
     // One event-loop turn may write to more connections than tokio's cooperative budget allows.
     let mut turns = spawn_local(unconstrained(TurnTask::new(node.clone())));
-    let asked = poll_fn(|context| match Pin::new(&mut turns).poll(context) {
+    let requested = poll_fn(|context| match Pin::new(&mut turns).poll(context) {
         Poll::Ready(ended) => Poll::Ready(Err(ended)),
         Poll::Pending => stop.poll_next(context).map(Ok),
     });
-    match asked.await {
+    match requested.await {
         Ok(name) => tracing::info!(
             name: "stopping", target: "node",
             signal = name, "stopping"
@@ -85,7 +85,7 @@ async fn until_stopped<S: Stream>(
     timeout: Duration,
     stop: &mut impl ShutdownSignal,
 ) -> Result<(), RunError> {
-    let mut time_is_up = pin!(tokio::time::sleep(timeout));
+    let mut deadline = pin!(tokio::time::sleep(timeout));
     poll_fn(|context| {
         if let Poll::Ready(ended) = Pin::new(&mut turns).poll(context) {
             return Poll::Ready(event_loop_result(ended));
@@ -93,11 +93,11 @@ async fn until_stopped<S: Stream>(
         if stop.poll_next(context).is_ready() {
             return Poll::Ready(Err(RunError::AtOnce));
         }
-        if time_is_up.as_mut().poll(context).is_ready() {
+        if deadline.as_mut().poll(context).is_ready() {
             let connections = node.borrow().connections();
             tracing::warn!(
                 name: "closed_unsent", target: "clients",
-                connections, "closed although not everything was sent: `net.shutdown_timeout_ms` is over"
+                connections, "closed connections with unsent data because the shutdown timed out; to wait longer, raise `net.shutdown_timeout_ms`"
             );
             return Poll::Ready(Ok(()));
         }
@@ -114,8 +114,8 @@ impl fmt::Display for RunError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RunError::Disk(error) => write!(f, "the disk failed: {error}"),
-            RunError::Bug(error) => write!(f, "a bug ended the broker: {error}"),
-            RunError::AtOnce => f.write_str("stopped at once by a second signal"),
+            RunError::Bug(error) => write!(f, "the event loop failed: {error}; please report this bug"),
+            RunError::AtOnce => f.write_str("stopped immediately by a second signal"),
         }
     }
 }

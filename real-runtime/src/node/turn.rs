@@ -16,20 +16,20 @@ use std::task::{Context, Poll};
 /// storage fails.
 pub struct TurnTask<S> {
     node: SharedNode<S>,
-    alarm: DeadlineTimer,
+    deadline_timer: DeadlineTimer,
 }
 
 impl<S: Stream> TurnTask<S> {
     /// Creates the turn task of `node`. Each node must have exactly one.
     pub fn new(node: SharedNode<S>) -> Self {
-        TurnTask { node, alarm: DeadlineTimer::new() }
+        TurnTask { node, deadline_timer: DeadlineTimer::new() }
     }
 
     /// Arms the timer that wakes this task at the core's deadline.
     fn arm(&mut self, context: &mut Context<'_>) {
         let node = self.node.borrow();
         let Some(deadline) = node.deadline() else { return };
-        if self.alarm.poll(node.clock.timer(deadline), context).is_ready() {
+        if self.deadline_timer.poll(node.clock.timer(deadline), context).is_ready() {
             context.waker().wake_by_ref();
         }
     }
@@ -39,21 +39,21 @@ impl<S: Stream> Future for TurnTask<S> {
     type Output = Result<(), StorageError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let turns = &mut *self;
-        let questions = {
-            let mut node = turns.node.borrow_mut();
+        let task = &mut *self;
+        let pending_auth = {
+            let mut node = task.node.borrow_mut();
             if let Err(error) = node.turn(context) {
                 return Poll::Ready(Err(error));
             }
             if node.is_finished() {
                 return Poll::Ready(Ok(()));
             }
-            std::mem::take(&mut node.questions)
+            std::mem::take(&mut node.pending_auth)
         };
-        for (conn, credentials) in questions {
-            super::ask(&turns.node, conn, credentials);
+        for (conn, credentials) in pending_auth {
+            super::auth::authenticate(&task.node, conn, credentials);
         }
-        turns.arm(context);
+        task.arm(context);
         Poll::Pending
     }
 }

@@ -1,6 +1,6 @@
 //! The raw metrics that a node collects for the admin API and for Prometheus.
 
-use crate::os::host_stats::Machine;
+use crate::os::host_stats::HostStats;
 use broker_core::view::{Latency, NodeView};
 
 /// A snapshot of all of a node's metrics.
@@ -11,7 +11,7 @@ pub(crate) struct NodeMetrics {
     /// Histogram of fsync latency.
     pub(crate) synced: Latency,
     /// CPU, memory and disk usage.
-    pub(crate) machine: Machine,
+    pub(crate) machine: HostStats,
     /// Process uptime in seconds.
     pub(crate) uptime_s: u64,
 }

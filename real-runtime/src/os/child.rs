@@ -41,7 +41,7 @@ impl Child {
     /// # Errors
     /// If the process cannot be spawned.
     pub fn start(program: &Path, config: &Path) -> io::Result<Self> {
-        Child::start_by(Command::new(program), config)
+        Child::start_with(Command::new(program), config)
     }
 
     /// Like [`Child::start`], but takes a prepared `command`, which may run the binary through a
@@ -49,14 +49,14 @@ impl Child {
     ///
     /// # Errors
     /// If the process cannot be spawned.
-    pub fn start_by(mut command: Command, config: &Path) -> io::Result<Self> {
+    pub fn start_with(mut command: Command, config: &Path) -> io::Result<Self> {
         command.args(["serve", "--until-stdin-ends", "--config"]).arg(config);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // A separate process group keeps the terminal's Ctrl-C from reaching the node. The parent
         // handles it and signals each node exactly once.
         command.process_group(0).kill_on_drop(true);
         let mut process = command.spawn()?;
-        let closed = || io::Error::other("it has ended already");
+        let closed = || io::Error::other("the child process has already exited");
         Ok(Child {
             pid: process.id().ok_or_else(closed)?,
             _stdin: process.stdin.take().ok_or_else(closed)?,
@@ -103,7 +103,7 @@ impl Child {
     }
 
     /// Polls for the next output line or the exit. Must not be called again after [`ChildEvent::Ended`].
-    pub fn poll_news(&mut self, context: &mut Context<'_>) -> Poll<ChildEvent> {
+    pub fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<ChildEvent> {
         if let Poll::Ready(line) = poll_line(&mut self.stdout, context) {
             return Poll::Ready(ChildEvent::Said(line));
         }
@@ -117,7 +117,7 @@ impl Child {
                     (None, Some(signal)) => format!("by signal {signal}"),
                     (None, None) => status.to_string(),
                 },
-                Err(error) => format!("nobody knows how: {error}"),
+                Err(error) => format!("with an unknown status: {error}"),
             });
         }
         match &self.end {

@@ -2,7 +2,7 @@
 //! open WAL file uses one descriptor.
 
 /// Descriptors reserved for a standalone node: WAL, listeners, tokio runtime and standard streams.
-const OWN: u64 = 40;
+const NODE_RESERVE: u64 = 40;
 /// Additional descriptors reserved for a cluster member: peer links, peer handshakes in progress,
 /// and admin connections.
 const MEMBER_RESERVE: u64 = 120;
@@ -21,8 +21,8 @@ pub struct FdBudget {
 
 impl FdBudget {
     /// Computes the clients' share of a limit of `files` descriptors.
-    pub fn of(files: u64, is_member: bool) -> Self {
-        let own = if is_member { OWN + MEMBER_RESERVE } else { OWN };
+    pub fn new(files: u64, is_member: bool) -> Self {
+        let own = if is_member { NODE_RESERVE + MEMBER_RESERVE } else { NODE_RESERVE };
         // With a low limit, cap the node's reserve so that clients get at least a quarter.
         let left = files - own.min(files / 4 * 3);
         let refused = REFUSAL_RESERVE.min(left / 4);
@@ -38,7 +38,7 @@ mod tests {
     #[test]
     fn clients_get_the_descriptors_left_after_the_reserve() {
         let of = |files, is_member| {
-            let share = FdBudget::of(files, is_member);
+            let share = FdBudget::new(files, is_member);
             (share.served, share.refused)
         };
         assert_eq!((of(1_024, false), of(1_024, true)), ((920, 64), (800, 64)));

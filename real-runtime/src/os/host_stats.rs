@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// A sample of memory, CPU and disk usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Machine {
+pub(crate) struct HostStats {
     /// Resident memory of the process.
     pub(crate) memory_bytes: Option<u64>,
     /// Total CPU time of the process.
@@ -20,26 +20,26 @@ pub(crate) struct Machine {
     pub(crate) disk_used_bytes: Option<u64>,
 }
 
-impl Machine {
+impl HostStats {
     /// Takes a sample. The disk figures come from metadata that the file system caches in memory.
-    pub(crate) fn look(data: &Path) -> Self {
+    pub(crate) fn sample(data: &Path) -> Self {
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
         let cpu_ms = cpu.tv_sec.unsigned_abs() * 1_000 + cpu.tv_nsec.unsigned_abs() / 1_000_000;
-        Machine {
+        HostStats {
             memory_bytes: memory_bytes(),
             cpu_ms,
-            disk_used_bytes: folder_bytes(data),
-            ..Machine::disk_of(data)
+            disk_used_bytes: dir_bytes(data),
+            ..HostStats::sample_disk(data)
         }
     }
 
     /// Samples only the free space and total size of the data directory's file system.
-    pub(crate) fn disk_of(data: &Path) -> Self {
+    pub(crate) fn sample_disk(data: &Path) -> Self {
         let disk = rustix::fs::statvfs(data).ok();
-        Machine {
+        HostStats {
             disk_free_bytes: disk.as_ref().map(|disk| disk.f_bavail * disk.f_frsize),
             disk_total_bytes: disk.as_ref().map(|disk| disk.f_blocks * disk.f_frsize),
-            ..Machine::default()
+            ..HostStats::default()
         }
     }
 }
@@ -58,7 +58,7 @@ pub(crate) fn memory_bytes() -> Option<u64> {
     Some(pages * rustix::param::page_size() as u64)
 }
 
-fn folder_bytes(data: &Path) -> Option<u64> {
+fn dir_bytes(data: &Path) -> Option<u64> {
     let files = fs::read_dir(data).ok()?.filter_map(Result::ok);
     Some(
         files
@@ -71,16 +71,16 @@ fn folder_bytes(data: &Path) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::Machine;
+    use super::HostStats;
     use std::fs;
 
     #[test]
     fn host_stats_report_memory_and_disk() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         fs::write(folder.path().join("log"), [0; 1_000]).expect("writable");
-        let machine = Machine::look(folder.path());
-        assert_eq!(machine.disk_used_bytes, Some(1_000));
-        assert!(machine.memory_bytes > Some(1 << 20) && machine.disk_total_bytes >= machine.disk_free_bytes);
-        assert_eq!(Machine::look(&folder.path().join("none")).disk_free_bytes, None);
+        let stats = HostStats::sample(folder.path());
+        assert_eq!(stats.disk_used_bytes, Some(1_000));
+        assert!(stats.memory_bytes > Some(1 << 20) && stats.disk_total_bytes >= stats.disk_free_bytes);
+        assert_eq!(HostStats::sample(&folder.path().join("none")).disk_free_bytes, None);
     }
 }

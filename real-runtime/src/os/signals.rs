@@ -25,7 +25,7 @@ impl ReloadSignal {
     ///
     /// # Errors
     /// If the handler cannot be installed.
-    pub fn catch() -> io::Result<Self> {
+    pub fn install() -> io::Result<Self> {
         signal(SignalKind::hangup()).map(|signal| ReloadSignal { signal, reload: None })
     }
 
@@ -53,7 +53,7 @@ impl StopSignals {
     ///
     /// # Errors
     /// If a handler cannot be installed.
-    pub fn catch() -> io::Result<Self> {
+    pub fn install() -> io::Result<Self> {
         Ok(StopSignals {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
@@ -66,10 +66,10 @@ impl StopSignals {
     ///
     /// # Errors
     /// If standard input is not a pipe.
-    pub fn and_end_of_input(self) -> io::Result<Self> {
+    pub fn with_stdin_eof(self) -> io::Result<Self> {
         let input = io::stdin().as_fd().try_clone_to_owned()?;
         let input = pipe::Receiver::from_owned_fd(input)
-            .map_err(|error| io::Error::other(format!("standard input has to be a pipe: {error}")))?;
+            .map_err(|error| io::Error::other(format!("standard input must be a pipe: {error}")))?;
         Ok(StopSignals { input: Some(input), ..self })
     }
 
@@ -105,10 +105,10 @@ impl StopSignals {
 
 impl ShutdownSignal for StopSignals {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {
-        let asked = self.poll_stop_request(context);
-        if asked.is_ready() {
+        let request = self.poll_stop_request(context);
+        if request.is_ready() {
             systemd::stopping();
         }
-        asked
+        request
     }
 }

@@ -10,26 +10,26 @@ static RELOADS: AtomicUsize = AtomicUsize::new(0);
 
 /// Reports that the node is ready to accept clients.
 pub fn ready(status: &str) {
-    tell(&[NotifyState::Ready, NotifyState::Status(status)]);
+    send_state(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
 /// Sets the status line shown by `systemctl status`.
 pub fn status(status: &str) {
-    tell(&[NotifyState::Status(status)]);
+    send_state(&[NotifyState::Status(status)]);
 }
 
 /// Reports that a requested shutdown has begun.
 pub fn stopping() {
-    tell(&[NotifyState::Stopping, NotifyState::Status("saying goodbye to the clients")]);
+    send_state(&[NotifyState::Stopping, NotifyState::Status("disconnecting clients")]);
 }
 
 /// Sends periodic watchdog pings to show that this task's thread is responsive. Returns immediately
 /// if the watchdog (`WatchdogSec=`) is not enabled.
-pub async fn reassure() {
-    let Some(patience) = watchdog_enabled().filter(|patience| *patience > Duration::ZERO) else { return };
+pub async fn run_watchdog() {
+    let Some(timeout) = watchdog_enabled().filter(|timeout| *timeout > Duration::ZERO) else { return };
     loop {
-        tell(&[NotifyState::Watchdog]);
-        tokio::time::sleep(patience / 2).await;
+        send_state(&[NotifyState::Watchdog]);
+        tokio::time::sleep(timeout / 2).await;
     }
 }
 
@@ -45,10 +45,10 @@ impl Reload {
             match NotifyState::monotonic_usec_now() {
                 // With `Type=notify-reload`, systemd compares this timestamp with the time of its
                 // signal.
-                Ok(now) => tell(&[NotifyState::Reloading, now]),
+                Ok(now) => send_state(&[NotifyState::Reloading, now]),
                 Err(error) => tracing::warn!(
                     name: "systemd_not_told", target: "node",
-                    %error, "cannot tell systemd the time of the reload"
+                    %error, "cannot notify systemd of the reload, because the monotonic clock cannot be read"
                 ),
             }
         }
@@ -59,16 +59,16 @@ impl Reload {
 impl Drop for Reload {
     fn drop(&mut self) {
         if RELOADS.fetch_sub(1, Ordering::Relaxed) == 1 {
-            tell(&[NotifyState::Ready]);
+            send_state(&[NotifyState::Ready]);
         }
     }
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+fn send_state(states: &[NotifyState<'_>]) {
     if let Err(error) = notify(states) {
         tracing::warn!(
             name: "systemd_not_told", target: "node",
-            %error, "cannot tell systemd how this process is doing"
+            %error, "cannot notify systemd of the service state; check `NotifyAccess` in the unit"
         );
     }
 }

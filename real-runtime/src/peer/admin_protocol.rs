@@ -84,7 +84,7 @@ pub fn encode<T: Serialize>(message: &T) -> Bytes {
     let bytes = postcard::to_extend(message, VERSION.to_le_bytes().to_vec());
     let bytes = bytes.expect("encoding into memory does not fail");
     let mut out = BytesMut::new();
-    put_header(bytes.len(), &mut out).expect("a directory is some kilobytes");
+    put_header(bytes.len(), &mut out).expect("an admin message is far below the frame size limit");
     out.put_slice(&bytes);
     out.freeze()
 }
@@ -96,7 +96,7 @@ pub fn decode<T: DeserializeOwned>(frame: &[u8]) -> Option<T> {
 }
 
 /// Whether `change` is valid: a new member needs a well-formed address and a non-zero node ID.
-pub fn is_feasible(change: &Change) -> bool {
+pub fn is_valid_change(change: &Change) -> bool {
     let can_be = |node: &NodeId, address: &str| node.0 != 0 && address.parse::<Address>().is_ok();
     match change {
         Change::Join { node, member } => can_be(node, &member.address) && member.seat == *node,
@@ -107,7 +107,7 @@ pub fn is_feasible(change: &Change) -> bool {
 
 /// Whether `change` gives a member a host name rather than an IP address. Members at the first
 /// feature level would not accept such a member.
-pub fn has_name(change: &Change) -> bool {
+pub fn uses_host_name(change: &Change) -> bool {
     let address = match change {
         Change::Join { member, .. } => &member.address,
         Change::Replace { address, .. } => address,
@@ -119,7 +119,8 @@ pub fn has_name(change: &Change) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{
-        AdminRequest, AdminResponse, Bytes, Change, Directory, NodeId, decode, encode, has_name, is_feasible,
+        AdminRequest, AdminResponse, Bytes, Change, Directory, NodeId, decode, encode, is_valid_change,
+        uses_host_name,
     };
     use crate::peer::frames::HEADER_BYTES;
     use broker_core::membership::Member;
@@ -154,10 +155,10 @@ mod tests {
 
     #[test]
     fn admin_wire_format_is_stable() {
-        super::super::tests::hold("Question", |frame| {
+        super::super::tests::assert_golden_round_trip("Question", |frame| {
             Some(encode(&decode::<AdminRequest>(&frame[HEADER_BYTES..])?))
         });
-        super::super::tests::hold("Answer", |frame| {
+        super::super::tests::assert_golden_round_trip("Answer", |frame| {
             Some(encode(&decode::<AdminResponse>(&frame[HEADER_BYTES..])?))
         });
     }
@@ -168,15 +169,17 @@ mod tests {
             node: NodeId(node),
             member: Member::plain(NodeId(node), address),
         };
-        assert!(is_feasible(&join(4, "[::1]:7004")) && !has_name(&join(4, "[::1]:7004")));
-        assert!(is_feasible(&join(4, "broker-4.lab:7001")) && has_name(&join(4, "broker-4.lab:7001")));
-        assert!(!is_feasible(&join(0, "[::1]:7004")) && !is_feasible(&join(4, "somewhere")));
+        assert!(is_valid_change(&join(4, "[::1]:7004")) && !uses_host_name(&join(4, "[::1]:7004")));
+        assert!(
+            is_valid_change(&join(4, "broker-4.lab:7001")) && uses_host_name(&join(4, "broker-4.lab:7001"))
+        );
+        assert!(!is_valid_change(&join(0, "[::1]:7004")) && !is_valid_change(&join(4, "somewhere")));
         let replace = |new, address: &str| Change::Replace {
             old: NodeId(1),
             new: NodeId(new),
             address: address.to_owned(),
         };
-        assert!(is_feasible(&replace(4, "127.0.0.1:1")));
-        assert!(!is_feasible(&replace(0, "127.0.0.1:1")) && !is_feasible(&replace(4, "")));
+        assert!(is_valid_change(&replace(4, "127.0.0.1:1")));
+        assert!(!is_valid_change(&replace(0, "127.0.0.1:1")) && !is_valid_change(&replace(4, "")));
     }
 }

@@ -43,7 +43,7 @@ pub struct FrameTooLong {
 
 impl fmt::Display for FrameTooLong {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a frame of {} bytes, and none may have more than {FRAME_BYTES_MAX}", self.bytes)
+        write!(f, "a frame of {} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes", self.bytes)
     }
 }
 
@@ -53,7 +53,7 @@ impl fmt::Display for FrameTooLong {
 /// If `bytes` exceeds `FRAME_BYTES_MAX`.
 pub fn put_header(bytes: usize, out: &mut BytesMut) -> Result<(), FrameTooLong> {
     let checked = checked(bytes)?;
-    out.put_u32_le(u32::try_from(checked).expect("the bound is below 2^32"));
+    out.put_u32_le(u32::try_from(checked).expect("the frame size limit is below 2^32"));
     Ok(())
 }
 
@@ -77,8 +77,11 @@ impl Splitter {
     /// If a header announces an oversized frame. The stream is unusable afterwards.
     pub fn push(&mut self, mut bytes: Bytes, mut each: impl FnMut(Bytes)) -> Result<(), FrameTooLong> {
         while !bytes.is_empty() {
-            let frame =
-                if self.partial.is_empty() { self.cut(&mut bytes)? } else { self.complete(&mut bytes)? };
+            let frame = if self.partial.is_empty() {
+                self.take_frame(&mut bytes)?
+            } else {
+                self.complete(&mut bytes)?
+            };
             if let Some(frame) = frame.filter(|frame| !frame.is_empty()) {
                 each(frame);
             }
@@ -88,12 +91,12 @@ impl Splitter {
 
     /// Takes the frame at the beginning of `bytes`. If the frame is incomplete, keeps its bytes for
     /// later.
-    fn cut(&mut self, bytes: &mut Bytes) -> Result<Option<Bytes>, FrameTooLong> {
+    fn take_frame(&mut self, bytes: &mut Bytes) -> Result<Option<Bytes>, FrameTooLong> {
         let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
             self.partial.extend_from_slice(&bytes.split_off(0));
             return Ok(None);
         };
-        let wanted = wanted(*header)?;
+        let wanted = frame_len(*header)?;
         if bytes.len() < wanted {
             self.partial.reserve(wanted.min(RESERVED_MAX));
             self.partial.extend_from_slice(&bytes.split_off(0));
@@ -109,7 +112,7 @@ impl Splitter {
             self.add(bytes, HEADER_BYTES);
         }
         let Some(header) = self.partial.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
-        let wanted = wanted(*header)?;
+        let wanted = frame_len(*header)?;
         self.add(bytes, wanted);
         if self.partial.len() < wanted {
             return Ok(None);
@@ -140,7 +143,7 @@ where
             return Ok(None);
         }
         stream.read_exact(&mut header[1..]).await?;
-        let bytes = wanted(header).map_err(|error| io::Error::other(error.to_string()))? - HEADER_BYTES;
+        let bytes = frame_len(header).map_err(|error| io::Error::other(error.to_string()))? - HEADER_BYTES;
         let mut frame = Vec::new();
         // Memory grows with the bytes that arrive, not with the claimed length.
         (&mut *stream).take(bytes as u64).read_to_end(&mut frame).await?;
@@ -154,7 +157,7 @@ where
 }
 
 /// The length of a frame with this header, header included.
-fn wanted(header: [u8; HEADER_BYTES]) -> Result<usize, FrameTooLong> {
+fn frame_len(header: [u8; HEADER_BYTES]) -> Result<usize, FrameTooLong> {
     Ok(HEADER_BYTES + checked(u32::from_le_bytes(header) as usize)?)
 }
 
@@ -172,7 +175,7 @@ mod tests {
     fn framed(frames: &[&[u8]]) -> Bytes {
         let mut out = BytesMut::new();
         for frame in frames {
-            put_header(frame.len(), &mut out).expect("short");
+            put_header(frame.len(), &mut out).expect("the length fits");
             out.extend_from_slice(frame);
         }
         out.freeze()
@@ -198,9 +201,11 @@ mod tests {
     fn large_frame_buffer_is_released() {
         let size = 10 * KEPT_BYTES_MAX;
         let (mut splitter, mut bytes) = (Splitter::default(), framed(&[&vec![1; size]]));
-        splitter.push(bytes.split_to(size / 2), |_| panic!("it is not whole")).expect("it is not too long");
+        splitter
+            .push(bytes.split_to(size / 2), |_| panic!("the frame is incomplete"))
+            .expect("the frame is within the limit");
         let mut whole = None;
-        splitter.push(bytes, |frame| whole = Some(frame.len())).expect("it is not too long");
+        splitter.push(bytes, |frame| whole = Some(frame.len())).expect("the frame is within the limit");
         assert_eq!((whole, splitter.partial.capacity()), (Some(size), 0));
     }
 
@@ -209,14 +214,16 @@ mod tests {
         let claim = |bytes: usize| u32::try_from(bytes).expect("32 bits").to_le_bytes();
         let mut splitter = Splitter::default();
         let most = Bytes::copy_from_slice(&claim(FRAME_BYTES_MAX));
-        assert_eq!(splitter.push(most, |_| panic!("it is not whole")), Ok(()));
+        assert_eq!(splitter.push(most, |_| panic!("the frame is incomplete")), Ok(()));
         assert!(splitter.partial.capacity() <= 2 * RESERVED_MAX, "{}", splitter.partial.capacity());
         for pieces in [1, 2, 4] {
             let mut splitter = Splitter::default();
             let header = claim(FRAME_BYTES_MAX + 1);
             let refused = header
                 .chunks(HEADER_BYTES / pieces)
-                .map(|piece| splitter.push(Bytes::copy_from_slice(piece), |_| panic!("it is not whole")))
+                .map(|piece| {
+                    splitter.push(Bytes::copy_from_slice(piece), |_| panic!("the frame is incomplete"))
+                })
                 .find(Result::is_err);
             assert_eq!(refused, Some(Err(FrameTooLong { bytes: FRAME_BYTES_MAX + 1 })), "in {pieces}");
         }

@@ -42,14 +42,14 @@ pub(super) struct Hello {
     pub(super) from: NodeId,
     /// The node that the dialler wants to reach.
     pub(super) to: NodeId,
-    pub(super) life: u64,
+    pub(super) boot_epoch: u64,
     pub(super) nonce: Nonce,
 }
 
 /// The acceptor's reply to `Hello`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Challenge {
-    pub(super) life: u64,
+    pub(super) boot_epoch: u64,
     pub(super) nonce: Nonce,
     pub(super) proof: [u8; PROOF_BYTES],
 }
@@ -100,7 +100,8 @@ impl Message {
         out.put_u8(self.kind());
         out.put_u16_le(0);
         self.encode_body(&mut out);
-        let body_bytes = u16::try_from(out.len() - HEADER_BYTES).expect("a short message");
+        let body_bytes =
+            u16::try_from(out.len() - HEADER_BYTES).expect("a handshake message is shorter than 64 KiB");
         out[HEADER_BYTES - 2..HEADER_BYTES].copy_from_slice(&body_bytes.to_le_bytes());
         out
     }
@@ -110,14 +111,14 @@ impl Message {
         let message = match header.kind {
             HELLO => Message::Hello(Hello::decode(&mut body)?),
             CHALLENGE => Message::Challenge(Challenge {
-                life: body.try_get_u64_le().ok()?,
+                boot_epoch: body.try_get_u64_le().ok()?,
                 nonce: take(&mut body)?,
                 proof: take(&mut body)?,
             }),
             PROOF => Message::Proof(take(&mut body)?),
             WELCOME => Message::Welcome,
             // Later versions may add to the body.
-            REFUSED => return Some(Message::Refused(Refusal::of_code(*body.first()?))),
+            REFUSED => return Some(Message::Refused(Refusal::from_code(*body.first()?))),
             _ => return None,
         };
         body.is_empty().then_some(message)
@@ -137,7 +138,7 @@ impl Message {
         match self {
             Message::Hello(hello) => hello.encode(out),
             Message::Challenge(challenge) => {
-                out.put_u64_le(challenge.life);
+                out.put_u64_le(challenge.boot_epoch);
                 out.put_slice(&challenge.nonce);
                 out.put_slice(&challenge.proof);
             }
@@ -150,11 +151,14 @@ impl Message {
 
 impl Hello {
     fn encode(&self, out: &mut Vec<u8>) {
-        out.put_u8(u8::try_from(self.cluster.len()).expect("the configuration bounds the name"));
+        out.put_u8(
+            u8::try_from(self.cluster.len())
+                .expect("configuration checks limit the length of the cluster name"),
+        );
         out.put_slice(&self.cluster);
         out.put_u32_le(self.from.0);
         out.put_u32_le(self.to.0);
-        out.put_u64_le(self.life);
+        out.put_u64_le(self.boot_epoch);
         out.put_slice(&self.nonce);
     }
 
@@ -166,7 +170,7 @@ impl Hello {
             cluster: cluster.to_vec(),
             from: NodeId(body.try_get_u32_le().ok()?),
             to: NodeId(body.try_get_u32_le().ok()?),
-            life: body.try_get_u64_le().ok()?,
+            boot_epoch: body.try_get_u64_le().ok()?,
             nonce: take(body)?,
         })
     }
@@ -188,10 +192,10 @@ mod tests {
                 cluster: b"lab".to_vec(),
                 from: NodeId(1),
                 to: NodeId(2),
-                life: 7,
+                boot_epoch: 7,
                 nonce: [8; 32],
             }),
-            Message::Challenge(Challenge { life: 9, nonce: [1; 32], proof: [2; 32] }),
+            Message::Challenge(Challenge { boot_epoch: 9, nonce: [1; 32], proof: [2; 32] }),
             Message::Proof([3; 32]),
             Message::Welcome,
             Message::Refused(Some(Refusal::OtherCluster)),
@@ -206,7 +210,9 @@ mod tests {
 
     #[test]
     fn handshake_wire_format_is_stable() {
-        super::super::tests::hold("Handshake", |bytes| decode(bytes).map(|message| message.encode().into()));
+        super::super::tests::assert_golden_round_trip("Handshake", |bytes| {
+            decode(bytes).map(|message| message.encode().into())
+        });
     }
 
     #[test]
@@ -220,7 +226,7 @@ mod tests {
     fn truncated_or_padded_messages_are_rejected() {
         for message in messages() {
             let bytes = message.encode();
-            let header = Header::decode(&bytes).expect("ours");
+            let header = Header::decode(&bytes).expect("the input is valid");
             let body = &bytes[HEADER_BYTES..];
             for cut in 0..body.len() {
                 assert_eq!(Message::decode(&header, &body[..cut]), None, "{message:?} cut at {cut}");
@@ -252,7 +258,7 @@ mod tests {
     fn a_refusal_is_understood_in_every_version() {
         let mut bytes = Message::Refused(Some(Refusal::UnknownVersion)).encode();
         bytes[8..10].copy_from_slice(&(VERSION + 1).to_le_bytes());
-        let header = Header::decode(&bytes).expect("all versions begin alike");
+        let header = Header::decode(&bytes).expect("the header is the same in all versions");
         assert!(header.is_known());
         let body = [bytes[HEADER_BYTES], 1, 2, 3];
         assert_eq!(Message::decode(&header, &body), Some(Message::Refused(Some(Refusal::UnknownVersion))));

@@ -11,7 +11,7 @@
 //! members support it, the frames of both directions share the connection dialled by the lower node
 //! ID, and the other connection carries only keep-alives.
 //!
-//! Admin clients dial the same port, and exchange requests and responses ([`operator`]). The
+//! Admin clients dial the same port, and exchange requests and responses ([`admin_protocol`]). The
 //! protocol runs over any byte stream, including TLS. The secret authenticates both sides but does
 //! not encrypt the traffic.
 //!
@@ -28,4 +28,4 @@ mod secret;
 mod tests;
 
 pub use refusal::Refusal;
-pub use secret::{SECRET_BYTES_LEAST, Secret, new_secret};
+pub use secret::{SECRET_BYTES_MIN, Secret, new_secret};

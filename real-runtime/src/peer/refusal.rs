@@ -38,11 +38,11 @@ const CODES: [(Refusal, u8); 8] = [
 impl Refusal {
     /// The wire code of this refusal.
     pub(super) fn code(self) -> u8 {
-        CODES.iter().find(|(refusal, _)| *refusal == self).expect("each has a code").1
+        CODES.iter().find(|(refusal, _)| *refusal == self).expect("every refusal has a wire code").1
     }
 
     /// The refusal with this wire code, if this version knows it.
-    pub(super) fn of_code(code: u8) -> Option<Self> {
+    pub(super) fn from_code(code: u8) -> Option<Self> {
         CODES.iter().find(|(_, known)| *known == code).map(|(refusal, _)| *refusal)
     }
 }
@@ -51,21 +51,21 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Refusal::UnknownVersion => {
-                "the versions of the link differ; run the same version of quorate on all members"
+                "the link protocol versions differ; run the same version of quorate on all members"
             }
             Refusal::OtherCluster => "the clusters have different names or architectures; correct `cluster.name`, `cluster.architecture` or `cluster.members`",
             Refusal::OtherNode => {
-                "the node at this address has another number; correct the addresses in `cluster.members`"
+                "the node at this address has a different node ID; correct the addresses in `cluster.members`"
             }
-            Refusal::SameNode => "both nodes have the same number; give each its own `cluster.node`",
+            Refusal::SameNode => "both nodes have the same node ID; give each node its own `cluster.node`",
             Refusal::NotMember => {
-                "the node that dialled is no member of the cluster as the other one knows it; take it in with `quorate members join`"
+                "the dialling node is not in the member list of the accepting node; add it with `quorate members join`"
             }
             Refusal::OlderLife => {
-                "a later start of the same node was here already; there must be one process with this number, on its own data"
+                "a newer boot epoch of the same node has already connected; run only one process with this node ID, on its latest data directory"
             }
-            Refusal::Expired => "the invitation is not good any more; make another one with `quorate invite`",
-            Refusal::WrongSecret => "the secrets differ; give all members the same `cluster.secret_file`",
+            Refusal::Expired => "the invitation has expired; create a new one with `quorate invite`",
+            Refusal::WrongSecret => "the cluster secrets differ; give all members the same `cluster.secret_file`",
         })
     }
 }
@@ -77,8 +77,8 @@ mod tests {
     #[test]
     fn codes_round_trip() {
         for (refusal, code) in CODES {
-            assert_eq!((refusal.code(), Refusal::of_code(code)), (code, Some(refusal)));
+            assert_eq!((refusal.code(), Refusal::from_code(code)), (code, Some(refusal)));
         }
-        assert_eq!((Refusal::of_code(0), Refusal::of_code(9)), (None, None));
+        assert_eq!((Refusal::from_code(0), Refusal::from_code(9)), (None, None));
     }
 }

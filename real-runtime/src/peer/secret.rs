@@ -11,7 +11,7 @@ use std::path::Path;
 
 /// Minimum secret length in bytes. An eavesdropper could brute-force a shorter secret from a
 /// recorded handshake.
-pub const SECRET_BYTES_LEAST: usize = 16;
+pub const SECRET_BYTES_MIN: usize = 16;
 
 /// Maximum secret length in bytes. A longer file is most likely the wrong file.
 const SECRET_BYTES_MAX: usize = 4_096;
@@ -38,7 +38,7 @@ pub fn new_secret() -> io::Result<String> {
 }
 
 impl Secret {
-    /// The empty secret. Sufficient only where nobody but the members can connect.
+    /// The empty secret. Sufficient only where only members can connect.
     pub fn none() -> Self {
         Secret(Vec::new())
     }
@@ -56,15 +56,15 @@ impl Secret {
         let failure = |why: String| {
             let path = path.display();
             Failure::run(format!(
-                "the cluster's secret in {path} {why}; give all members a file with the same random bytes, such as those of \
-                 `openssl rand -hex 32`"
+                "the cluster secret in {path} {why}; give all members a file with the same random bytes, such as \
+                 the output of `openssl rand -hex 32`"
             ))
         };
         let bytes = read(path).map_err(|error| failure(format!("cannot be read: {error}")))?;
         let secret = bytes.trim_ascii();
-        if secret.len() < SECRET_BYTES_LEAST {
+        if secret.len() < SECRET_BYTES_MIN {
             let len = secret.len();
-            return Err(failure(format!("has {len} bytes, and needs at least {SECRET_BYTES_LEAST}")));
+            return Err(failure(format!("has {len} bytes, but needs at least {SECRET_BYTES_MIN}")));
         }
         if bytes.len() > SECRET_BYTES_MAX {
             return Err(failure(format!("has more than {SECRET_BYTES_MAX} bytes")));
@@ -73,8 +73,8 @@ impl Secret {
             let file = path.display();
             tracing::warn!(
                 name: "secret_has_marks", target: "peers",
-                "the cluster's secret in {file} was saved with marks of an editor (a byte-order mark, or UTF-16), and they count: members with the same \
-                 words in a plain file have another secret"
+                "the cluster secret in {file} has a byte-order mark or is UTF-16, so it differs from the same text \
+                 in a plain file; copy the same file to all members"
             );
         }
         Ok(Secret(secret.to_vec()))
@@ -102,7 +102,7 @@ impl Secret {
     }
 
     fn mac(&self, parts: &[&[u8]]) -> Hmac<Sha256> {
-        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("a key of any length will do");
+        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("HMAC accepts keys of any length");
         for part in parts {
             // Include the length of each part, so that two different lists never give the same
             // bytes.
@@ -128,7 +128,7 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{SECRET_BYTES_LEAST, Secret};
+    use super::{SECRET_BYTES_MIN, Secret};
 
     fn read(bytes: &[u8]) -> Result<Secret, String> {
         let folder = tempfile::tempdir().expect("a temporary folder");
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn too_short_or_too_long_secret_is_rejected() {
         let short = read(b"0123456789abcde \n").expect_err("15 bytes");
-        assert!(short.contains("has 15 bytes, and needs at least 16"), "{short}");
+        assert!(short.contains("has 15 bytes, but needs at least 16"), "{short}");
         assert!(!short.contains("0123"), "{short}");
         assert!(read(&[0xFF; 4_097]).expect_err("too long").contains("more than 4096 bytes"));
         let missing = Secret::read(std::path::Path::new("/nowhere/secret")).expect_err("no file");
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_secret_is_not_printed() {
-        let secret = Secret(vec![b'x'; SECRET_BYTES_LEAST]);
+        let secret = Secret(vec![b'x'; SECRET_BYTES_MIN]);
         assert_eq!(format!("{secret:?}, {:?}", Some(&secret)), "<hidden>, Some(<hidden>)");
     }
 

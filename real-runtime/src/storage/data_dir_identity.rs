@@ -53,11 +53,11 @@ struct DataDirIdentity {
 struct VersionedIdentity<'a> {
     version: u16,
     #[serde(flatten)]
-    belongs: &'a DataDirIdentity,
+    identity: &'a DataDirIdentity,
 }
 
 impl DataDirIdentity {
-    fn of(options: &ClusterOptions) -> Self {
+    fn from_options(options: &ClusterOptions) -> Self {
         // For a joining node, `members` only lists the nodes to contact. They are not part of its
         // identity.
         let founders = options.members.iter().filter(|_| !options.joins);
@@ -75,22 +75,22 @@ impl DataDirIdentity {
 
     /// The first setting that differs: its name, its configured value, and its value on disk.
     fn difference(&self, on_disk: &DataDirIdentity) -> Option<(&'static str, String, String)> {
-        let architecture = |one: &DataDirIdentity| one.architecture.unwrap_or_default().name();
+        let architecture = |identity: &DataDirIdentity| identity.architecture.unwrap_or_default().name();
         // In a federated architecture each node holds all of its own state, so the member list may
         // change.
-        let is_whole = self.architecture.is_some() && self.architecture == on_disk.architecture;
-        let texts = |one: &DataDirIdentity| {
+        let is_federated = self.architecture.is_some() && self.architecture == on_disk.architecture;
+        let texts = |identity: &DataDirIdentity| {
             [
-                ("cluster.name", format!("{:?}", one.cluster)),
-                ("cluster.node", one.node.to_string()),
-                ("cluster.architecture", format!("{:?}", architecture(one))),
-                ("cluster.joins", one.members.is_empty().to_string()),
-                ("the nodes of cluster.members", format!("{:?}", one.members)),
-                ("cluster.shards", one.shards.to_string()),
+                ("cluster.name", format!("{:?}", identity.cluster)),
+                ("cluster.node", identity.node.to_string()),
+                ("cluster.architecture", format!("{:?}", architecture(identity))),
+                ("cluster.joins", identity.members.is_empty().to_string()),
+                ("the nodes of cluster.members", format!("{:?}", identity.members)),
+                ("cluster.shards", identity.shards.to_string()),
             ]
         };
-        let told = if is_whole { 2 } else { usize::MAX };
-        let mut pairs = texts(self).into_iter().zip(texts(on_disk)).take(told);
+        let compared = if is_federated { 2 } else { usize::MAX };
+        let mut pairs = texts(self).into_iter().zip(texts(on_disk)).take(compared);
         let ((key, configured), (_, found)) = pairs.find(|(ours, theirs)| ours != theirs)?;
         Some((key, configured, found))
     }
@@ -99,7 +99,7 @@ impl DataDirIdentity {
 /// The identity file that must be written to a new data directory before anything else. Empty if
 /// none is needed, for example because the directory already has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[must_use = "a folder that is not marked is taken for that of a node that stands alone"]
+#[must_use = "a data directory without an identity file is treated as a standalone node's"]
 pub struct PendingIdentity(Option<DataDirIdentity>);
 
 /// Verifies that the data on `disk` belongs to a node with this configuration. Writes the identity
@@ -109,7 +109,7 @@ pub struct PendingIdentity(Option<DataDirIdentity>);
 /// If the data belongs to another node or configuration; the directory is then unchanged. Also if
 /// the identity file cannot be read or written.
 pub fn check(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<(), Failure> {
-    judge(disk, cluster)?.put(disk)
+    verify(disk, cluster)?.write(disk)
 }
 
 impl PendingIdentity {
@@ -117,56 +117,57 @@ impl PendingIdentity {
     ///
     /// # Errors
     /// If the directory is not writable or another process is using it.
-    pub fn put(&self, disk: &mut FileDisk) -> Result<(), Failure> {
-        let Some(belongs) = &self.0 else { return Ok(()) };
-        disk.hold().map_err(|error| Failure::run(error.to_string()))?;
-        let folder = disk.folder();
-        write(folder, belongs).map_err(|error| {
-            Failure::run(format!("cannot write {NAME} to the data folder {}: {error}", folder.display()))
+    pub fn write(&self, disk: &mut FileDisk) -> Result<(), Failure> {
+        let Some(identity) = &self.0 else { return Ok(()) };
+        disk.prepare_for_writes().map_err(|error| Failure::run(error.to_string()))?;
+        let dir = disk.path();
+        write_file(dir, identity).map_err(|error| {
+            Failure::run(format!("cannot write {NAME} to the data directory {}: {error}", dir.display()))
         })
     }
 }
 
-/// Verifies the identity like [`check`], but writes nothing. The caller must call `put` on the
+/// Verifies the identity like [`check`], but writes nothing. The caller must call `write` on the
 /// returned value before using the directory.
 ///
 /// # Errors
 /// If the data belongs to another node or configuration, or cannot be read.
-pub fn judge(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<PendingIdentity, Failure> {
-    let folder = disk.folder().to_owned();
-    let shown = folder.display();
+pub fn verify(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<PendingIdentity, Failure> {
+    let dir = disk.path().to_owned();
+    let shown = dir.display();
     let is_used =
         disk.list().map_err(|error| Failure::run(format!("cannot use the data in {shown}: {error}")))?;
     let is_used = is_used.iter().any(|name| name != NAME && name != TEMPORARY);
-    let on_disk = read(&folder).map_err(|error| {
+    let on_disk = read(&dir).map_err(|error| {
         Failure::run(format!("cannot use the data in {shown}: {NAME}: {error}; restore that file"))
     })?;
-    match (cluster.map(DataDirIdentity::of), on_disk) {
+    match (cluster.map(DataDirIdentity::from_options), on_disk) {
         (None, None) => Ok(PendingIdentity(None)),
         (None, Some(found)) => Err(Failure::run(format!(
-            "the data in {shown} is that of node {} of the cluster {:?}; start it with the [cluster] section of its configuration, \
-             or choose another folder with --data or `data`",
+            "the data in {shown} belongs to node {} of the cluster {:?}; start with the [cluster] section of that \
+             node, or choose another directory with --data or `data`",
             found.node, found.cluster
         ))),
         (Some(configured), Some(found)) => match configured.difference(&found) {
             None => Ok(PendingIdentity(None)),
             Some((key, ours, theirs)) => Err(Failure::run(format!(
-                "the data in {shown} was written with {key} = {theirs}, and this configuration says {ours}; that cannot change while \
-                 the data lives: correct the configuration, or choose another folder with --data or `data`"
+                "the data in {shown} was written with {key} = {theirs}, but the configuration says {ours}; this setting \
+                 cannot change for existing data: correct the configuration, or choose another directory with \
+ --data or `data`"
             ))),
         },
         (Some(configured), None) if is_used && configured.architecture.is_none() => {
             Err(Failure::run(format!(
-                "the data in {shown} is that of a node that holds everything itself, and cannot become a member's; leave out the section \
-             [cluster], or choose another folder with --data or `data`"
+                "the data in {shown} belongs to a standalone node and cannot be used by a cluster member; \
+                 remove the [cluster] section, or choose another directory with --data or `data`"
             )))
         }
         (Some(configured), None) => Ok(PendingIdentity(Some(configured))),
     }
 }
 
-fn read(folder: &Path) -> io::Result<Option<DataDirIdentity>> {
-    match std::fs::read_to_string(folder.join(NAME)) {
+fn read(dir: &Path) -> io::Result<Option<DataDirIdentity>> {
+    match std::fs::read_to_string(dir.join(NAME)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
         Ok(text) => parse(&text).map(Some),
@@ -181,7 +182,7 @@ fn parse(text: &str) -> io::Result<DataDirIdentity> {
     let Versioned { version } = toml::from_str(text).map_err(one_line)?;
     if version > VERSION {
         return Err(io::Error::other(format!(
-            "it has version {version}, and this program reads version {VERSION}; start the newer program, or"
+            "the file has format version {version}, but this program reads up to version {VERSION}; start the newer program, or"
         )));
     }
     let mut table: toml::Table = toml::from_str(text).map_err(one_line)?;
@@ -190,18 +191,18 @@ fn parse(text: &str) -> io::Result<DataDirIdentity> {
 }
 
 /// Writes the identity file atomically and durably.
-fn write(folder: &Path, belongs: &DataDirIdentity) -> io::Result<()> {
-    let text = match belongs.architecture {
-        None => toml::to_string(belongs),
-        Some(_) => toml::to_string(&VersionedIdentity { version: VERSION, belongs }),
+fn write_file(dir: &Path, identity: &DataDirIdentity) -> io::Result<()> {
+    let text = match identity.architecture {
+        None => toml::to_string(identity),
+        Some(_) => toml::to_string(&VersionedIdentity { version: VERSION, identity }),
     };
     let text = text.map_err(io::Error::other)?;
-    let temporary = folder.join(TEMPORARY);
+    let temporary = dir.join(TEMPORARY);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    std::fs::rename(&temporary, folder.join(NAME))?;
-    File::open(folder)?.sync_all()
+    std::fs::rename(&temporary, dir.join(NAME))?;
+    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]
@@ -218,8 +219,8 @@ mod tests {
         toml::from_str(&text).expect("a cluster")
     }
 
-    fn open(folder: &Path, cluster: Option<&ClusterOptions>) -> Result<(), String> {
-        let mut disk = FileDisk::open(folder).expect("a folder of ours");
+    fn open(dir: &Path, cluster: Option<&ClusterOptions>) -> Result<(), String> {
+        let mut disk = FileDisk::open(dir).expect("the directory is usable");
         check(&mut disk, cluster).map_err(|failure| failure.to_string())?;
         if !disk.list().expect("readable").iter().any(|name| name == "wal-1") {
             disk.create("wal-1", 1).expect("writable");
@@ -229,100 +230,104 @@ mod tests {
 
     #[test]
     fn data_dir_is_bound_to_the_member_that_created_it() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        assert_eq!(open(folder.path(), Some(&member(1))), Ok(()));
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        assert_eq!(open(dir.path(), Some(&member(1))), Ok(()));
         let mut moved = member(1);
         moved.members.reverse();
         moved.members[0].address = "127.0.0.1:9".parse().expect("an address");
-        assert_eq!(open(folder.path(), Some(&moved)), Ok(()), "addresses may change");
+        assert_eq!(open(dir.path(), Some(&moved)), Ok(()), "addresses may change");
         let raised = ClusterOptions { replicas: 5, ..member(1) };
-        assert_eq!(open(folder.path(), Some(&raised)), Ok(()), "the replica count may change");
+        assert_eq!(open(dir.path(), Some(&raised)), Ok(()), "the replica count may change");
         let changed = [
             ("cluster.name = \"lab\"", ClusterOptions { name: "other".to_owned(), ..member(1) }),
             ("cluster.node = 1", member(2)),
             ("cluster.shards = 16", ClusterOptions { shards: 32, ..member(1) }),
         ];
         for (expected, options) in changed {
-            let refused = open(folder.path(), Some(&options)).expect_err("another node's");
+            let refused = open(dir.path(), Some(&options)).expect_err("the data belongs to another node");
             assert!(refused.contains(expected), "{refused}");
         }
         let mut fewer = member(1);
         fewer.members.pop();
-        let refused = open(folder.path(), Some(&fewer)).expect_err("another cluster's");
+        let refused = open(dir.path(), Some(&fewer)).expect_err("the data belongs to another cluster");
         assert!(
-            refused.contains("the nodes of cluster.members = [1, 2], and this configuration says [1]"),
+            refused.contains("the nodes of cluster.members = [1, 2], but the configuration says [1]"),
             "{refused}"
         );
     }
 
     #[test]
     fn joiner_may_change_its_member_list_but_not_the_joins_option() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary folder");
         let mut joiner = ClusterOptions { joins: true, ..member(4) };
-        assert_eq!(open(folder.path(), Some(&joiner)), Ok(()));
+        assert_eq!(open(dir.path(), Some(&joiner)), Ok(()));
         joiner.members.pop();
-        assert_eq!(open(folder.path(), Some(&joiner)), Ok(()));
-        let refused = open(folder.path(), Some(&member(4))).expect_err("it has joined");
+        assert_eq!(open(dir.path(), Some(&joiner)), Ok(()));
+        let refused = open(dir.path(), Some(&member(4))).expect_err("the node joined the cluster later");
         assert!(
-            refused.contains("written with cluster.joins = true, and this configuration says false"),
+            refused.contains("written with cluster.joins = true, but the configuration says false"),
             "{refused}"
         );
     }
 
     #[test]
     fn version_1_file_with_members_identifies_a_founder() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary folder");
         let text = "cluster = \"lab\"\nnode = 1\nmembers = [1, 2]\nshards = 16\nreplicas = 3\n";
-        std::fs::write(folder.path().join(NAME), text).expect("writable");
-        assert_eq!(open(folder.path(), Some(&member(1))), Ok(()));
+        std::fs::write(dir.path().join(NAME), text).expect("writable");
+        assert_eq!(open(dir.path(), Some(&member(1))), Ok(()));
         let joins = ClusterOptions { joins: true, ..member(1) };
-        let refused = open(folder.path(), Some(&joins)).expect_err("it began the cluster");
+        let refused = open(dir.path(), Some(&joins)).expect_err("the node founded the cluster");
         assert!(refused.contains("written with cluster.joins = false"), "{refused}");
     }
 
     #[test]
     fn standalone_node_and_member_reject_each_others_data() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        assert_eq!(open(folder.path(), None), Ok(()));
-        let refused = open(folder.path(), Some(&member(1))).expect_err("it stood alone");
-        assert!(refused.contains("leave out the section [cluster]"), "{refused}");
-        assert!(!folder.path().join(NAME).exists(), "nothing was changed");
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        assert_eq!(open(dir.path(), None), Ok(()));
+        let refused = open(dir.path(), Some(&member(1))).expect_err("the data belongs to a standalone node");
+        assert!(refused.contains("remove the [cluster] section"), "{refused}");
+        assert!(!dir.path().join(NAME).exists(), "nothing was changed");
 
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        assert_eq!(open(folder.path(), Some(&member(2))), Ok(()));
-        let refused = open(folder.path(), None).expect_err("it is a member's");
-        assert!(refused.contains("that of node 2 of the cluster \"lab\""), "{refused}");
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        assert_eq!(open(dir.path(), Some(&member(2))), Ok(()));
+        let refused = open(dir.path(), None).expect_err("the data belongs to a member");
+        assert!(refused.contains("belongs to node 2 of the cluster \"lab\""), "{refused}");
     }
 
     #[test]
     fn federated_node_may_reuse_standalone_data_and_change_members() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        assert_eq!(open(folder.path(), None), Ok(()));
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        assert_eq!(open(dir.path(), None), Ok(()));
         let flooding = ClusterOptions { architecture: ArchitectureOption::Flooding, ..member(1) };
-        assert_eq!(open(folder.path(), Some(&flooding)), Ok(()));
+        assert_eq!(open(dir.path(), Some(&flooding)), Ok(()));
         let mut fewer = flooding.clone();
         fewer.members.pop();
-        assert_eq!(open(folder.path(), Some(&fewer)), Ok(()));
+        assert_eq!(open(dir.path(), Some(&fewer)), Ok(()));
         for other in [ArchitectureOption::Routes, ArchitectureOption::Ownership] {
             let other = ClusterOptions { architecture: other, ..flooding.clone() };
-            let refused = open(folder.path(), Some(&other)).expect_err("another architecture's");
+            let refused =
+                open(dir.path(), Some(&other)).expect_err("the data belongs to another architecture");
             assert!(refused.contains("written with cluster.architecture = \"flooding\""), "{refused}");
         }
     }
 
     #[test]
     fn interrupted_first_start_is_retried_and_bad_identity_files_are_rejected() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary folder");
         for _ in 0..2 {
-            let mut disk = FileDisk::open(folder.path()).expect("a folder of ours");
+            let mut disk = FileDisk::open(dir.path()).expect("the directory is usable");
             assert_eq!(check(&mut disk, Some(&member(1))), Ok(()));
         }
         let newer = "version = 3\nanything = true\n";
-        std::fs::write(folder.path().join(NAME), newer).expect("writable");
-        let refused = open(folder.path(), Some(&member(1))).expect_err("of a later program");
-        assert!(refused.contains("member.toml: it has version 3") && !refused.contains('\n'), "{refused}");
-        std::fs::write(folder.path().join(NAME), "half").expect("writable");
-        let refused = open(folder.path(), Some(&member(1))).expect_err("nonsense");
+        std::fs::write(dir.path().join(NAME), newer).expect("writable");
+        let refused = open(dir.path(), Some(&member(1))).expect_err("the format is newer");
+        assert!(
+            refused.contains("member.toml: the file has format version 3") && !refused.contains('\n'),
+            "{refused}"
+        );
+        std::fs::write(dir.path().join(NAME), "half").expect("writable");
+        let refused = open(dir.path(), Some(&member(1))).expect_err("the input is malformed");
         assert!(refused.contains("member.toml: ") && !refused.contains('\n'), "{refused}");
     }
 }

@@ -18,7 +18,7 @@ pub struct DirLock {
     /// The lock file. The OS releases the lock when the process exits, even if it crashes. `None`
     /// while the directory has no lock file.
     file: Option<File>,
-    is_signed: bool,
+    is_claimed: bool,
 }
 
 /// The reason why a data directory cannot be used.
@@ -48,41 +48,41 @@ impl DirLock {
     /// # Errors
     /// If another process holds the lock, or the lock file cannot be accessed.
     pub fn take(folder: &Path) -> Result<DirLock, DataDirError> {
-        let mut lock = DirLock::look(folder)?;
-        lock.sign()?;
+        let mut lock = DirLock::lock_existing(folder)?;
+        lock.claim()?;
         Ok(lock)
     }
 
     /// Like [`DirLock::take`], but only locks an existing lock file and writes nothing until
-    /// [`DirLock::sign`] is called.
+    /// [`DirLock::claim`] is called.
     ///
     /// # Errors
     /// As [`DirLock::take`].
-    pub fn look(folder: &Path) -> Result<DirLock, DataDirError> {
+    pub fn lock_existing(folder: &Path) -> Result<DirLock, DataDirError> {
         let file = match OpenOptions::new().read(true).write(true).open(folder.join(NAME)) {
             Ok(file) => Some(locked(folder, file)?),
             // Every process creates the lock file before using a directory, so this one is unused.
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(unusable(folder, error)),
         };
-        Ok(DirLock { folder: folder.to_owned(), file, is_signed: false })
+        Ok(DirLock { folder: folder.to_owned(), file, is_claimed: false })
     }
 
-    /// Returns an unlocked value. [`DirLock::sign`] then fails if any process has ever used the
+    /// Returns an unlocked value. [`DirLock::claim`] then fails if any process has ever used the
     /// directory.
     #[cfg(not(madsim))]
-    pub(crate) fn not_held(folder: &Path) -> DirLock {
-        DirLock { folder: folder.to_owned(), file: None, is_signed: false }
+    pub(crate) fn unlocked(folder: &Path) -> DirLock {
+        DirLock { folder: folder.to_owned(), file: None, is_claimed: false }
     }
 
     /// Writes this process's PID to the lock file, so that other processes can report who holds the
     /// lock. Must be called before anything else in the directory is modified.
     ///
     /// # Errors
-    /// If another process has used the directory since [`DirLock::look`], or the lock file
+    /// If another process has used the directory since [`DirLock::lock_existing`], or the lock file
     /// cannot be written.
-    pub fn sign(&mut self) -> Result<(), DataDirError> {
-        if self.is_signed {
+    pub fn claim(&mut self) -> Result<(), DataDirError> {
+        if self.is_claimed {
             return Ok(());
         }
         let folder = &self.folder;
@@ -97,13 +97,13 @@ impl DirLock {
                 Err(error) => return Err(unusable(folder, error)),
             };
         }
-        let file = self.file.as_ref().expect("it was just made");
+        let file = self.file.as_ref().expect("the lock file was opened above");
         match write_pid(file) {
             // The PID is only informational, so a full disk is not an error here.
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
             written => written.map_err(|error| unusable(folder, error))?,
         }
-        self.is_signed = true;
+        self.is_claimed = true;
         Ok(())
     }
 }
@@ -116,7 +116,7 @@ fn locked(folder: &Path, mut file: File) -> Result<File, DataDirError> {
             let mut holder = String::new();
             let process = file.read_to_string(&mut holder).ok().and_then(|_| holder.trim().parse().ok());
             // The file holds the previous holder's PID until the new holder overwrites it.
-            Err(in_use(folder, process.filter(|process| is_there(*process))))
+            Err(in_use(folder, process.filter(|process| is_running(*process))))
         }
     }
 }
@@ -128,7 +128,7 @@ fn write_pid(file: &File) -> io::Result<()> {
     file.set_len(number.len() as u64)
 }
 
-fn is_there(process: u32) -> bool {
+fn is_running(process: u32) -> bool {
     let process = i32::try_from(process).ok().and_then(Pid::from_raw);
     // Only `ESRCH` means that the process is gone. With `EPERM` it exists but belongs to another
     // user.
@@ -147,16 +147,16 @@ impl fmt::Display for DataDirError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             DataDirError::InUse { folder, process } => {
-                write!(f, "data folder {} is in use by ", folder.display())?;
+                write!(f, "data directory {} is in use by ", folder.display())?;
                 match process {
                     Some(process) => write!(f, "process {process}")?,
                     None => write!(f, "another process")?,
                 }
-                write!(f, "; stop it first, or choose another folder with --data")
+                write!(f, "; stop it first, or choose another directory with --data")
             }
             DataDirError::Unusable { folder, what, error } => {
-                write!(f, "data folder {} {what}: {error}; ", folder.display())?;
-                write!(f, "correct its permissions, or choose another folder with --data")
+                write!(f, "data directory {} {what}: {error}; ", folder.display())?;
+                write!(f, "correct its permissions, or choose another directory with --data")
             }
         }
     }
@@ -170,28 +170,28 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn look_writes_nothing_but_excludes_other_processes() {
+    fn lock_existing_writes_nothing_but_excludes_other_processes() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join(NAME);
-        drop(DirLock::look(folder.path()).expect("nobody else knows it"));
-        assert!(!path.exists(), "it was made by a look");
+        drop(DirLock::lock_existing(folder.path()).expect("the directory is unused"));
+        assert!(!path.exists(), "`lock_existing` must not create the file");
 
         fs::write(&path, "2147483646\n").expect("writable");
-        let mut looking = DirLock::look(folder.path()).expect("whoever that was has ended");
-        let refused = DirLock::take(folder.path()).expect_err("it is being looked at").to_string();
+        let mut existing = DirLock::lock_existing(folder.path()).expect("the previous holder has exited");
+        let refused = DirLock::take(folder.path()).expect_err("the directory is locked").to_string();
         assert!(refused.contains("is in use by another process"), "{refused}");
         assert_eq!(fs::read_to_string(&path).expect("readable"), "2147483646\n");
-        looking.sign().expect("it is held");
-        let refused = DirLock::take(folder.path()).expect_err("it is held").to_string();
+        existing.claim().expect("the lock is held");
+        let refused = DirLock::take(folder.path()).expect_err("the lock is held").to_string();
         assert!(refused.contains(&format!("in use by process {}", std::process::id())), "{refused}");
     }
 
     #[test]
-    fn sign_fails_if_another_process_used_the_directory_since_look() {
+    fn claim_fails_if_another_process_has_used_the_directory() {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let mut first = DirLock::look(folder.path()).expect("nobody else knows it");
-        drop(DirLock::take(folder.path()).expect("nobody uses it"));
-        let refused = first.sign().expect_err("the folder may have changed").to_string();
+        let mut first = DirLock::lock_existing(folder.path()).expect("the directory is unused");
+        drop(DirLock::take(folder.path()).expect("the directory is unlocked"));
+        let refused = first.claim().expect_err("the folder may have changed").to_string();
         assert!(refused.contains("is in use by another process"), "{refused}");
     }
 }

@@ -93,7 +93,7 @@ impl fmt::Display for StorageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             StorageError::Wal(error) => write!(f, "{error}"),
-            StorageError::ThreadGone => f.write_str("the thread that writes to the disk broke off"),
+            StorageError::ThreadGone => f.write_str("the disk thread panicked; please report this bug"),
         }
     }
 }

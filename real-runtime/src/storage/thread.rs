@@ -54,7 +54,7 @@ pub struct DiskThread {
 
 #[derive(Debug)]
 struct Shared {
-    bounds: DiskQueueLimits,
+    limits: DiskQueueLimits,
     state: Mutex<ThreadState>,
     work: Condvar,
 }
@@ -70,13 +70,13 @@ struct ThreadState {
     /// Bytes in `writes`, and bytes that the thread has taken but not written yet.
     bytes: u64,
     /// The log's available space at the last check, before subtracting `bytes`.
-    room: DiskSpace,
-    given_up: Option<Lsn>,
+    disk_space: DiskSpace,
+    abandoned_snapshot: Option<Lsn>,
     full: bool,
     closing: bool,
     /// Whether the thread is waiting on the condition variable and must be notified of new work.
-    asleep: bool,
-    reports: Completions,
+    is_waiting: bool,
+    completions: Completions,
     synced: Latency,
     failed: Option<StorageError>,
     waker: Waker,
@@ -86,10 +86,10 @@ struct ThreadState {
 enum Work {
     Write(Backlog),
     /// Check whether disk space has become available.
-    LookForRoom,
+    CheckDiskSpace,
     Snapshot(Snapshot),
     ContinueSnapshot,
-    Rest,
+    IdleMaintenance,
     End,
 }
 
@@ -100,7 +100,7 @@ impl DiskThread {
     /// If the thread cannot be spawned.
     pub fn start<D: Disk + Send + 'static>(
         wal: Wal<D>,
-        bounds: DiskQueueLimits,
+        limits: DiskQueueLimits,
     ) -> io::Result<(DiskQueue, DiskThread)> {
         let state = ThreadState {
             writes: Backlog::default(),
@@ -108,31 +108,31 @@ impl DiskThread {
             urgent: false,
             due: None,
             bytes: 0,
-            room: wal.disk_space(),
-            given_up: None,
+            disk_space: wal.disk_space(),
+            abandoned_snapshot: None,
             full: false,
             closing: false,
-            asleep: false,
-            reports: Completions::default(),
+            is_waiting: false,
+            completions: Completions::default(),
             synced: Latency::default(),
             failed: None,
             waker: Waker::noop().clone(),
         };
-        let shared = Arc::new(Shared { bounds, state: Mutex::new(state), work: Condvar::new() });
-        let ending = ExitGuard(shared.clone());
+        let shared = Arc::new(Shared { limits, state: Mutex::new(state), work: Condvar::new() });
+        let exit_guard = ExitGuard(shared.clone());
         let handle = thread::Builder::new().name("disk".to_owned()).spawn(move || {
             let writer = Writer {
                 wal,
-                shared: &ending.0,
+                shared: &exit_guard.0,
                 waiting: Backlog::default(),
                 job: None,
-                rested: false,
-                look_at: None,
-                looked_at: Instant::now(),
+                is_maintained: false,
+                space_check_at: None,
+                space_checked_at: Instant::now(),
             };
             let result = writer.run();
             if let Err(error) = result {
-                ending.0.lock().failed = Some(error);
+                exit_guard.0.lock().failed = Some(error);
             }
         })?;
         Ok((DiskQueue { shared: shared.clone() }, DiskThread { shared, handle }))
@@ -157,20 +157,20 @@ impl DiskThread {
 
 impl Storage for DiskQueue {
     fn persist(&mut self, write: WriteId, records: Vec<Record>, urgent: bool) {
-        let bounds = self.shared.bounds;
+        let limits = self.shared.limits;
         let mut state = self.shared.lock();
         let before = state.writes.bytes();
         state.writes.push(write, records);
         state.bytes += state.writes.bytes() - before;
-        state.full |= state.bytes > bounds.queue_bytes_max;
-        state.urgent |= urgent || state.bytes > bounds.queue_bytes_max / LAZY_SHARE;
+        state.full |= state.bytes > limits.queue_bytes_max;
+        state.urgent |= urgent || state.bytes > limits.queue_bytes_max / LAZY_SHARE;
         let first = state.due.is_none();
         if first && !state.urgent {
-            state.due = Some(Instant::now() + bounds.sync_delay_max);
+            state.due = Some(Instant::now() + limits.sync_delay_max);
         }
         // Notify only if the thread's deadline changes, because each wake-up is a system call.
-        if state.asleep && (state.urgent || first) {
-            state.asleep = false;
+        if state.is_waiting && (state.urgent || first) {
+            state.is_waiting = false;
             self.shared.work.notify_one();
         }
     }
@@ -178,7 +178,7 @@ impl Storage for DiskQueue {
     fn snapshot(&mut self, snapshot: Snapshot) {
         let mut state = self.shared.lock();
         state.snapshots.push_back(snapshot);
-        state.asleep = false;
+        state.is_waiting = false;
         self.shared.work.notify_one();
     }
 
@@ -189,7 +189,7 @@ impl Storage for DiskQueue {
         }
         match &state.failed {
             Some(error) => Err(error.clone()),
-            None => Ok(std::mem::take(&mut state.reports)),
+            None => Ok(std::mem::take(&mut state.completions)),
         }
     }
 
@@ -199,7 +199,7 @@ impl Storage for DiskQueue {
 
     fn room(&self) -> DiskSpace {
         let state = self.shared.lock();
-        state.room.less(state.bytes)
+        state.disk_space.less(state.bytes)
     }
 
     fn synced(&self) -> Latency {
@@ -207,7 +207,7 @@ impl Storage for DiskQueue {
     }
 
     fn take_given_up(&mut self) -> Option<Lsn> {
-        self.shared.lock().given_up.take()
+        self.shared.lock().abandoned_snapshot.take()
     }
 }
 
@@ -218,9 +218,9 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Blocks until there is work. `rested`: the idle maintenance is done. `writing`: a snapshot is
-    /// partly written. `look_at`: when to check the free disk space again.
-    fn next(&self, rested: bool, writing: bool, look_at: Option<Instant>) -> Work {
+    /// Blocks until there is work. `is_maintained`: the idle maintenance is done. `writing`: a snapshot is
+    /// partly written. `space_check_at`: when to check the free disk space again.
+    fn next(&self, is_maintained: bool, writing: bool, space_check_at: Option<Instant>) -> Work {
         let idle_from = Instant::now();
         let mut state = self.lock();
         loop {
@@ -233,8 +233,8 @@ impl Shared {
                 state.due = None;
                 return Work::Write(std::mem::take(&mut state.writes));
             }
-            if look_at.is_some_and(|at| at <= now) && !state.closing {
-                return Work::LookForRoom;
+            if space_check_at.is_some_and(|at| at <= now) && !state.closing {
+                return Work::CheckDiskSpace;
             }
             if writing {
                 return Work::ContinueSnapshot;
@@ -249,36 +249,36 @@ impl Shared {
                     state.urgent = true;
                     continue;
                 }
-                return Work::Snapshot(state.snapshots.pop_front().expect("it is not empty"));
+                return Work::Snapshot(state.snapshots.pop_front().expect("the queue is not empty"));
             }
-            let rest_at = (!rested && state.due.is_none()).then_some(idle_from + IDLE_AFTER);
-            if rest_at.is_some_and(|at| at <= now) {
-                return Work::Rest;
+            let maintenance_at = (!is_maintained && state.due.is_none()).then_some(idle_from + IDLE_AFTER);
+            if maintenance_at.is_some_and(|at| at <= now) {
+                return Work::IdleMaintenance;
             }
-            state.asleep = true;
-            state = match [state.due.or(rest_at), look_at].into_iter().flatten().min() {
+            state.is_waiting = true;
+            state = match [state.due.or(maintenance_at), space_check_at].into_iter().flatten().min() {
                 None => self.work.wait(state).unwrap_or_else(PoisonError::into_inner),
                 Some(until) => {
                     let timeout = until.saturating_duration_since(now);
                     self.work.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0
                 }
             };
-            state.asleep = false;
+            state.is_waiting = false;
         }
     }
 
-    /// Records a completed batch: `bytes` bytes up to write `last` are durable, `room` is the
+    /// Records a completed batch: `bytes` bytes up to write `last` are durable, `disk_space` is the
     /// remaining disk space, and the fsync took `synced`.
-    fn written(&self, last: Option<WriteId>, bytes: u64, room: DiskSpace, synced: Duration) {
+    fn written(&self, last: Option<WriteId>, bytes: u64, disk_space: DiskSpace, synced: Duration) {
         let mut state = self.lock();
         state.synced.add(synced);
         state.bytes -= bytes;
-        state.room = room;
-        if state.bytes <= self.bounds.queue_bytes_max / 2 {
+        state.disk_space = disk_space;
+        if state.bytes <= self.limits.queue_bytes_max / 2 {
             state.full = false;
         }
         if last.is_some() {
-            state.reports.persisted = last;
+            state.completions.persisted = last;
         }
         wake(state);
     }
@@ -311,44 +311,44 @@ struct Writer<'a, D> {
     waiting: Backlog,
     job: Option<(SnapshotJob, Lsn)>,
     /// Whether nothing has been written since the last idle maintenance.
-    rested: bool,
+    is_maintained: bool,
     /// When to check the free disk space again. Set while space is low.
-    look_at: Option<Instant>,
+    space_check_at: Option<Instant>,
     /// When the free disk space was last checked after a write.
-    looked_at: Instant,
+    space_checked_at: Instant,
 }
 
 impl<D: Disk> Writer<'_, D> {
     fn run(mut self) -> Result<(), StorageError> {
         loop {
-            match self.shared.next(self.rested, self.job.is_some(), self.look_at) {
+            match self.shared.next(self.is_maintained, self.job.is_some(), self.space_check_at) {
                 Work::Write(writes) => {
-                    self.rested = false;
+                    self.is_maintained = false;
                     self.waiting.extend(writes);
                     self.write()?;
                 }
-                Work::LookForRoom => {
-                    self.look_at = None;
+                Work::CheckDiskSpace => {
+                    self.space_check_at = None;
                     self.wal.prepare()?;
                     self.write()?;
                 }
                 Work::Snapshot(snapshot) => {
-                    self.rested = false;
+                    self.is_maintained = false;
                     self.begin_snapshot(snapshot)?;
                 }
                 Work::ContinueSnapshot => self.continue_snapshot()?,
-                Work::Rest => {
+                Work::IdleMaintenance => {
                     self.wal.attest()?;
                     self.wal.prepare()?;
                     self.write()?;
-                    self.rested = true;
+                    self.is_maintained = true;
                 }
                 Work::End => {
                     if !self.waiting.is_empty() {
                         let bytes = self.waiting.bytes();
                         tracing::warn!(
                             name: "writes_lost", target: "storage",
-                            bytes, "stopped with writes for which the disk has no room; they are lost"
+                            bytes, "discarded unacknowledged writes at shutdown because the disk is full; free disk space before the next start"
                         );
                     }
                     self.wal.attest()?;
@@ -365,13 +365,13 @@ impl<D: Disk> Writer<'_, D> {
         let began = Instant::now();
         self.wal.sync()?;
         let took = began.elapsed();
-        if self.looked_at.elapsed() >= DISK_SPACE_CHECK_INTERVAL {
-            self.looked_at = Instant::now();
+        if self.space_checked_at.elapsed() >= DISK_SPACE_CHECK_INTERVAL {
+            self.space_checked_at = Instant::now();
             self.wal.refresh_free_space();
         }
         self.shared.written(last, bytes - self.waiting.bytes(), self.wal.disk_space(), took);
         if self.wal.is_low_on_space() || !self.waiting.is_empty() {
-            self.look_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
+            self.space_check_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
         }
         Ok(())
     }
@@ -380,12 +380,12 @@ impl<D: Disk> Writer<'_, D> {
         let upto = snapshot.upto;
         // The snapshot may cover records that are still waiting for disk space.
         if !self.waiting.is_empty() {
-            self.give_up(upto);
+            self.abandon_snapshot(upto);
             return Ok(());
         }
         match self.wal.begin_snapshot(snapshot) {
             Ok(job) => self.job = Some((job, upto)),
-            Err(error) if error.is_refusal() => self.give_up(upto),
+            Err(error) if error.is_refusal() => self.abandon_snapshot(upto),
             Err(error) => return Err(error.into()),
         }
         Ok(())
@@ -397,20 +397,20 @@ impl<D: Disk> Writer<'_, D> {
             Ok(false) => self.job = Some((job, upto)),
             Ok(true) => {
                 let mut state = self.shared.lock();
-                state.reports.snapshots.push(upto);
-                state.room = self.wal.disk_space();
+                state.completions.snapshots.push(upto);
+                state.disk_space = self.wal.disk_space();
                 wake(state);
             }
-            Err(error) if error.is_refusal() => self.give_up(upto),
+            Err(error) if error.is_refusal() => self.abandon_snapshot(upto),
             Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
     /// Reports that the snapshot up to `upto` was abandoned for lack of disk space.
-    fn give_up(&mut self, upto: Lsn) {
+    fn abandon_snapshot(&mut self, upto: Lsn) {
         let mut state = self.shared.lock();
-        state.given_up = Some(upto);
+        state.abandoned_snapshot = Some(upto);
         wake(state);
     }
 }

@@ -21,11 +21,11 @@ pub struct TimedStorage<D> {
     wal: Wal<D>,
     /// Writes that are waiting for the current sync to finish, or for disk space.
     backlog: Backlog,
-    bounds: DiskQueueLimits,
-    sync_takes: Box<dyn FnMut() -> Duration>,
-    alarm: DeadlineTimer,
+    limits: DiskQueueLimits,
+    sync_latency: Box<dyn FnMut() -> Duration>,
+    timer: DeadlineTimer,
     /// The operation in progress, and when it completes.
-    under_way: Option<(TimedWork, Instant)>,
+    in_progress: Option<(TimedWork, Instant)>,
     /// The latest appended write that no sync covers yet.
     waiting: Option<WriteId>,
     /// Whether the writes up to `waiting` must be synced immediately.
@@ -39,11 +39,11 @@ pub struct TimedStorage<D> {
     job: Option<(SnapshotJob, Lsn)>,
     /// When to mark the log as fully durable and preallocate its next segment, unless more work
     /// arrives first.
-    rest_at: Option<Instant>,
+    maintenance_at: Option<Instant>,
     /// When to check the free disk space again. Set while space is low.
-    look_at: Option<Instant>,
-    given_up: Option<Lsn>,
-    reports: Completions,
+    space_check_at: Option<Instant>,
+    abandoned_snapshot: Option<Lsn>,
+    completions: Completions,
     failed: Option<WalError>,
     waker: Waker,
 }
@@ -55,16 +55,20 @@ enum TimedWork {
 }
 
 impl<D: Disk> TimedStorage<D> {
-    /// Writes to `wal`. `sync_takes` returns how long the next sync, or the next part of a
+    /// Writes to `wal`. `sync_latency` returns how long the next sync, or the next part of a
     /// snapshot, takes.
-    pub fn new(wal: Wal<D>, bounds: DiskQueueLimits, sync_takes: impl FnMut() -> Duration + 'static) -> Self {
+    pub fn new(
+        wal: Wal<D>,
+        limits: DiskQueueLimits,
+        sync_latency: impl FnMut() -> Duration + 'static,
+    ) -> Self {
         TimedStorage {
             wal,
             backlog: Backlog::default(),
-            bounds,
-            sync_takes: Box::new(sync_takes),
-            alarm: DeadlineTimer::new(),
-            under_way: None,
+            limits,
+            sync_latency: Box::new(sync_latency),
+            timer: DeadlineTimer::new(),
+            in_progress: None,
             waiting: None,
             urgent: false,
             due: None,
@@ -72,41 +76,41 @@ impl<D: Disk> TimedStorage<D> {
             full: false,
             snapshots: VecDeque::new(),
             job: None,
-            rest_at: None,
-            look_at: None,
-            given_up: None,
-            reports: Completions::default(),
+            maintenance_at: None,
+            space_check_at: None,
+            abandoned_snapshot: None,
+            completions: Completions::default(),
             failed: None,
             waker: Waker::noop().clone(),
         }
     }
 
     /// Completes all operations that are due, and arms the timer for the next one.
-    fn go_on(&mut self, context: &mut Context<'_>) -> Result<(), WalError> {
+    fn advance(&mut self, context: &mut Context<'_>) -> Result<(), WalError> {
         loop {
-            if self.under_way.is_none()
+            if self.in_progress.is_none()
                 && let Some(work) = self.next(Instant::now())?
             {
-                self.under_way = Some((work, Instant::now() + (self.sync_takes)()));
+                self.in_progress = Some((work, Instant::now() + (self.sync_latency)()));
             }
-            let at = self.under_way.map(|(_, until)| until).or(self.due).or(self.rest_at);
-            let Some(at) = [at, self.look_at].into_iter().flatten().min() else { return Ok(()) };
-            if self.alarm.poll(at, context).is_pending() {
+            let at = self.in_progress.map(|(_, until)| until).or(self.due).or(self.maintenance_at);
+            let Some(at) = [at, self.space_check_at].into_iter().flatten().min() else { return Ok(()) };
+            if self.timer.poll(at, context).is_pending() {
                 return Ok(());
             }
-            if self.look_at == Some(at) {
-                self.look_at = None;
+            if self.space_check_at == Some(at) {
+                self.space_check_at = None;
                 self.wal.prepare()?;
                 self.append()?;
                 continue;
             }
-            match self.under_way.take() {
+            match self.in_progress.take() {
                 Some((work, _)) => self.finish(work)?,
                 None if self.due.is_some() => {}
                 None => {
                     self.wal.attest()?;
                     self.wal.prepare()?;
-                    self.rest_at = None;
+                    self.maintenance_at = None;
                     self.schedule_disk_space_check();
                 }
             }
@@ -130,9 +134,9 @@ impl<D: Disk> TimedStorage<D> {
             // The snapshot may cover records that are still waiting for disk space.
             if self.backlog.is_empty() {
                 let begun = self.wal.begin_snapshot(snapshot);
-                self.job = self.unless_refused(begun, upto)?.map(|job| (job, upto));
+                self.job = self.unless_disk_full(begun, upto)?.map(|job| (job, upto));
             } else {
-                self.given_up = Some(upto);
+                self.abandoned_snapshot = Some(upto);
             }
         }
         Ok(self.job.is_some().then_some(TimedWork::SnapshotPart))
@@ -142,23 +146,23 @@ impl<D: Disk> TimedStorage<D> {
         match work {
             TimedWork::Sync { last, bytes } => {
                 self.wal.sync()?;
-                self.reports.persisted = Some(last);
+                self.completions.persisted = Some(last);
                 self.bytes -= bytes;
-                self.full &= self.bytes > self.bounds.queue_bytes_max / 2;
+                self.full &= self.bytes > self.limits.queue_bytes_max / 2;
                 self.append()?;
             }
             TimedWork::SnapshotPart => {
                 if let Some((mut job, upto)) = self.job.take() {
                     let stepped = self.wal.step_snapshot(&mut job);
-                    match self.unless_refused(stepped, upto)? {
-                        Some(true) => self.reports.snapshots.push(upto),
+                    match self.unless_disk_full(stepped, upto)? {
+                        Some(true) => self.completions.snapshots.push(upto),
                         Some(false) => self.job = Some((job, upto)),
                         None => {}
                     }
                 }
             }
         }
-        self.rest_at = Some(Instant::now() + IDLE_AFTER);
+        self.maintenance_at = Some(Instant::now() + IDLE_AFTER);
         Ok(())
     }
 
@@ -166,12 +170,12 @@ impl<D: Disk> TimedStorage<D> {
     fn append(&mut self) -> Result<(), WalError> {
         // Wait for the running sync. It would make these writes durable too, which a real disk does
         // not guarantee.
-        if matches!(self.under_way, Some((TimedWork::Sync { .. }, _))) {
+        if matches!(self.in_progress, Some((TimedWork::Sync { .. }, _))) {
             return Ok(());
         }
         if let Some(last) = self.backlog.append_to(&mut self.wal)? {
             self.waiting = Some(last);
-            self.due = self.due.or_else(|| Some(Instant::now() + self.bounds.sync_delay_max));
+            self.due = self.due.or_else(|| Some(Instant::now() + self.limits.sync_delay_max));
         }
         self.schedule_disk_space_check();
         Ok(())
@@ -179,15 +183,15 @@ impl<D: Disk> TimedStorage<D> {
 
     fn schedule_disk_space_check(&mut self) {
         if self.wal.is_low_on_space() || !self.backlog.is_empty() {
-            self.look_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
+            self.space_check_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
         }
     }
 
     /// Turns an out-of-space error into `None`, and records the snapshot up to `upto` as abandoned.
-    fn unless_refused<T>(&mut self, result: Result<T, WalError>, upto: Lsn) -> Result<Option<T>, WalError> {
+    fn unless_disk_full<T>(&mut self, result: Result<T, WalError>, upto: Lsn) -> Result<Option<T>, WalError> {
         match result {
             Err(error) if error.is_refusal() => {
-                self.given_up = Some(upto);
+                self.abandoned_snapshot = Some(upto);
                 Ok(None)
             }
             result => result.map(Some),
@@ -203,8 +207,8 @@ impl<D: Disk> Storage for TimedStorage<D> {
         if let Err(error) = self.append() {
             self.failed = Some(error);
         }
-        self.full |= self.bytes > self.bounds.queue_bytes_max;
-        self.urgent |= urgent || self.bytes > self.bounds.queue_bytes_max / LAZY_SHARE;
+        self.full |= self.bytes > self.limits.queue_bytes_max;
+        self.urgent |= urgent || self.bytes > self.limits.queue_bytes_max / LAZY_SHARE;
         self.waker.wake_by_ref();
     }
 
@@ -216,11 +220,11 @@ impl<D: Disk> Storage for TimedStorage<D> {
     fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError> {
         self.waker.clone_from(context.waker());
         if self.failed.is_none() {
-            self.failed = self.go_on(context).err();
+            self.failed = self.advance(context).err();
         }
         match &self.failed {
             Some(error) => Err(error.clone().into()),
-            None => Ok(std::mem::take(&mut self.reports)),
+            None => Ok(std::mem::take(&mut self.completions)),
         }
     }
 
@@ -233,7 +237,7 @@ impl<D: Disk> Storage for TimedStorage<D> {
     }
 
     fn take_given_up(&mut self) -> Option<Lsn> {
-        self.given_up.take()
+        self.abandoned_snapshot.take()
     }
 }
 

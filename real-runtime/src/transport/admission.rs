@@ -19,25 +19,40 @@ const EVICTION_THRESHOLD_MIN: usize = 1_024;
 /// Counts client connections and enforces the limits. Clones share their counters.
 #[derive(Clone, Debug, Default)]
 pub struct Admission {
-    bounds: AdmissionLimits,
-    addresses: Rc<RefCell<Addresses>>,
+    limits: AdmissionLimits,
+    addresses: Rc<RefCell<AddressTable>>,
     /// Number of open connections that count towards `listener_max`.
     listener: Rc<RefCell<u32>>,
     listener_max: u32,
 }
 
 #[derive(Debug, Default)]
-struct Addresses {
-    known: BTreeMap<IpAddr, Address>,
+struct AddressTable {
+    known: BTreeMap<IpAddr, AddressState>,
     /// Size of `known` that triggers the next eviction of idle entries.
-    look_at: usize,
+    evict_at: usize,
 }
 
 #[derive(Debug)]
-struct Address {
+struct AddressState {
     open: u32,
     /// Rate limiter state: the time at which the address has its full burst available again.
-    spent_until: Instant,
+    refilled_at: Instant,
+}
+
+/// The limit that a new connection would exceed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AdmissionError {
+    /// The limit on connections per listener group.
+    #[error("the TLS listeners have reached `tls.connections_max`")]
+    ListenerFull,
+    /// The limit on connections per IP address.
+    #[error("the client's IP address has reached `protection.connections_per_address_max`")]
+    TooManyConnections,
+    /// The limit on the connect rate per IP address.
+    #[error("the client's IP address connects faster than `protection.connects_per_second_max` allows")]
+    RateExceeded,
 }
 
 /// A permit for one connection, released on drop.
@@ -49,8 +64,8 @@ pub struct Permit {
 
 impl Admission {
     /// Creates an instance with the given per-address limits and no listener limit.
-    pub fn new(bounds: AdmissionLimits) -> Self {
-        Admission { bounds, ..Admission::default() }
+    pub fn new(limits: AdmissionLimits) -> Self {
+        Admission { limits, ..Admission::default() }
     }
 
     /// Returns a handle for a group of listeners that may have `connections_max` connections in
@@ -61,39 +76,33 @@ impl Admission {
 
     /// Whether any limit is set.
     pub fn has_limits(&self) -> bool {
-        let AdmissionLimits { per_address_max, per_second_max } = self.bounds;
+        let AdmissionLimits { per_address_max, per_second_max } = self.limits;
         per_address_max > 0 || per_second_max > 0 || self.listener_max > 0
     }
 
     /// Acquires a permit for a new connection from `peer`.
     ///
     /// # Errors
-    /// If a limit is reached. The message names the limit.
-    pub fn admit(&self, peer: SocketAddr) -> Result<Permit, String> {
-        let AdmissionLimits { per_address_max, per_second_max } = self.bounds;
+    /// If a limit is reached.
+    pub fn try_acquire(&self, peer: SocketAddr) -> Result<Permit, AdmissionError> {
+        let AdmissionLimits { per_address_max, per_second_max } = self.limits;
         let mut listener = self.listener.borrow_mut();
         if self.listener_max > 0 && *listener >= self.listener_max {
-            return Err("the listener has as many connections as `tls.connections_max` allows".to_owned());
+            return Err(AdmissionError::ListenerFull);
         }
         let (address, now) = (address_key(peer.ip()), Instant::now());
         let mut addresses = self.addresses.borrow_mut();
         addresses.evict_idle(now);
-        let known = addresses.known.entry(address).or_insert(Address { open: 0, spent_until: now });
+        let known = addresses.known.entry(address).or_insert(AddressState { open: 0, refilled_at: now });
         if per_address_max > 0 && known.open >= per_address_max {
-            return Err(
-                "its address has as many connections as `protection.connections_per_address_max` allows"
-                    .to_owned(),
-            );
+            return Err(AdmissionError::TooManyConnections);
         }
         if per_second_max > 0 {
-            let spent_until = known.spent_until.max(now) + Duration::from_secs(1) / per_second_max;
-            if spent_until > now + BURST {
-                return Err(
-                    "its address connects more often than `protection.connects_per_second_max` allows"
-                        .to_owned(),
-                );
+            let refilled_at = known.refilled_at.max(now) + Duration::from_secs(1) / per_second_max;
+            if refilled_at > now + BURST {
+                return Err(AdmissionError::RateExceeded);
             }
-            known.spent_until = spent_until;
+            known.refilled_at = refilled_at;
         }
         known.open += 1;
         *listener += 1;
@@ -102,12 +111,12 @@ impl Admission {
     }
 }
 
-impl Addresses {
+impl AddressTable {
     fn evict_idle(&mut self, now: Instant) {
-        if self.known.len() >= self.look_at.max(EVICTION_THRESHOLD_MIN) {
-            self.known.retain(|_, address| address.open > 0 || address.spent_until > now);
+        if self.known.len() >= self.evict_at.max(EVICTION_THRESHOLD_MIN) {
+            self.known.retain(|_, address| address.open > 0 || address.refilled_at > now);
             // Doubling the threshold keeps the amortized cost of eviction constant per connection.
-            self.look_at = 2 * self.known.len();
+            self.evict_at = 2 * self.known.len();
         }
     }
 }
@@ -150,16 +159,20 @@ mod tests {
     fn connections_per_address_are_limited_and_permits_are_released() {
         paused(async {
             let admission = Admission::new(AdmissionLimits { per_address_max: 2, per_second_max: 0 });
-            let first = admission.admit(from("192.0.2.1:1")).expect("the first");
-            let _second = admission.admit(from("[::ffff:192.0.2.1]:2")).expect("the second");
-            assert!(admission.admit(from("192.0.2.1:3")).is_err_and(|why| why.contains("per_address_max")));
-            assert!(admission.admit(from("192.0.2.2:3")).is_ok());
+            let first = admission.try_acquire(from("192.0.2.1:1")).expect("the first");
+            let _second = admission.try_acquire(from("[::ffff:192.0.2.1]:2")).expect("the second");
+            assert!(
+                admission
+                    .try_acquire(from("192.0.2.1:3"))
+                    .is_err_and(|why| why.to_string().contains("per_address_max"))
+            );
+            assert!(admission.try_acquire(from("192.0.2.2:3")).is_ok());
             drop(first);
-            assert!(admission.admit(from("192.0.2.1:3")).is_ok());
-            let _host = admission.admit(from("[2001:db8::1]:1")).expect("the first");
-            let _same_network = admission.admit(from("[2001:db8::2]:1")).expect("the second");
-            assert!(admission.admit(from("[2001:db8::3]:1")).is_err());
-            assert!(admission.admit(from("[2001:db8:0:1::3]:1")).is_ok());
+            assert!(admission.try_acquire(from("192.0.2.1:3")).is_ok());
+            let _host = admission.try_acquire(from("[2001:db8::1]:1")).expect("the first");
+            let _same_network = admission.try_acquire(from("[2001:db8::2]:1")).expect("the second");
+            assert!(admission.try_acquire(from("[2001:db8::3]:1")).is_err());
+            assert!(admission.try_acquire(from("[2001:db8:0:1::3]:1")).is_ok());
         });
     }
 
@@ -167,7 +180,7 @@ mod tests {
     fn connect_rate_per_address_is_limited() {
         paused(async {
             let admission = Admission::new(AdmissionLimits { per_address_max: 0, per_second_max: 5 });
-            let connect = || admission.admit(from("192.0.2.1:1")).is_ok();
+            let connect = || admission.try_acquire(from("192.0.2.1:1")).is_ok();
             assert_eq!((0..20).filter(|_| connect()).count(), 5);
             tokio::time::advance(Duration::from_millis(400)).await;
             assert_eq!((0..20).filter(|_| connect()).count(), 2);
@@ -181,12 +194,15 @@ mod tests {
         paused(async {
             let admission = Admission::new(AdmissionLimits::default());
             let tls = admission.for_listeners(1);
-            let only = tls.admit(from("192.0.2.1:1")).expect("the first");
-            assert!(tls.admit(from("192.0.2.2:1")).is_err() && admission.admit(from("192.0.2.2:1")).is_ok());
+            let only = tls.try_acquire(from("192.0.2.1:1")).expect("the first");
+            assert!(
+                tls.try_acquire(from("192.0.2.2:1")).is_err()
+                    && admission.try_acquire(from("192.0.2.2:1")).is_ok()
+            );
             drop(only);
             for number in 0..4 * EVICTION_THRESHOLD_MIN {
                 let address = format!("10.0.{}.{}:1", number / 256, number % 256);
-                assert!(tls.admit(from(&address)).is_ok());
+                assert!(tls.try_acquire(from(&address)).is_ok());
             }
             assert!(admission.addresses.borrow().known.len() <= EVICTION_THRESHOLD_MIN);
         });

@@ -3,6 +3,7 @@
 
 use super::{Listener, RejectedConnection};
 use std::cell::Cell;
+use std::fmt;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
@@ -23,29 +24,37 @@ const TIMEOUT_UNDER_LOAD: Duration = Duration::from_secs(1);
 /// Limits on the handshakes of one listener.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HandshakeLimits {
-    pub(super) at_once_max: usize,
+    pub(super) concurrent_max: usize,
     /// The handshake timeout.
-    pub(super) patience: Duration,
+    pub(super) handshake_timeout: Duration,
 }
 
-pub(super) type Done<T> = io::Result<(T, SocketAddr)>;
+pub(super) type HandshakeResult<T> = io::Result<(T, SocketAddr)>;
 
 /// A listener and its accepted connections whose handshake is still in progress.
-pub(super) struct Upgrades<L: Listener, T> {
+pub(super) struct HandshakePool<L: Listener, T> {
     listener: L,
-    bounds: HandshakeLimits,
-    running: JoinSet<Done<T>>,
-    is_crowded: Rc<Cell<bool>>,
+    limits: HandshakeLimits,
+    running: JoinSet<HandshakeResult<T>>,
+    is_under_load: Rc<Cell<bool>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum HandshakeFailure<E> {
+    #[error("{0}")]
+    Failed(E),
+    #[error("the peer did not complete the handshake in time")]
+    TimedOut,
 }
 
 enum Next<S, T> {
     Accepted(io::Result<(S, SocketAddr)>),
-    Done(Result<Done<T>, JoinError>),
+    Completed(Result<HandshakeResult<T>, JoinError>),
 }
 
-impl<L: Listener, T: 'static> Upgrades<L, T> {
-    pub(super) fn new(listener: L, bounds: HandshakeLimits) -> Self {
-        Upgrades { listener, bounds, running: JoinSet::new(), is_crowded: Rc::default() }
+impl<L: Listener, T: 'static> HandshakePool<L, T> {
+    pub(super) fn new(listener: L, limits: HandshakeLimits) -> Self {
+        HandshakePool { listener, limits, running: JoinSet::new(), is_under_load: Rc::default() }
     }
 
     /// The listener that accepts the connections.
@@ -63,24 +72,31 @@ impl<L: Listener, T: 'static> Upgrades<L, T> {
     }
 
     /// Returns the next connection that has completed its handshake, with the client's address.
-    /// `begin` starts the handshake of a new connection or refuses it. An error that wraps an
+    /// `begin` starts the handshake of a new connection or refuses it. An error that wraps a
     /// [`RejectedConnection`] concerns one connection, and any other concerns the listener. Cancel safe.
-    pub(super) async fn next<F>(&mut self, begin: impl Fn(L::Stream, SocketAddr) -> io::Result<F>) -> Done<T>
+    pub(super) async fn next<F, E>(
+        &mut self,
+        begin: impl Fn(L::Stream, SocketAddr) -> io::Result<F>,
+    ) -> HandshakeResult<T>
     where
-        F: Future<Output = Result<(T, SocketAddr), String>> + 'static,
+        F: Future<Output = Result<(T, SocketAddr), E>> + 'static,
+        E: fmt::Display + 'static,
     {
         loop {
-            self.is_crowded.set(2 * self.running.len() >= self.bounds.at_once_max);
+            self.is_under_load.set(2 * self.running.len() >= self.limits.concurrent_max);
             match self.poll_next().await {
-                Next::Done(Ok(done)) => return done,
-                Next::Done(Err(error)) => return Err(io::Error::other(error)),
+                Next::Completed(Ok(done)) => return done,
+                Next::Completed(Err(error)) => return Err(io::Error::other(error)),
                 Next::Accepted(accepted) => {
                     let (stream, peer) = accepted?;
                     let handshake = begin(stream, peer)?;
-                    let (patience, is_crowded) = (self.bounds.patience, self.is_crowded.clone());
+                    let (handshake_timeout, is_under_load) =
+                        (self.limits.handshake_timeout, self.is_under_load.clone());
                     self.running.spawn_local(async move {
-                        let done = in_time(handshake, patience, &is_crowded).await;
-                        done.map_err(|why| io::Error::other(RejectedConnection { peer, why }))
+                        let done = with_timeout(handshake, handshake_timeout, &is_under_load).await;
+                        done.map_err(|error| {
+                            io::Error::other(RejectedConnection { peer, why: error.to_string() })
+                        })
                     });
                 }
             }
@@ -88,14 +104,14 @@ impl<L: Listener, T: 'static> Upgrades<L, T> {
     }
 
     async fn poll_next(&mut self) -> Next<L::Stream, T> {
-        let Upgrades { listener, running, bounds, .. } = self;
+        let HandshakePool { listener, running, limits, .. } = self;
         let mut accepting = pin!(listener.accept());
         poll_fn(|context| {
             if let Poll::Ready(Some(done)) = running.poll_join_next(context) {
-                return Poll::Ready(Next::Done(done));
+                return Poll::Ready(Next::Completed(done));
             }
             // At the limit, stop accepting. The next handshake to finish wakes this task.
-            if running.len() >= bounds.at_once_max {
+            if running.len() >= limits.concurrent_max {
                 return Poll::Pending;
             }
             accepting.as_mut().poll(context).map(Next::Accepted)
@@ -104,21 +120,21 @@ impl<L: Listener, T: 'static> Upgrades<L, T> {
     }
 }
 
-/// Runs `handshake` with the timeout `patience`, which is cut short while the listener is crowded.
-async fn in_time<T>(
-    handshake: impl Future<Output = Result<T, String>>,
-    patience: Duration,
-    is_crowded: &Cell<bool>,
-) -> Result<T, String> {
+/// Runs `handshake` with the timeout `handshake_timeout`, which is shortened while the listener is under load.
+async fn with_timeout<T, E>(
+    handshake: impl Future<Output = Result<T, E>>,
+    handshake_timeout: Duration,
+    is_under_load: &Cell<bool>,
+) -> Result<T, HandshakeFailure<E>> {
     let mut handshake = pin!(handshake);
-    let mut left = patience;
+    let mut left = handshake_timeout;
     while !left.is_zero() {
         let step = left.min(TIMEOUT_UNDER_LOAD);
         match timeout(step, handshake.as_mut()).await {
-            Ok(done) => return done,
-            Err(_) if is_crowded.get() => break,
+            Ok(done) => return done.map_err(HandshakeFailure::Failed),
+            Err(_) if is_under_load.get() => break,
             Err(_) => left -= step,
         }
     }
-    Err("its handshake took too long".to_owned())
+    Err(HandshakeFailure::TimedOut)
 }

@@ -2,11 +2,11 @@
 //! the TLS handshake and the WebSocket upgrade are complete, as far as the listener uses them.
 
 use super::admission::{Admission, Permit};
-use super::handshake_pool::{Done, HandshakeLimits, Upgrades};
+use super::handshake_pool::{HandshakeLimits, HandshakePool, HandshakeResult};
 use super::proxy_protocol::listener::ProxyListener;
 use super::stream::SecureStream;
 use super::tls::{self, Accepted, Keys, PeerKind};
-use super::websocket::{WebSocketLimits, WebSocketTransport};
+use super::websocket::{UpgradeError, WebSocketLimits, WebSocketTransport};
 use super::{Listener, RejectedConnection, Stream};
 use std::fmt;
 use std::io;
@@ -71,12 +71,12 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    /// The certificates, if this listener speaks TLS.
+    /// The certificates, if this listener uses TLS.
     fn keys(&self) -> Option<&Keys> {
         match self {
             SecureListener::Plain(..) => None,
             SecureListener::Tls(handshakes) => Some(handshakes.keys()),
-            SecureListener::Web(sockets) => sockets.below().keys(),
+            SecureListener::Web(sockets) => sockets.get_ref().keys(),
         }
     }
 }
@@ -87,9 +87,9 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    upgrades: Upgrades<ProxyListener<L>, SecureStream<L::Stream>>,
+    pool: HandshakePool<ProxyListener<L>, SecureStream<L::Stream>>,
     keys: Keys,
-    whose: PeerKind,
+    peer_kind: PeerKind,
     /// Admission control, which also counts connections that are still in their handshake.
     admission: Option<Admission>,
 }
@@ -102,15 +102,15 @@ where
     pub(super) fn new(
         listener: ProxyListener<L>,
         keys: Keys,
-        whose: PeerKind,
-        bounds: HandshakeLimits,
+        peer_kind: PeerKind,
+        limits: HandshakeLimits,
         admission: Option<Admission>,
     ) -> Self {
-        Handshakes { upgrades: Upgrades::new(listener, bounds), keys, whose, admission }
+        Handshakes { pool: HandshakePool::new(listener, limits), keys, peer_kind, admission }
     }
 
     pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.upgrades.local_addr()
+        self.pool.local_addr()
     }
 
     pub(super) fn keys(&self) -> &Keys {
@@ -118,18 +118,18 @@ where
     }
 
     /// The next connection whose handshake is done.
-    pub(super) async fn next(&mut self) -> Done<SecureStream<L::Stream>> {
-        let Handshakes { upgrades, keys, whose, admission } = self;
-        let whose = *whose;
+    pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
+        let Handshakes { pool, keys, peer_kind, admission } = self;
+        let peer_kind = *peer_kind;
         let begin = |stream, peer| {
-            let seat = admit(admission.as_ref(), peer)?;
+            let permit = admit(admission.as_ref(), peer)?;
             let keys = keys.clone();
             Ok(async move {
-                let accepted = Accepted { seat, ..tls::accept(stream, peer, &keys, whose).await? };
-                Ok((SecureStream::Accepted(Box::new(accepted)), peer))
+                let accepted = Accepted { permit, ..tls::accept(stream, peer, &keys, peer_kind).await? };
+                Ok::<_, tls::AcceptError>((SecureStream::Accepted(Box::new(accepted)), peer))
             })
         };
-        upgrades.next(begin).await
+        pool.next(begin).await
     }
 }
 
@@ -139,8 +139,8 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    upgrades: Upgrades<SecureListener<L>, SecureStream<L::Stream>>,
-    web: Rc<WebSocketLimits>,
+    pool: HandshakePool<SecureListener<L>, SecureStream<L::Stream>>,
+    websocket_limits: Rc<WebSocketLimits>,
 }
 
 impl<L> WebSockets<L>
@@ -148,30 +148,37 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    pub(super) fn new(listener: SecureListener<L>, bounds: HandshakeLimits, web: &WebSocketLimits) -> Self {
-        WebSockets { upgrades: Upgrades::new(listener, bounds), web: Rc::new(web.clone()) }
+    pub(super) fn new(
+        listener: SecureListener<L>,
+        limits: HandshakeLimits,
+        websocket_limits: &WebSocketLimits,
+    ) -> Self {
+        WebSockets {
+            pool: HandshakePool::new(listener, limits),
+            websocket_limits: Rc::new(websocket_limits.clone()),
+        }
     }
 
     pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.upgrades.local_addr()
+        self.pool.local_addr()
     }
 
     /// The listener whose connections are upgraded.
-    pub(super) fn below(&self) -> &SecureListener<L> {
-        self.upgrades.listener()
+    pub(super) fn get_ref(&self) -> &SecureListener<L> {
+        self.pool.listener()
     }
 
     /// The next connection that has completed its WebSocket upgrade.
-    pub(super) async fn next(&mut self) -> Done<SecureStream<L::Stream>> {
-        let WebSockets { upgrades, web } = self;
+    pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
+        let WebSockets { pool, websocket_limits } = self;
         let begin = |stream, peer| {
-            let web = web.clone();
+            let websocket_limits = websocket_limits.clone();
             Ok(async move {
-                let stream = WebSocketTransport::accept(stream, &web).await?;
-                Ok((SecureStream::Web(Box::new(stream)), peer))
+                let stream = WebSocketTransport::upgrade(stream, &websocket_limits).await?;
+                Ok::<_, UpgradeError>((SecureStream::Web(Box::new(stream)), peer))
             })
         };
-        upgrades.next(begin).await
+        pool.next(begin).await
     }
 }
 
@@ -181,7 +188,7 @@ where
     L::Stream: Stream,
 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handshakes").field("running", &self.upgrades.in_progress()).finish_non_exhaustive()
+        f.debug_struct("Handshakes").field("running", &self.pool.in_progress()).finish_non_exhaustive()
     }
 }
 
@@ -191,7 +198,7 @@ where
     L::Stream: Stream,
 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WebSockets").field("running", &self.upgrades.in_progress()).finish_non_exhaustive()
+        f.debug_struct("WebSockets").field("running", &self.pool.in_progress()).finish_non_exhaustive()
     }
 }
 
@@ -199,6 +206,6 @@ where
 /// configured.
 fn admit(admission: Option<&Admission>, peer: SocketAddr) -> io::Result<Option<Permit>> {
     let limited = admission.filter(|admission| admission.has_limits());
-    let seat = limited.map(|admission| admission.admit(peer)).transpose();
-    seat.map_err(|why| io::Error::other(RejectedConnection { peer, why }))
+    let permit = limited.map(|admission| admission.try_acquire(peer)).transpose();
+    permit.map_err(|error| io::Error::other(RejectedConnection { peer, why: error.to_string() }))
 }

@@ -50,7 +50,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
 /// Total connect timeout for a host name with several addresses, divided evenly among them.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection that carries bytes in both directions.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + 'static {}
@@ -72,21 +72,23 @@ pub trait Net {
     /// Resolves `address` to socket addresses. The result for a host name can change between calls.
     /// The default implementation fails for host names.
     fn look_up(&self, address: &Address) -> impl Future<Output = io::Result<Vec<SocketAddr>>> {
-        let numbers = address.number().map(|number| vec![number]);
-        ready(numbers.ok_or_else(|| io::Error::new(io::ErrorKind::Unsupported, "this network has no names")))
+        let resolved = address.socket_addr().map(|socket_addr| vec![socket_addr]);
+        ready(resolved.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::Unsupported, "this network cannot resolve host names")
+        }))
     }
-    /// Connects to `number`, one of the socket addresses that `address` resolves to.
+    /// Connects to `socket_addr`, one of the socket addresses that `address` resolves to.
     fn connect_to(
         &self,
         address: &Address,
-        number: SocketAddr,
+        socket_addr: SocketAddr,
     ) -> impl Future<Output = io::Result<Self::Stream>> {
         let _ = address;
-        self.connect(number)
+        self.connect(socket_addr)
     }
 }
 
-/// Tries the socket addresses `numbers`, resolved from `address`, in order and returns the first
+/// Tries the socket addresses `resolved`, resolved from `address`, in order and returns the first
 /// connection that succeeds.
 ///
 /// # Errors
@@ -94,16 +96,18 @@ pub trait Net {
 pub async fn connect_to_any<N: Net>(
     net: &N,
     address: &Address,
-    numbers: &[SocketAddr],
+    resolved: &[SocketAddr],
 ) -> io::Result<N::Stream> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for number in numbers {
-        let connecting = net.connect_to(address, *number);
-        let connected = match u32::try_from(numbers.len()) {
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no usable address");
+    for socket_addr in resolved {
+        let connecting = net.connect_to(address, *socket_addr);
+        let connected = match u32::try_from(resolved.len()) {
             Ok(1) => connecting.await,
             count => {
-                let patience = CONNECT_MAX / count.unwrap_or(u32::MAX);
-                timeout(patience, connecting).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+                let attempt_timeout = CONNECT_TIMEOUT / count.unwrap_or(u32::MAX);
+                timeout(attempt_timeout, connecting)
+                    .await
+                    .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
             }
         };
         match connected {
@@ -122,7 +126,7 @@ pub trait Listener {
     /// The bound address, including the port that the operating system chose for port 0.
     fn local_addr(&self) -> io::Result<SocketAddr>;
     /// Accepts the next connection and returns it with the peer's address. Cancel safe. An error
-    /// that wraps an [`RejectedConnection`] concerns only one connection, not the listener.
+    /// that wraps a [`RejectedConnection`] concerns only one connection, not the listener.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, SocketAddr)>>;
     /// Waits until the peer sends data, without consuming it. Returns `false` if the peer closes
     /// the connection first. The default implementation returns `true` immediately.

@@ -61,12 +61,12 @@ impl<N: Net> SecureNet<N> {
 
     /// Applies `admission` to client listeners, and limits the total number of TLS client
     /// connections. 0 means no limit.
-    pub fn admitting(self, admission: &Admission, tls_connections_max: u32) -> Self {
+    pub fn with_admission(self, admission: &Admission, tls_connections_max: u32) -> Self {
         SecureNet { admissions: (admission.clone(), admission.for_listeners(tls_connections_max)), ..self }
     }
 
     /// Expects a PROXY protocol header on client connections from these networks.
-    pub fn behind(self, proxies: &[Network]) -> Self {
+    pub fn with_proxies(self, proxies: &[Network]) -> Self {
         SecureNet { proxies: proxies.into(), ..self }
     }
 
@@ -75,35 +75,39 @@ impl<N: Net> SecureNet<N> {
         &self.keys
     }
 
-    /// Listens on `address` for TLS clients. `patience` is the handshake timeout.
+    /// Listens on `address` for TLS clients. `handshake_timeout` is the handshake timeout.
     ///
     /// # Errors
     /// If the address cannot be bound.
     pub async fn bind_for_clients(
         &self,
         address: SocketAddr,
-        patience: Duration,
+        handshake_timeout: Duration,
     ) -> io::Result<SecureListener<N::Listener>> {
-        let door = self.door(address, patience).await?;
-        Ok(self.shake_hands(door, PeerKind::Clients, patience))
+        let listener = self.bind_with_proxies(address, handshake_timeout).await?;
+        Ok(self.tls_listener(listener, PeerKind::Clients, handshake_timeout))
     }
 
-    /// Listens on `address` for WebSocket clients. `patience` is the timeout of each handshake.
+    /// Listens on `address` for WebSocket clients. `handshake_timeout` is the timeout of each handshake.
     ///
     /// # Errors
     /// If the address cannot be bound.
-    pub async fn bind_for_browsers(
+    pub async fn bind_for_websockets(
         &self,
         address: SocketAddr,
         is_encrypted: bool,
-        web: &WebSocketLimits,
-        patience: Duration,
+        websocket_limits: &WebSocketLimits,
+        handshake_timeout: Duration,
     ) -> io::Result<SecureListener<N::Listener>> {
         let listener = match is_encrypted {
-            true => self.bind_for_clients(address, patience).await?,
-            false => self.bind_plaintext(address, patience).await?,
+            true => self.bind_for_clients(address, handshake_timeout).await?,
+            false => self.bind_plaintext(address, handshake_timeout).await?,
         };
-        Ok(SecureListener::Web(Box::new(WebSockets::new(listener, self.bounds(patience), web))))
+        Ok(SecureListener::Web(Box::new(WebSockets::new(
+            listener,
+            self.limits(handshake_timeout),
+            websocket_limits,
+        ))))
     }
 
     /// Listens on `address` for other members, with TLS if the cluster uses it.
@@ -113,42 +117,46 @@ impl<N: Net> SecureNet<N> {
     pub async fn bind_for_members(
         &self,
         address: SocketAddr,
-        patience: Duration,
+        handshake_timeout: Duration,
     ) -> io::Result<SecureListener<N::Listener>> {
-        let door = ProxyListener::Direct(self.net.bind(address).await?);
-        if self.keys.to_members().is_none() {
-            return Ok(SecureListener::Plain(door, None));
+        let listener = ProxyListener::Direct(self.net.bind(address).await?);
+        if self.keys.member_connector().is_none() {
+            return Ok(SecureListener::Plain(listener, None));
         }
-        Ok(self.shake_hands(door, PeerKind::Members, patience))
+        Ok(self.tls_listener(listener, PeerKind::Members, handshake_timeout))
     }
 
     async fn bind_plaintext(
         &self,
         address: SocketAddr,
-        patience: Duration,
+        handshake_timeout: Duration,
     ) -> io::Result<SecureListener<N::Listener>> {
-        let door = self.door(address, patience).await?;
-        Ok(SecureListener::Plain(door, Some(self.admissions.0.clone())))
+        let listener = self.bind_with_proxies(address, handshake_timeout).await?;
+        Ok(SecureListener::Plain(listener, Some(self.admissions.0.clone())))
     }
 
-    async fn door(&self, address: SocketAddr, patience: Duration) -> io::Result<ProxyListener<N::Listener>> {
-        let listener = self.net.bind(address).await?;
-        Ok(ProxyListener::new(listener, self.bounds(patience), &self.proxies))
-    }
-
-    fn bounds(&self, patience: Duration) -> HandshakeLimits {
-        HandshakeLimits { at_once_max: self.handshakes_max, patience }
-    }
-
-    fn shake_hands(
+    async fn bind_with_proxies(
         &self,
-        door: ProxyListener<N::Listener>,
-        whose: PeerKind,
-        patience: Duration,
+        address: SocketAddr,
+        handshake_timeout: Duration,
+    ) -> io::Result<ProxyListener<N::Listener>> {
+        let listener = self.net.bind(address).await?;
+        Ok(ProxyListener::new(listener, self.limits(handshake_timeout), &self.proxies))
+    }
+
+    fn limits(&self, handshake_timeout: Duration) -> HandshakeLimits {
+        HandshakeLimits { concurrent_max: self.handshakes_max, handshake_timeout }
+    }
+
+    fn tls_listener(
+        &self,
+        listener: ProxyListener<N::Listener>,
+        peer_kind: PeerKind,
+        handshake_timeout: Duration,
     ) -> SecureListener<N::Listener> {
-        let admission = (whose == PeerKind::Clients).then(|| self.admissions.1.clone());
-        let bounds = self.bounds(patience);
-        SecureListener::Tls(Handshakes::new(door, self.keys.clone(), whose, bounds, admission))
+        let admission = (peer_kind == PeerKind::Clients).then(|| self.admissions.1.clone());
+        let limits = self.limits(handshake_timeout);
+        SecureListener::Tls(Handshakes::new(listener, self.keys.clone(), peer_kind, limits, admission))
     }
 }
 
@@ -170,10 +178,12 @@ impl<N: Net> Net for SecureNet<N> {
     }
 
     /// Connects to another member, with TLS if the cluster uses it. The member's certificate is
-    /// verified against `address`, not the resolved `number`.
-    async fn connect_to(&self, address: &Address, number: SocketAddr) -> io::Result<Self::Stream> {
-        let stream = self.net.connect_to(address, number).await?;
-        let Some(connector) = self.keys.to_members() else { return Ok(SecureStream::Plain(stream, None)) };
+    /// verified against `address`, not the resolved `socket_addr`.
+    async fn connect_to(&self, address: &Address, socket_addr: SocketAddr) -> io::Result<Self::Stream> {
+        let stream = self.net.connect_to(address, socket_addr).await?;
+        let Some(connector) = self.keys.member_connector() else {
+            return Ok(SecureStream::Plain(stream, None));
+        };
         let stream = tls::connect(&connector, &self.keys, address, stream).await?;
         Ok(SecureStream::Dialled(Box::new(stream)))
     }

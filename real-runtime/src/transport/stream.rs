@@ -35,7 +35,7 @@ impl<S: Stream> SecureStream<S> {
     pub fn user(&self) -> Option<&str> {
         match self {
             SecureStream::Accepted(accepted) => accepted.user.as_deref(),
-            SecureStream::Web(socket) => socket.below().user(),
+            SecureStream::Web(socket) => socket.get_ref().user(),
             SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
         }
     }
@@ -44,7 +44,7 @@ impl<S: Stream> SecureStream<S> {
     pub(super) fn peer_certificate(&self) -> Option<&PeerCertificate> {
         match self {
             SecureStream::Accepted(accepted) => accepted.peer_certificate.as_deref(),
-            SecureStream::Web(socket) => socket.below().peer_certificate(),
+            SecureStream::Web(socket) => socket.get_ref().peer_certificate(),
             SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
         }
     }

@@ -45,7 +45,7 @@ impl Net for TokioNet {
 
     async fn look_up(&self, address: &Address) -> io::Result<Vec<SocketAddr>> {
         match address {
-            Address::Number(number) => Ok(vec![*number]),
+            Address::Number(socket_addr) => Ok(vec![*socket_addr]),
             Address::Name(name, port) if name.is_localhost() => {
                 Ok(vec![(Ipv4Addr::LOCALHOST, *port).into(), (Ipv6Addr::LOCALHOST, *port).into()])
             }
@@ -58,15 +58,15 @@ impl Net for TokioNet {
 /// `[::]`, which DNS servers return for blocked names: binding those would listen on every
 /// interface.
 fn usable(found: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<SocketAddr>> {
-    let mut numbers = Vec::new();
-    for number in found {
-        if !number.ip().to_canonical().is_unspecified() && !numbers.contains(&number) {
-            numbers.push(number);
+    let mut resolved = Vec::new();
+    for socket_addr in found {
+        if !socket_addr.ip().to_canonical().is_unspecified() && !resolved.contains(&socket_addr) {
+            resolved.push(socket_addr);
         }
     }
-    match numbers.is_empty() {
-        true => Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address")),
-        false => Ok(numbers),
+    match resolved.is_empty() {
+        true => Err(io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no usable address")),
+        false => Ok(resolved),
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
     fn resolved_addresses_exclude_duplicates_and_wildcards() {
         let found = |texts: &[&str]| {
             usable(texts.iter().map(|text| text.parse().expect("an address")))
-                .map(|numbers| numbers.iter().map(ToString::to_string).collect::<Vec<_>>())
+                .map(|resolved| resolved.iter().map(ToString::to_string).collect::<Vec<_>>())
         };
         let twice = found(&["192.0.2.1:1", "[2001:db8::1]:1", "192.0.2.1:1", "0.0.0.0:1"]);
         assert_eq!(twice.expect("two are left"), ["192.0.2.1:1", "[2001:db8::1]:1"]);
@@ -110,7 +110,7 @@ mod tests {
             let mut listener =
                 TokioNet.bind("127.0.0.1:0".parse().expect("an address")).await.expect("a port");
             let address = listener.local_addr().expect("bound");
-            let _peer = TokioNet.connect(address).await.expect("it listens");
+            let _peer = TokioNet.connect(address).await.expect("the listener accepts");
             let (stream, _) = Listener::accept(&mut listener).await.expect("a connection");
             assert!(SockRef::from(&stream).keepalive().expect("an option"));
             assert!(stream.nodelay().expect("an option"));

@@ -38,61 +38,84 @@ pub struct WebSocketLimits {
     pub packet_bytes_max: u32,
 }
 
+/// The reason why a WebSocket upgrade failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum UpgradeError {
+    /// The request has this `Origin` header, which is not allowed. The value is quoted and escaped.
+    #[error("the origin {0} is not allowed; to allow it, add it to `websocket.origins`")]
+    ForbiddenOrigin(String),
+    /// The request offers no MQTT subprotocol.
+    #[error("the client does not offer the WebSocket subprotocol `mqtt`")]
+    MissingSubprotocol,
+    /// The request is not a valid upgrade request, or the connection failed.
+    #[error("the WebSocket upgrade failed: {0}")]
+    Handshake(Box<dyn std::error::Error + Send + Sync>),
+}
+
+impl UpgradeError {
+    /// The HTTP response that reports this error to the client.
+    fn to_response(&self) -> ErrorResponse {
+        let mut response = ErrorResponse::new(Some(self.to_string()));
+        *response.status_mut() = match self {
+            UpgradeError::ForbiddenOrigin(_) => StatusCode::FORBIDDEN,
+            UpgradeError::MissingSubprotocol | UpgradeError::Handshake(_) => StatusCode::BAD_REQUEST,
+        };
+        response
+    }
+}
+
 /// A connection that carries bytes in WebSocket messages.
 pub struct WebSocketTransport<S> {
     socket: WebSocketStream<S>,
     /// The unread remainder of the last message.
-    rest: Bytes,
+    unread: Bytes,
     /// Whether a pong must be flushed before reading on. Otherwise a client that sends pings but
     /// never reads could exhaust memory.
-    owes_pong: bool,
+    has_pending_pong: bool,
 }
 
 impl<S: Stream> WebSocketTransport<S> {
     /// Performs the server side of the WebSocket upgrade.
     ///
     /// # Errors
-    /// A message that explains why the upgrade failed or was refused.
-    pub async fn accept(stream: S, bounds: &WebSocketLimits) -> Result<Self, String> {
-        let mut why = None;
-        let judge = |request: &Request, response: Response| {
-            judge(request.headers(), &bounds.origins, response).inspect_err(|refusal| {
-                why = refusal.body().clone();
-            })
+    /// If the upgrade fails or is refused.
+    pub async fn upgrade(stream: S, limits: &WebSocketLimits) -> Result<Self, UpgradeError> {
+        let mut refusal = None;
+        let callback = |request: &Request, response: Response| {
+            validate_request(request.headers(), &limits.origins, response)
+                .map_err(|error| refusal.insert(error).to_response())
         };
-        let longest = Some(bounds.packet_bytes_max as usize + SLACK_BYTES);
+        let message_bytes_max = Some(limits.packet_bytes_max as usize + SLACK_BYTES);
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BYTES)
-            .max_message_size(longest)
-            .max_frame_size(longest);
-        let accepted = accept_hdr_async_with_config(stream, judge, Some(config)).await;
+            .max_message_size(message_bytes_max)
+            .max_frame_size(message_bytes_max);
+        let accepted = accept_hdr_async_with_config(stream, callback, Some(config)).await;
         match accepted {
-            Ok(socket) => Ok(WebSocketTransport { socket, rest: Bytes::new(), owes_pong: false }),
-            Err(error) => Err(why.unwrap_or_else(|| format!("it does not speak WebSocket: {error}"))),
+            Ok(socket) => Ok(WebSocketTransport { socket, unread: Bytes::new(), has_pending_pong: false }),
+            Err(error) => Err(refusal.unwrap_or_else(|| UpgradeError::Handshake(error.into()))),
         }
     }
 
     /// The underlying stream.
-    pub fn below(&self) -> &S {
+    pub fn get_ref(&self) -> &S {
         self.socket.get_ref()
     }
 }
 
 /// Validates an upgrade request: the origin must be allowed, and an MQTT subprotocol must be
 /// offered.
-fn judge(headers: &HeaderMap, origins: &[String], mut response: Response) -> Result<Response, ErrorResponse> {
-    let refuse = |status: StatusCode, why: String| {
-        let mut refusal = ErrorResponse::new(Some(why));
-        *refusal.status_mut() = status;
-        Err(refusal)
-    };
+fn validate_request(
+    headers: &HeaderMap,
+    origins: &[String],
+    mut response: Response,
+) -> Result<Response, UpgradeError> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let own = text(header::HOST).unwrap_or_default();
+    let request_host = text(header::HOST).unwrap_or_default();
     for origin in headers.get_all(header::ORIGIN) {
-        if !origin.to_str().is_ok_and(|origin| is_origin_allowed(origin, own, origins)) {
-            let why =
-                format!("pages of {origin:?} may not connect; add it to `websocket.origins` if they may");
-            return refuse(StatusCode::FORBIDDEN, why);
+        if !origin.to_str().is_ok_and(|origin| is_origin_allowed(origin, request_host, origins)) {
+            return Err(UpgradeError::ForbiddenOrigin(format!("{origin:?}")));
         }
     }
     // Older clients include the MQTT version in the subprotocol name.
@@ -100,21 +123,22 @@ fn judge(headers: &HeaderMap, origins: &[String], mut response: Response) -> Res
     let Some(protocol) =
         offered.split(',').map(str::trim).find(|name| matches!(*name, "mqtt" | "mqttv3.1" | "mqttv3.1.1"))
     else {
-        return refuse(StatusCode::BAD_REQUEST, "it does not offer the protocol `mqtt`".to_owned());
+        return Err(UpgradeError::MissingSubprotocol);
     };
-    let protocol = HeaderValue::from_str(protocol).expect("it is one of those above");
+    let protocol = HeaderValue::from_str(protocol).expect("the subprotocol names are valid header values");
     response.headers_mut().insert(header::SEC_WEBSOCKET_PROTOCOL, protocol);
     Ok(response)
 }
 
 /// Whether `origin` is allowed: it is listed in `origins`, or has the same host as the `Host`
-/// header `own`, on any port. That host must be an IP address or `localhost`, to prevent DNS
+/// header `request_host`, on any port. That host must be an IP address or `localhost`, to prevent DNS
 /// rebinding.
-fn is_origin_allowed(origin: &str, own: &str, origins: &[String]) -> bool {
-    let from = origin.split_once("://").map_or(origin, |(_, rest)| rest);
-    let is_own =
-        literal_host(from).zip(literal_host(own)).is_some_and(|(from, own)| from.eq_ignore_ascii_case(own));
-    is_own || origins.iter().any(|known| known == origin)
+fn is_origin_allowed(origin: &str, request_host: &str, origins: &[String]) -> bool {
+    let from = origin.split_once("://").map_or(origin, |(_, unread)| unread);
+    let is_same_host = literal_host(from)
+        .zip(literal_host(request_host))
+        .is_some_and(|(from, request_host)| from.eq_ignore_ascii_case(request_host));
+    is_same_host || origins.iter().any(|known| known == origin)
 }
 
 impl<S: Stream> AsyncRead for WebSocketTransport<S> {
@@ -123,28 +147,28 @@ impl<S: Stream> AsyncRead for WebSocketTransport<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        while self.rest.is_empty() {
-            if self.owes_pong {
+        while self.unread.is_empty() {
+            if self.has_pending_pong {
                 // If the flush fails, the next read fails too.
                 let _ = ready!(Pin::new(&mut self.socket).poll_flush(context));
-                self.owes_pong = false;
+                self.has_pending_pong = false;
             }
             match ready!(Pin::new(&mut self.socket).poll_next(context)) {
-                Some(Ok(Message::Binary(bytes))) => self.rest = bytes,
+                Some(Ok(Message::Binary(bytes))) => self.unread = bytes,
                 // [MQTT-6.0.0-1]
                 Some(Ok(Message::Text(_))) => {
-                    let why = "text in a WebSocket, where MQTT has binary messages";
+                    let why = "received a WebSocket text message, but MQTT requires binary messages";
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
                 }
-                Some(Ok(Message::Ping(_))) => self.owes_pong = true,
+                Some(Ok(Message::Ping(_))) => self.has_pending_pong = true,
                 Some(Ok(Message::Pong(_) | Message::Frame(_))) => {}
                 Some(Ok(Message::Close(_))) | None => return Poll::Ready(Ok(())),
                 Some(Err(error)) => return Poll::Ready(treat_close_as_eof(error)),
             }
         }
-        let count = self.rest.len().min(buffer.remaining());
-        buffer.put_slice(&self.rest[..count]);
-        self.rest.advance(count);
+        let count = self.unread.len().min(buffer.remaining());
+        buffer.put_slice(&self.unread[..count]);
+        self.unread.advance(count);
         Poll::Ready(Ok(()))
     }
 }
@@ -162,8 +186,8 @@ impl<S: Stream> AsyncWrite for WebSocketTransport<S> {
         ready!(Pin::new(&mut self.socket).poll_ready(context)).map_err(as_io)?;
         let mut message = BytesMut::new();
         for slice in slices {
-            let room = OUTGOING_MESSAGE_BYTES_MAX - message.len();
-            message.extend_from_slice(&slice[..slice.len().min(room)]);
+            let capacity = OUTGOING_MESSAGE_BYTES_MAX - message.len();
+            message.extend_from_slice(&slice[..slice.len().min(capacity)]);
         }
         let count = message.len();
         Pin::new(&mut self.socket).start_send(Message::Binary(message.freeze())).map_err(as_io)?;
@@ -205,13 +229,13 @@ fn as_io(error: Error) -> io::Error {
 
 impl<S> fmt::Debug for WebSocketTransport<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WebStream").field("rest", &self.rest.len()).finish_non_exhaustive()
+        f.debug_struct("WebSocketTransport").field("rest", &self.unread.len()).finish_non_exhaustive()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{HeaderMap, HeaderValue, Response, header, is_origin_allowed, judge};
+    use super::{HeaderMap, HeaderValue, Response, header, is_origin_allowed, validate_request};
 
     #[test]
     fn every_origin_header_is_checked_even_if_it_is_not_ascii() {
@@ -221,7 +245,7 @@ mod tests {
                 HeaderMap::from_iter(origins.iter().map(|origin| (header::ORIGIN, value(origin))));
             headers.insert(header::HOST, value(host));
             headers.insert(header::SEC_WEBSOCKET_PROTOCOL, value(b"mqtt"));
-            judge(&headers, &[], Response::default()).is_ok()
+            validate_request(&headers, &[], Response::default()).is_ok()
         };
         assert!(is_accepted(b"localhost", &[]) && is_accepted(b"localhost", &[b"http://localhost"]));
         for origin in
@@ -236,7 +260,7 @@ mod tests {
     #[test]
     fn own_host_and_listed_origins_are_allowed() {
         let known = ["https://lab.example".to_owned()];
-        for (origin, own, expected) in [
+        for (origin, request_host, expected) in [
             ("http://localhost:8000", "localhost:8083", true),
             ("http://[::1]:8000", "[::1]:8083", true),
             ("http://192.0.2.1", "192.0.2.1:8083", true),
@@ -249,7 +273,11 @@ mod tests {
             ("null", "", false),
             ("http://evil.example", "evil.example:8083", false),
         ] {
-            assert_eq!(is_origin_allowed(origin, own, &known), expected, "{origin} to {own}");
+            assert_eq!(
+                is_origin_allowed(origin, request_host, &known),
+                expected,
+                "{origin} to {request_host}"
+            );
         }
     }
 }

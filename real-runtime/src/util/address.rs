@@ -59,7 +59,7 @@ impl Address {
     }
 
     /// The socket address, or `None` if the host is a name that has to be resolved.
-    pub fn number(&self) -> Option<SocketAddr> {
+    pub fn socket_addr(&self) -> Option<SocketAddr> {
         match self {
             Address::Number(number) => Some(*number),
             Address::Name(..) => None,
@@ -183,14 +183,14 @@ impl fmt::Display for Host {
 impl fmt::Display for ParseAddressError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
-            "no address; write it like \"192.0.2.1:1883\", \"[2001:db8::1]:1883\" or \"broker.lab:1883\"",
+            "not a valid address; write it like \"192.0.2.1:1883\", \"[2001:db8::1]:1883\" or \"broker.lab:1883\"",
         )
     }
 }
 
 impl fmt::Display for ParseHostError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("neither an IP address nor the name of a machine")
+        f.write_str("neither an IP address nor a host name")
     }
 }
 

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(madsim, ignore = "time is simulated there")]
+    #[cfg_attr(madsim, ignore = "madsim simulates time")]
     fn clock_advances_while_the_host_is_suspended() {
         run(async {
             let Some((clock, suspended)) = after_a_suspension() else { return };

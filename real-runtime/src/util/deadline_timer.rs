@@ -64,13 +64,13 @@ mod tests {
     #[test]
     fn fires_at_the_most_recently_set_deadline() {
         run_in_virtual_time(async {
-            let mut alarm = DeadlineTimer::new();
+            let mut timer = DeadlineTimer::new();
             for deadlines in [[50, 80], [80, 50], [10, 10]] {
                 let begun = Instant::now();
                 let [first, last] = deadlines.map(|ms| begun + Duration::from_millis(ms));
-                let early = poll_fn(|context| Poll::Ready(alarm.poll(first, context))).await;
+                let early = poll_fn(|context| Poll::Ready(timer.poll(first, context))).await;
                 assert!(early.is_pending());
-                poll_fn(|context| alarm.poll(last, context)).await;
+                poll_fn(|context| timer.poll(last, context)).await;
                 assert_eq!(begun.elapsed().as_millis(), u128::from(deadlines[1]));
             }
         });

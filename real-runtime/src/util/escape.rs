@@ -5,32 +5,32 @@ use std::borrow::Cow;
 /// Replaces control characters, bidirectional and combining marks, and invisible characters in
 /// `text` with escapes such as `\u{1b}`.
 pub(crate) fn plain(text: &str) -> Cow<'_, str> {
-    escape(text, |shown, character| shown.extend(character.escape_unicode()))
+    escape(text, |escaped, character| escaped.extend(character.escape_unicode()))
 }
 
 /// Escapes the same characters as [`plain`] in the compact JSON text `json`, using JSON escapes
 /// such as `\u009b`. The result parses to the same value.
 pub(crate) fn escape_json(json: &str) -> Cow<'_, str> {
-    escape(json, |shown, character| {
-        shown.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+    escape(json, |escaped, character| {
+        escaped.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
     })
 }
 
 fn escape(text: &str, write_escape: impl Fn(&mut String, char)) -> Cow<'_, str> {
-    match text.chars().all(is_plain) {
+    match text.chars().all(is_printable) {
         true => Cow::Borrowed(text),
-        false => Cow::Owned(text.chars().fold(String::new(), |mut shown, character| {
-            match is_plain(character) {
-                true => shown.push(character),
-                false => write_escape(&mut shown, character),
+        false => Cow::Owned(text.chars().fold(String::new(), |mut escaped, character| {
+            match is_printable(character) {
+                true => escaped.push(character),
+                false => write_escape(&mut escaped, character),
             }
-            shown
+            escaped
         })),
     }
 }
 
 /// Whether `character` is printable according to the standard library's Unicode tables.
-fn is_plain(character: char) -> bool {
+fn is_printable(character: char) -> bool {
     matches!(character, ' '..='~') || character.escape_debug().len() == 1
 }
 
@@ -43,7 +43,7 @@ mod tests {
         for harmless in ["", "sensor-1", "\"a\" 'b' \\c", "Füllstand", "温度", "🌡", "חום"] {
             assert_eq!(plain(harmless), harmless);
         }
-        for (text, shown) in [
+        for (text, escaped) in [
             ("a\nb\t", "a\\u{a}b\\u{9}"),
             ("\u{1b}[2J", "\\u{1b}[2J"),
             ("\u{9b}31m", "\\u{9b}31m"),
@@ -53,7 +53,7 @@ mod tests {
             ("\u{200b}\u{feff}\u{2028}\u{ad}", "\\u{200b}\\u{feff}\\u{2028}\\u{ad}"),
             ("\0", "\\u{0}"),
         ] {
-            assert_eq!(plain(text), shown, "{text:?}");
+            assert_eq!(plain(text), escaped, "{text:?}");
         }
     }
 }

@@ -2,13 +2,13 @@
 //! simulations (`ci/madsim.toml`). The network and the clock differ too. All other code that a
 //! simulation runs is the same under both.
 
-pub(crate) use here::{spawn_blocking, unconstrained};
+pub(crate) use imp::{spawn_blocking, unconstrained};
 
 #[cfg(test)]
-pub(crate) use here::{run, run_in_virtual_time};
+pub(crate) use imp::{run, run_in_virtual_time};
 
 #[cfg(not(madsim))]
-mod here {
+mod imp {
     pub(crate) use tokio::task::{spawn_blocking, unconstrained};
 
     /// Runs a test on a single-threaded runtime.
@@ -30,7 +30,7 @@ mod here {
 }
 
 #[cfg(madsim)]
-mod here {
+mod imp {
     use tokio::task::{JoinHandle, spawn};
 
     /// Runs `work` in an ordinary task. A simulation is single-threaded, and blocking takes no

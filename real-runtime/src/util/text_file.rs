@@ -37,19 +37,19 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     // If `path` is a symbolic link, keep the link and replace its target.
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let folder = match path.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
+    let dir = match path.parent() {
+        Some(dir) if !dir.as_os_str().is_empty() => dir,
         _ => Path::new("."),
     };
-    let beside = folder.join(format!(".{name}.{}", std::process::id()));
+    let temporary = dir.join(format!(".{name}.{}", std::process::id()));
     let old = fs::metadata(&path).ok();
-    let result = write_new(&beside, text, mode, old.as_ref()).and_then(|()| fs::rename(&beside, &path));
+    let result = write_new(&temporary, text, mode, old.as_ref()).and_then(|()| fs::rename(&temporary, &path));
     if let Err(error) = result {
         // Remove the temporary file. If that fails too, report the original error.
-        let _ = fs::remove_file(&beside);
+        let _ = fs::remove_file(&temporary);
         return Err(error);
     }
-    File::open(folder).and_then(|folder| folder.sync_all())
+    File::open(dir).and_then(|dir| dir.sync_all())
 }
 
 fn write_new(path: &Path, text: &str, mode: u32, old: Option<&Metadata>) -> io::Result<()> {
@@ -67,11 +67,11 @@ fn write_new(path: &Path, text: &str, mode: u32, old: Option<&Metadata>) -> io::
 
 fn decode(bytes: Vec<u8>) -> io::Result<String> {
     if is_utf16(&bytes) {
-        return Err(wrong("it is in UTF-16; save it as UTF-8".to_owned()));
+        return Err(invalid_data("the file is UTF-16; save it as UTF-8".to_owned()));
     }
     let text = String::from_utf8(bytes).map_err(|error| {
         let line = error.as_bytes()[..error.utf8_error().valid_up_to()].split(|byte| *byte == b'\n').count();
-        wrong(format!("line {line} has a character that is not in UTF-8; save the file as UTF-8"))
+        invalid_data(format!("line {line} is not valid UTF-8; save the file as UTF-8"))
     })?;
     Ok(text.strip_prefix(BYTE_ORDER_MARK).map(str::to_owned).unwrap_or(text))
 }
@@ -82,7 +82,7 @@ pub fn is_utf16(bytes: &[u8]) -> bool {
     matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [0, 1..=0x7F, ..] | [1..=0x7F, 0, ..])
 }
 
-fn wrong(why: String) -> io::Error {
+fn invalid_data(why: String) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why)
 }
 
@@ -97,9 +97,9 @@ mod tests {
         assert_eq!(read("\u{feff}é".as_bytes()), Ok("é".to_owned()));
         assert_eq!(read(b""), Ok(String::new()));
         for utf16 in [b"\xff\xfea\0".as_slice(), b"\xfe\xff\0a", b"a\0=\0", b"\0a\0="] {
-            assert_eq!(read(utf16), Err("it is in UTF-16; save it as UTF-8".to_owned()));
+            assert_eq!(read(utf16), Err("the file is UTF-16; save it as UTF-8".to_owned()));
         }
-        let latin = "line 2 has a character that is not in UTF-8; save the file as UTF-8";
+        let latin = "line 2 is not valid UTF-8; save the file as UTF-8";
         assert_eq!(read(b"a\nM\xfcller"), Err(latin.to_owned()));
     }
 }

@@ -143,7 +143,7 @@ fn a_reload_disconnects_revoked_clients_in_every_state() {
     for config in [&stolen, &config_of(folder, "lamp")] {
         assert!(!logs_in(&mut encrypt_with(config, address)));
     }
-    broker.log_line("its certificate is not accepted: it is revoked");
+    broker.log_line("the peer's certificate was rejected: it is revoked");
     // Check that the revoked client's will was not published: it would arrive before the PINGRESP.
     kept.subscribe("will");
     kept.ping();
@@ -219,8 +219,7 @@ fn crl_applies_from_every_file_and_invalid_crl_is_reported() {
 
     let forger = Issuer::from_ca_cert_pem(&read(folder, "ca.crt"), KeyPair::generate().expect("a key"));
     let forged = crl(&forger.expect("an authority"), 6).pem().expect("PEM");
-    for (content, why) in [(&*forged, "is not signed by the configured authority"), ("", "ca.crl is damaged")]
-    {
+    for (content, why) in [(&*forged, "is not signed by the configured CA"), ("", "ca.crl is damaged")] {
         write(folder, "ca.crl", content);
         broker.hang_up();
         broker.log_line(why);
@@ -274,7 +273,7 @@ fn a_revoked_member_loses_its_link_until_it_has_a_new_key() {
     // A restart resets the rate limits of the log.
     first.kill();
     let mut first = start(1);
-    first.log_line("its certificate is revoked; give that member a new key");
+    first.log_line("the member's certificate is revoked; give that member a new key");
     second.hang_up();
     first.log_line("\"peer_linked\"");
 }

@@ -140,7 +140,7 @@ impl Fleet {
                 }
                 let program = || Command::new(&self.program);
                 let command = state.wall.as_ref().map_or_else(program, |wall| wall.command(&self.program));
-                let child = Rc::new(RefCell::new(Child::start_by(command.into(), &berth.config)?));
+                let child = Rc::new(RefCell::new(Child::start_with(command.into(), &berth.config)?));
                 state.process = Some(child.clone());
                 spawn_local(hear(
                     self.stage.clone(),
@@ -313,7 +313,7 @@ async fn hear(
     finding: Rc<RefCell<Option<String>>>,
 ) {
     loop {
-        match poll_fn(|context| child.borrow_mut().poll_news(context)).await {
+        match poll_fn(|context| child.borrow_mut().poll_event(context)).await {
             ChildEvent::Said(line) => berth.said(&stage, &line),
             ChildEvent::Logged(line) => match account::read(berth.spec.node, &line) {
                 Ok(Some(what)) => {

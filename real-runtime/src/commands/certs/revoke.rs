@@ -34,7 +34,7 @@ pub(super) fn revoke(folder: &Path, authority: &Authority, names: &[&str]) -> Re
         + SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let (mut entries, mut number, mut foreign) = (BTreeMap::new(), 0, Vec::new());
     for (list, pem) in ca.lists.iter().zip(crl_sections(&ca.text)) {
-        let list = list.parse().map_err(Failure::run)?;
+        let list = list.parse()?;
         if list.issuer().as_raw() != ca_certificate.subject().as_raw() {
             foreign.push(pem);
             continue;
@@ -97,12 +97,9 @@ impl RevokedKeys {
     /// Reads the CRLs of the CA in `folder` from the same files that a node reads.
     pub(super) fn read(folder: &Path) -> Result<Self, Failure> {
         let CaFile { certificate, mut lists, .. } = CaFile::read(folder)?;
-        lists.extend(Crl::all_beside(&folder.join(format!("{CA_NAME}.crt"))).map_err(Failure::run)?);
+        lists.extend(Crl::all_beside(&folder.join(format!("{CA_NAME}.crt")))?);
         let issuer = parse(&certificate, folder, CA_NAME)?.subject().as_raw().to_vec();
-        Ok(RevokedKeys {
-            revocations: Revocations::of(&lists, &[certificate]).map_err(Failure::run)?,
-            issuer,
-        })
+        Ok(RevokedKeys { revocations: Revocations::of(&lists, &[certificate])?, issuer })
     }
 
     /// Whether `key` is revoked, either directly or through the serial number of its certificate in
@@ -136,7 +133,7 @@ impl CaFile {
         let text = read(folder, CA_NAME, "crt")?.unwrap_or_default();
         let certificate = CertificateDer::from_pem_slice(text.as_bytes())
             .map_err(|error| parse_failure(folder, CA_NAME, &error))?;
-        let lists = Crl::all_in(&text, &folder.join(format!("{CA_NAME}.crt"))).map_err(Failure::run)?;
+        let lists = Crl::all_in(&text, &folder.join(format!("{CA_NAME}.crt")))?;
         Ok(CaFile { text, certificate, lists })
     }
 }

@@ -11,7 +11,7 @@ pub(crate) fn dashboards(args: &DevArgs) -> Vec<SocketAddr> {
     // Treat an unreadable directory as containing no cluster of this user.
     let configs = (1..=u16::MAX).map_while(|number| read_config(&args.data, number).ok().flatten());
     let listed = configs.filter_map(|config| config.monitoring).flat_map(|monitoring| monitoring.listen);
-    let listed = listed.filter(Address::is_loopback).filter_map(|address| address.number());
+    let listed = listed.filter(Address::is_loopback).filter_map(|address| address.socket_addr());
     let by_port =
         (0..args.nodes).map(|index| (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORT_OFFSET + index).into());
     listed.chain(by_port).collect()

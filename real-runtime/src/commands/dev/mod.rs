@@ -40,7 +40,7 @@ fn run_with_replicas(args: &DevArgs, replicas: Option<u8>) -> Result<(), Failure
     let program = program()?;
     let Prepared { nodes, lock: _lock } = layout::prepare(args, replicas)?;
     runtime::current_thread()?.block_on(async {
-        let signals = StopSignals::catch().map_err(|error| runtime::signals_failure(&error))?;
+        let signals = StopSignals::install().map_err(|error| runtime::signals_failure(&error))?;
         let is_replicated = layout::is_replicated(args);
         let reconcile = is_replicated.then(|| Box::pin(join::reconcile(nodes.clone(), replicas)) as Task);
         Supervisor::start(program, nodes, reconcile, args.restart, signals)?.await

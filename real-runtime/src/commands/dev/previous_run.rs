@@ -24,7 +24,7 @@ pub(super) fn wait_for_exit(
 fn wait_until_unlocked(folder: &Path, deadline: Instant) -> Result<(), Failure> {
     let mut is_reported = false;
     loop {
-        match DirLock::look(folder) {
+        match DirLock::lock_existing(folder) {
             Ok(_) => return Ok(()),
             Err(DataDirError::InUse { process, .. }) if Instant::now() < deadline => {
                 if !is_reported {

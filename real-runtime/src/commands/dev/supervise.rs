@@ -115,7 +115,7 @@ impl Supervisor {
                 }
                 ChildState::Running(child) => {
                     let pid = child.pid();
-                    let Poll::Ready(event) = child.poll_news(context) else { return Ok(()) };
+                    let Poll::Ready(event) = child.poll_event(context) else { return Ok(()) };
                     match event {
                         ChildEvent::Logged(line) => {
                             // A closed stderr is no reason to exit.

@@ -155,7 +155,7 @@ async fn query_all<N: Net + Clone + 'static>(
         let ask = async move {
             let lost = one.links().await.ok()?;
             // Older versions reject this request.
-            let health = one.look("/health").await.ok().flatten();
+            let health = one.inspect("/health").await.ok().flatten();
             Some((node, Response { lost, health: health.and_then(|json| serde_json::from_str(&json).ok()) }))
         };
         queries.spawn_local(timeout(RESPONSE_TIMEOUT, ask));

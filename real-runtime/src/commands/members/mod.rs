@@ -81,7 +81,7 @@ pub(crate) fn client_from_config(
             cluster.architecture.name()
         )));
     }
-    let keys = Keys::of(config).map_err(Failure::run)?;
+    let keys = Keys::load(config)?;
     Ok(OperatorClient::new(SecureNet::new(TokioNet, keys), cluster, cluster.secret()?))
 }
 

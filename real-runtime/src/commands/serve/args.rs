@@ -28,8 +28,8 @@ impl ServeArgs {
         let listen = || matches.get_many::<Address>("listen").into_iter().flatten();
         ServeArgs {
             config: matches.get_one::<PathBuf>("config").cloned(),
-            listen: listen().filter_map(Address::number).collect(),
-            listen_names: listen().filter(|address| address.number().is_none()).cloned().collect(),
+            listen: listen().filter_map(Address::socket_addr).collect(),
+            listen_names: listen().filter(|address| address.socket_addr().is_none()).cloned().collect(),
             data: matches.get_one::<PathBuf>("data").cloned(),
             until_stdin_ends: matches.get_flag("until-stdin-ends"),
         }

@@ -62,7 +62,7 @@ pub(crate) fn dry_run(config: &Config) -> Result<DryRunReport, Failure> {
 
 async fn run_startup(config: &Config) -> Result<DryRunReport, Failure> {
     // The lock is released at once, so that a node can start while a long log is checked.
-    let is_running = match config.data.is_dir().then(|| DirLock::look(&config.data).map(drop)) {
+    let is_running = match config.data.is_dir().then(|| DirLock::lock_existing(&config.data).map(drop)) {
         None | Some(Ok(())) => false,
         Some(Err(DataDirError::InUse { .. })) => true,
         Some(Err(error)) => return Err(Failure::run(error.to_string())),

@@ -45,5 +45,5 @@ pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<Join
             monitoring_token: token_file.map(read).transpose()?,
         })
     };
-    Some(Box::new(move || load().map_err(|error| error.to_string())))
+    Some(Box::new(move || Ok(load()?)))
 }

@@ -123,7 +123,7 @@ async fn try_bind_all<N: Net + Clone>(
         [("ws", listen, "`websocket.listen`", false), ("wss", listen_tls, "`websocket.listen_tls`", true)];
     for (protocol, addresses, option, is_encrypted) in websocket {
         let bind_one = async |addr| {
-            net.bind_for_browsers(addr, is_encrypted, &websocket_limits, handshake_timeout).await
+            net.bind_for_websockets(addr, is_encrypted, &websocket_limits, handshake_timeout).await
         };
         let listeners = bind(net, addresses, option, bind_one).await?;
         clients.extend(listeners.into_iter().map(|listener| (protocol, listener)));
@@ -131,7 +131,7 @@ async fn try_bind_all<N: Net + Clone>(
     let mut monitoring = Vec::new();
     if let Some(MonitoringOptions { listen, listen_tls, .. }) = &config.monitoring {
         // Load balancers query these ports directly, without a PROXY header.
-        let net = &net.clone().behind(&[]);
+        let net = &net.clone().with_proxies(&[]);
         let plain = bind(net, listen, "`monitoring.listen`", async |addr| net.bind(addr).await).await?;
         monitoring.extend(plain.into_iter().map(|listener| ("http", listener)));
         let bind_one = async |addr| net.bind_for_clients(addr, handshake_timeout).await;
@@ -153,7 +153,7 @@ async fn bind_default<L>(
     option: &str,
     bind_one: impl AsyncFn(SocketAddr) -> io::Result<L>,
 ) -> Result<Vec<L>, BindError> {
-    let addrs: Vec<SocketAddr> = addresses.iter().filter_map(Address::number).collect();
+    let addrs: Vec<SocketAddr> = addresses.iter().filter_map(Address::socket_addr).collect();
     let bound = bind_available(&addrs, option, bind_one).await?;
     match bound.is_empty() {
         true => Err(BindError::Failed(Failure::run(format!(
@@ -300,7 +300,7 @@ mod tests {
     fn shutdown_interrupts_a_pending_dns_lookup() {
         let name = "broker.lab:1883".parse().expect("a name");
         let config = Config { listen: Vec::new(), listen_names: vec![name], ..Config::default() };
-        let net = SecureNet::new(HangingResolver, Keys::of(&config).expect("no TLS is configured"));
+        let net = SecureNet::new(HangingResolver, Keys::load(&config).expect("no TLS is configured"));
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         let bound = runtime.block_on(bind_all(&net, &config, &mut ImmediateShutdown));
         assert!(matches!(bound, Ok(None)));

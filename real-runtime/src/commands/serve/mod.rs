@@ -81,9 +81,9 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config);
     let runtime = runtime(&config)?;
     let serving = async {
-        let mut signals = StopSignals::catch().map_err(|error| signals_failure(&error))?;
+        let mut signals = StopSignals::install().map_err(|error| signals_failure(&error))?;
         if args.until_stdin_ends {
-            signals = signals.and_end_of_input().map_err(|error| {
+            signals = signals.with_stdin_eof().map_err(|error| {
                 Failure::usage(format!(
                     "cannot watch standard input for EOF: {error}; omit --until-stdin-ends"
                 ))
@@ -132,7 +132,7 @@ fn reserve_file_descriptors(config: &mut Config) -> ReservedDescriptors {
     let listeners = encrypted + websocket + usize::from(peers_use_tls) + proxied;
     let eighth = usize::try_from(files / 8).unwrap_or(usize::MAX);
     let handshakes = HANDSHAKES_MAX.min(eighth / listeners.max(1));
-    let share = FdBudget::of(files - (handshakes * listeners) as u64, config.cluster.is_some());
+    let share = FdBudget::new(files - (handshakes * listeners) as u64, config.cluster.is_some());
     if share.served < config.limits.connections_max {
         tracing::warn!(
             name: "open_files_few", target: "node",
@@ -148,7 +148,7 @@ fn reserve_file_descriptors(config: &mut Config) -> ReservedDescriptors {
 /// Estimates the number of listeners for `addresses`. A host name usually resolves to one IPv4 and
 /// one IPv6 address.
 fn listener_count(addresses: &[Address]) -> usize {
-    addresses.iter().map(|address| if address.number().is_some() { 1 } else { 2 }).sum()
+    addresses.iter().map(|address| if address.socket_addr().is_some() { 1 } else { 2 }).sum()
 }
 
 /// Loads the configuration file that `args` names, and applies the command-line overrides.
@@ -234,7 +234,7 @@ where
         let audit = Audit::start(path).map_err(|error| writable::audit_failure(path, &error))?;
         node.borrow_mut().set_audit(audit);
     }
-    refused.into_iter().for_each(|count| node.borrow_mut().refuse_at_most(count));
+    refused.into_iter().for_each(|count| node.borrow_mut().limit_refusal_slots(count));
     reload_on_sighup(config, config_path, &node, net.keys())?;
     if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         spawn_local(memory_monitor::watch(node.clone(), limit));
@@ -263,18 +263,18 @@ where
         }
         spawn_local(discover(net.clone(), cluster.clone(), secret.clone(), node.clone()));
         peers = Some((listener, membership(cluster, secret, boot_epoch)?));
-        node.borrow_mut().reach_members_at(cluster.member_addresses());
+        node.borrow_mut().set_member_addresses(cluster.member_addresses());
         spawn_local(announce_ready(node.clone()));
     }
     lines.extend(dashboard_lines);
     lines.iter().try_for_each(|line| print_line(line))?;
     systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
-    spawn_local(systemd::reassure());
+    spawn_local(systemd::run_watchdog());
     let spare_cores = thread::available_parallelism().map_or(0, |cores| cores.get() - 1);
     let io_threads = spare_cores.min(config.net.io_threads_max.into());
     if io_threads > 0 {
         let now = node.borrow().now();
-        node.borrow_mut().spread_over(Box::new(IoThreads::new(io_threads, now)));
+        node.borrow_mut().set_offload_pool(Box::new(IoThreads::new(io_threads, now)));
     }
     // Parking is optional: without it, idle clients merely use more memory.
     #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -285,7 +285,7 @@ where
     let handles = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
     let outcome = run_node(net, handles, &mut signals).await;
     drop(announcement);
-    node.borrow_mut().end_audit();
+    node.borrow_mut().close_audit();
     outcome.map_err(|error| run_failure(config, &error))?;
     disk.close().map_err(|error| disk_failure(config, &error))?;
     tracing::info!(
@@ -302,7 +302,7 @@ fn reload_on_sighup<S: Stream>(
     node: &SharedNode<S>,
     keys: &Keys,
 ) -> Result<(), Failure> {
-    let signal = || ReloadSignal::catch().map_err(|error| signals_failure(&error));
+    let signal = || ReloadSignal::install().map_err(|error| signals_failure(&error));
     if config.password_file.is_some() || config_path.is_some() {
         let files =
             AccessFiles { config: config_path.map(Path::to_owned), passwords: config.password_file.clone() };

@@ -54,7 +54,7 @@ impl Loaded {
 
 /// Checks the identity of the data directory, and rejects another node's data.
 pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<Identified, Failure> {
-    let identity = data_dir_identity::judge(&mut disk, config.cluster.as_ref())?;
+    let identity = data_dir_identity::verify(&mut disk, config.cluster.as_ref())?;
     Ok(Identified { disk, identity })
 }
 
@@ -103,7 +103,7 @@ pub(super) fn open<S: Stream>(
     if passwords.is_some() {
         broker.offer_auth_methods(&[SCRAM]);
     }
-    identity.put(scanned.disk_mut())?;
+    identity.write(scanned.disk_mut())?;
     let wal = scanned.repair().map_err(|error| data_failure(config, &error))?;
     tracing::info!(
         name: "log_opened", target: "storage",
@@ -150,7 +150,7 @@ fn authenticator(config: &Config, passwords: Option<Passwords>) -> Authenticator
     let acl: Arc<[AclRule]> = Arc::from(config.acl.as_slice());
     match passwords {
         None if config.accepts_client_certificates() => {
-            Authenticator::anonymous(Anonymous::new(acl).where_names_are_proven())
+            Authenticator::anonymous(Anonymous::new(acl).reserve_user_names())
         }
         None => Authenticator::anonymous(Anonymous::new(acl)),
         Some(passwords) => Authenticator::passwords(

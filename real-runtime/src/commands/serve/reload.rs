@@ -121,8 +121,10 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
     let config = Arc::new(config);
     while signal.next().await.is_some() {
         let config = config.clone();
-        let read = tokio::task::spawn_blocking(move || KeyFiles::read(&config)).await;
-        match read.unwrap_or_else(|error| Err(format!("the task that reads the files failed: {error}"))) {
+        let read = tokio::task::spawn_blocking(move || KeyFiles::load(&config)).await;
+        let read =
+            read.map_err(|error| Failure::run(format!("the task that reads the files failed: {error}")));
+        match read.and_then(|files| Ok(files?)) {
             Ok(files) => {
                 keys.replace(files);
                 if let Err(error) = keys.disconnect_rejected().await {

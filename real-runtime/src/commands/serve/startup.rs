@@ -62,7 +62,7 @@ pub(super) async fn prepare<N: Net + Clone>(
 ) -> Result<Prepared<N>, Failure> {
     let passwords = passwords(config)?;
     let secret = secret(config)?;
-    let keys = Keys::of(config).map_err(Failure::run)?;
+    let keys = Keys::load(config)?;
     // Not fatal: the clock may not be set yet, and SIGHUP can load a new certificate.
     if let Err(why) = member_certificate::verify(config) {
         tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");
@@ -73,8 +73,8 @@ pub(super) async fn prepare<N: Net + Clone>(
     let admission = Admission::new(config.protection.admission());
     let net = SecureNet::new(net, keys)
         .with_handshakes(handshakes)
-        .behind(&config.proxy.from)
-        .admitting(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max));
+        .with_proxies(&config.proxy.from)
+        .with_admission(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max));
     // Bind the addresses first, so that a port in use is reported before a long log is read.
     let listeners = match &mut mode {
         Mode::Serve(signals) => listen::bind_all(&net, config, *signals).await?,
@@ -83,7 +83,7 @@ pub(super) async fn prepare<N: Net + Clone>(
     let mut prepared = Prepared { net, secret, passwords, monitoring, watch_alerts, listeners, data: None };
     let disk = match mode {
         Mode::Serve(_) if prepared.listeners.is_none() => return Ok(prepared),
-        Mode::Serve(_) => FileDisk::look(&config.data),
+        Mode::Serve(_) => FileDisk::open_lazily(&config.data),
         Mode::Check { .. } => FileDisk::open_unlocked(&config.data),
     };
     let disk = disk.map_err(|error| Failure::run(error.to_string()))?;
@@ -98,7 +98,8 @@ pub(super) async fn prepare<N: Net + Clone>(
 fn passwords(config: &Config) -> Result<Option<Passwords>, Failure> {
     let Some(path) = &config.password_file else { return Ok(None) };
     let passwords = Passwords::read(path).map_err(|error| Failure::run(error.to_string()))?;
-    for user in config.acl.iter().filter_map(AclRule::only_user).filter(|user| !passwords.knows(user)) {
+    for user in config.acl.iter().filter_map(AclRule::only_user).filter(|user| !passwords.contains_user(user))
+    {
         tracing::warn!(
             name: "rule_for_nobody", target: "auth",
             user,

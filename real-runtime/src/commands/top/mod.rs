@@ -77,7 +77,7 @@ fn run(client: Client, is_once: bool) -> Result<(), Failure> {
     let (signals, runtime) = (runtime()?, runtime()?);
     let mut stop = {
         let _inside = signals.enter();
-        StopSignals::catch().map_err(|error| Failure::run(format!("cannot catch signals: {error}")))?
+        StopSignals::install().map_err(|error| Failure::run(format!("cannot catch signals: {error}")))?
     };
     let stopped = news.clone();
     thread::spawn(move || {

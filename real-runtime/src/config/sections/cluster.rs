@@ -206,7 +206,7 @@ impl ClusterOptions {
     /// The peer addresses of the configured members, omitting those that are given by host name.
     pub fn addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
         let numbers = self.member_addresses().into_iter();
-        numbers.filter_map(|(node, address)| Some((node, address.number()?))).collect()
+        numbers.filter_map(|(node, address)| Some((node, address.socket_addr()?))).collect()
     }
 
     /// The peer addresses of all configured members.
@@ -337,7 +337,7 @@ fn check_members(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
                 "node {node} is listed twice in `cluster.members`; give each member a unique ID"
             ));
         }
-        if address.port() == 0 || address.number().is_some_and(|number| number.ip().is_unspecified()) {
+        if address.port() == 0 || address.socket_addr().is_some_and(|number| number.ip().is_unspecified()) {
             return refuse(format!(
                 "node {node} cannot be reached at {address}; specify the address and port at which other \
                  members connect to it"

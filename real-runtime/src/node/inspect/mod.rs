@@ -9,39 +9,39 @@ use super::Node;
 use crate::observability::alerts::{AlertHost, AlertTracker};
 use crate::observability::log::{Line, recent};
 use crate::observability::node_metrics::NodeMetrics;
-use crate::os::host_stats::Machine;
+use crate::os::host_stats::HostStats;
 use crate::transport::Stream;
 use crate::util::clock;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
 use broker_core::view::{LATENCY_BOUNDS_US, Latency, ListQuery, SessionView, TraceFilter, View};
-use request::ApiRequest;
+use request::{ApiRequest, RequestError};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use trace_buffers::Traces;
 
 /// State that the node keeps for the admin API.
 #[derive(Debug, Default)]
-pub(super) struct AdminState {
+pub(super) struct InspectState {
     /// The data directory; empty if the node has none.
     data: PathBuf,
     traces: Traces,
     #[cfg(not(madsim))]
-    ledger: AlertTracker,
+    alerts: AlertTracker,
 }
 
 impl<S: Stream> Node<S> {
     /// Sets the data directory, for reporting disk usage.
     pub(crate) fn set_data_dir(&mut self, data: PathBuf) {
-        self.looked.data = data;
+        self.inspect_state.data = data;
     }
 
     /// Collects the current metrics.
-    pub(crate) fn numbers(&self) -> NodeMetrics {
+    pub(crate) fn metrics(&self) -> NodeMetrics {
         NodeMetrics {
             view: self.broker.view().map(View::node).unwrap_or_default(),
             synced: self.storage.synced(),
-            machine: Machine::look(&self.looked.data),
+            machine: HostStats::sample(&self.inspect_state.data),
             uptime_s: self.clock.now().saturating_since(Instant::ZERO).as_secs(),
         }
     }
@@ -54,25 +54,25 @@ impl<S: Stream> Node<S> {
     /// Answers an admin API request.
     ///
     /// # Errors
-    /// A message that explains why the request cannot be answered.
-    pub(crate) fn look(&mut self, inquiry: &ApiRequest) -> Result<Value, String> {
-        if let ApiRequest::Trace(of, after) = inquiry {
-            return self.read_trace(of, *after);
+    /// If the core provides no view, or too many traces are active.
+    pub(crate) fn inspect(&mut self, request: &ApiRequest) -> Result<Value, RequestError> {
+        if let ApiRequest::Trace(filter, after) = request {
+            return self.read_trace(filter, *after);
         }
-        let Some(view) = self.broker.view() else { return Err("this node shows nothing".to_owned()) };
-        Ok(match inquiry {
+        let Some(view) = self.broker.view() else { return Err(RequestError::NoView) };
+        Ok(match request {
             ApiRequest::Node => self.report(),
             ApiRequest::Health => json!(self.health()),
-            ApiRequest::Clients(wanted, order) => json!(view.clients(wanted, *order)),
-            ApiRequest::Sessions(wanted) => sessions(view, wanted),
-            ApiRequest::Topics(wanted) => json!(view.topics(wanted)),
+            ApiRequest::Clients(query, order) => json!(view.clients(query, *order)),
+            ApiRequest::Sessions(query) => sessions(view, query),
+            ApiRequest::Topics(query) => json!(view.topics(query)),
             ApiRequest::Events(after) => events(*after),
-            ApiRequest::Trace(..) => unreachable!("it was answered above"),
+            ApiRequest::Trace(..) => unreachable!("trace requests are handled above"),
         })
     }
 
     fn report(&self) -> Value {
-        let NodeMetrics { view, synced, machine, uptime_s } = self.numbers();
+        let NodeMetrics { view, synced, machine, uptime_s } = self.metrics();
         let held = || view.shards.iter().filter_map(|shard| shard.held.as_ref());
         let sum = |number: fn(&broker_core::view::ShardStats) -> u64| held().map(number).sum::<u64>();
         let counters = &view.counters;
@@ -115,7 +115,7 @@ impl<S: Stream> Node<S> {
 
     #[cfg(not(madsim))]
     fn active_alerts(&self) -> Value {
-        json!(self.looked.ledger.active().collect::<Vec<_>>())
+        json!(self.inspect_state.alerts.active().collect::<Vec<_>>())
     }
 
     #[cfg(madsim)]
@@ -128,19 +128,19 @@ impl<S: Stream> Node<S> {
         self.clock.now()
     }
 
-    fn read_trace(&mut self, of: &TraceFilter, after: u64) -> Result<Value, String> {
-        let (seen, is_new) = self.looked.traces.read(of, after, self.clock.now())?;
+    fn read_trace(&mut self, filter: &TraceFilter, after: u64) -> Result<Value, RequestError> {
+        let (response, is_new) = self.inspect_state.traces.read(filter, after, self.clock.now())?;
         if is_new {
-            self.broker.trace(self.looked.traces.wanted());
+            self.broker.trace(self.inspect_state.traces.filters());
         }
-        Ok(seen)
+        Ok(response)
     }
 
     /// Stores the trace events of this turn.
-    pub(super) fn gather_traces(&mut self, now: Instant) {
-        let traces = &mut self.looked.traces;
+    pub(super) fn collect_traces(&mut self, now: Instant) {
+        let traces = &mut self.inspect_state.traces;
         if !traces.is_empty() && traces.add(self.broker.take_traced(), clock::wall().as_millis(), now) {
-            self.broker.trace(traces.wanted());
+            self.broker.trace(traces.filters());
         }
     }
 }
@@ -156,18 +156,18 @@ impl<S: Stream> AlertHost for Node<S> {
     }
 
     fn alert_tracker(&mut self) -> &mut AlertTracker {
-        &mut self.looked.ledger
+        &mut self.inspect_state.alerts
     }
 
     fn announce(&mut self, topic: &str, text: String) {
         let now = self.clock.now();
         self.broker.announce(now, topic, text);
-        self.mark();
+        self.schedule_turn();
     }
 }
 
 /// Lists sessions, each with its user if this node leads the session's shard.
-fn sessions(view: &dyn View, wanted: &ListQuery) -> Value {
+fn sessions(view: &dyn View, query: &ListQuery) -> Value {
     let with_user = |session: SessionView| {
         let mut row = json!(session);
         if let Some(home) = &session.home {
@@ -175,7 +175,7 @@ fn sessions(view: &dyn View, wanted: &ListQuery) -> Value {
         }
         row
     };
-    json!(view.sessions(wanted).map(with_user))
+    json!(view.sessions(query).map(with_user))
 }
 
 fn events(after: u64) -> Value {

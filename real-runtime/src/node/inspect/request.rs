@@ -32,25 +32,44 @@ pub(crate) enum ApiRequest {
     Trace(TraceFilter, u64),
 }
 
+/// The reason why a node cannot answer an [`ApiRequest`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("unknown path {0:?}; use /node, /health, /clients, /sessions, /topics, /events or /trace")]
+    UnknownPath(String),
+    #[error("`{name}` must be a number, not {value:?}")]
+    NotANumber { name: String, value: String },
+    #[error("`search` is too long; use at most {SEARCH_BYTES_MAX} bytes")]
+    SearchTooLong,
+    #[error("clients cannot be sorted by {0:?}; use `client` or the name of a numeric field")]
+    UnknownSortField(String),
+    #[error("{filter:?} is not a valid topic filter: {cause}")]
+    InvalidFilter { filter: String, cause: String },
+    #[error("specify either a `client` or a `topic` to trace")]
+    NoTraceTarget,
+    #[error("the limit of {0} concurrent traces is reached; stop another trace first")]
+    TooManyTraces(usize),
+    #[error("this node's broker core provides no monitoring data")]
+    NoView,
+}
+
 impl ApiRequest {
     /// Parses a path like `/clients?search=lab`.
     ///
     /// # Errors
     /// If the path is unknown or a parameter is invalid.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, RequestError> {
         let (path, query) = text.split_once('?').unwrap_or((text, ""));
         let query = Query::parse(query);
         match path {
             "/node" => Ok(ApiRequest::Node),
             "/health" => Ok(ApiRequest::Health),
-            "/clients" => Ok(ApiRequest::Clients(query.wanted()?, query.order()?)),
-            "/sessions" => Ok(ApiRequest::Sessions(query.wanted()?)),
-            "/topics" => Ok(ApiRequest::Topics(query.wanted()?)),
+            "/clients" => Ok(ApiRequest::Clients(query.list_query()?, query.order()?)),
+            "/sessions" => Ok(ApiRequest::Sessions(query.list_query()?)),
+            "/topics" => Ok(ApiRequest::Topics(query.list_query()?)),
             "/events" => Ok(ApiRequest::Events(query.number("after")?.unwrap_or(0))),
-            "/trace" => Ok(ApiRequest::Trace(query.trace_of()?, query.number("after")?.unwrap_or(0))),
-            _ => Err(format!(
-                "there is no {path:?}; there are /node, /health, /clients, /sessions, /topics, /events and /trace"
-            )),
+            "/trace" => Ok(ApiRequest::Trace(query.trace_filter()?, query.number("after")?.unwrap_or(0))),
+            _ => Err(RequestError::UnknownPath(path.to_owned())),
         }
     }
 }
@@ -67,22 +86,24 @@ impl Query {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| &**value)
     }
 
-    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, String> {
-        let parse =
-            |text: &str| text.parse().map_err(|_| format!("`{name}` is to be a number, not {text:?}"));
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, RequestError> {
+        let parse = |text: &str| {
+            text.parse()
+                .map_err(|_| RequestError::NotANumber { name: name.to_owned(), value: text.to_owned() })
+        };
         self.get(name).filter(|text| !text.is_empty()).map(parse).transpose()
     }
 
-    pub(crate) fn wanted(&self) -> Result<ListQuery, String> {
+    pub(crate) fn list_query(&self) -> Result<ListQuery, RequestError> {
         let limit = self.number("limit")?.map_or(LIMIT, |limit| usize::try_from(limit).unwrap_or(LIMIT_MAX));
         let search = self.get("search").unwrap_or_default();
         if search.len() > SEARCH_BYTES_MAX {
-            return Err(format!("`search` is too long; search for {SEARCH_BYTES_MAX} bytes at most"));
+            return Err(RequestError::SearchTooLong);
         }
         Ok(ListQuery { search: search.to_owned(), limit: limit.clamp(1, LIMIT_MAX) })
     }
 
-    fn order(&self) -> Result<ClientOrder, String> {
+    fn order(&self) -> Result<ClientOrder, RequestError> {
         match self.get("sort").unwrap_or_default() {
             "" | "client" => Ok(ClientOrder::Name),
             "connected_s" => Ok(ClientOrder::Connected),
@@ -92,19 +113,19 @@ impl Query {
             "bytes_received" => Ok(ClientOrder::BytesReceived),
             "bytes_sent" => Ok(ClientOrder::BytesSent),
             "bytes_waiting" => Ok(ClientOrder::BytesWaiting),
-            other => {
-                Err(format!("clients cannot be sorted by {other:?}; use the name of a field with a number"))
-            }
+            other => Err(RequestError::UnknownSortField(other.to_owned())),
         }
     }
 
-    fn trace_of(&self) -> Result<TraceFilter, String> {
+    fn trace_filter(&self) -> Result<TraceFilter, RequestError> {
         match (self.get("client"), self.get("topic")) {
             (Some(client), None) => Ok(TraceFilter::Client(ByteString::from(client))),
-            (None, Some(topic)) => TopicFilter::parse(&ByteString::from(topic))
-                .map(TraceFilter::Topic)
-                .map_err(|why| format!("{topic:?} is no topic filter: {why}")),
-            _ => Err("name either a `client` or a `topic` to trace".to_owned()),
+            (None, Some(topic)) => {
+                TopicFilter::parse(&ByteString::from(topic)).map(TraceFilter::Topic).map_err(|why| {
+                    RequestError::InvalidFilter { filter: topic.to_owned(), cause: why.to_string() }
+                })
+            }
+            _ => Err(RequestError::NoTraceTarget),
         }
     }
 }
@@ -115,12 +136,12 @@ mod tests {
 
     #[test]
     fn requests_are_parsed_or_rejected_with_a_hint() {
-        let Ok(ApiRequest::Clients(wanted, order)) =
+        let Ok(ApiRequest::Clients(list_query, order)) =
             ApiRequest::parse("/clients?search=a%20b&sort=bytes_sent&limit=9999")
         else {
             panic!("it is valid")
         };
-        assert_eq!((&*wanted.search, wanted.limit, order), ("a b", 1_000, ClientOrder::BytesSent));
+        assert_eq!((&*list_query.search, list_query.limit, order), ("a b", 1_000, ClientOrder::BytesSent));
         let filter = ApiRequest::parse("/trace?topic=lab%2F%23&after=7").expect("valid");
         assert!(
             matches!(filter, ApiRequest::Trace(TraceFilter::Topic(filter), 7) if filter.as_str() == "lab/#")
@@ -134,7 +155,7 @@ mod tests {
             ("/trace", "either"),
             ("/trace?topic=%23/x", "topic filter"),
         ] {
-            assert!(ApiRequest::parse(text).expect_err(text).contains(expected), "{text}");
+            assert!(ApiRequest::parse(text).expect_err(text).to_string().contains(expected), "{text}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Buffers for the active packet traces of a node. A trace starts when it is first read, and
 //! expires after a few seconds without a read.
 
+use super::request::RequestError;
 use broker_core::time::{Duration, Instant};
 use broker_core::view::{TraceBatch, TraceFilter, TracedPacket};
 use serde_json::{Value, json};
@@ -9,9 +10,9 @@ use std::collections::VecDeque;
 /// Maximum number of concurrent traces.
 const TRACES_MAX: usize = 8;
 /// Maximum number of buffered packets per trace.
-const KEPT_MAX: usize = 1_000;
+const BUFFERED_MAX: usize = 1_000;
 /// A trace expires after this time without a read.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TRACE_EXPIRY: Duration = Duration::from_secs(5);
 
 /// All traces of a node.
 #[derive(Debug, Default)]
@@ -19,15 +20,15 @@ pub(crate) struct Traces(Vec<Trace>);
 
 #[derive(Debug)]
 struct Trace {
-    of: TraceFilter,
-    asked_at: Instant,
+    filter: TraceFilter,
+    last_read_at: Instant,
     /// The sequence number of the next packet, starting at 1.
     next: u64,
-    packets: VecDeque<Seen>,
+    packets: VecDeque<BufferedPacket>,
 }
 
 #[derive(Debug)]
-struct Seen {
+struct BufferedPacket {
     number: u64,
     time_ms: u64,
     packet: TracedPacket,
@@ -40,8 +41,8 @@ impl Traces {
     }
 
     /// The clients and topic filters that are currently traced.
-    pub(crate) fn wanted(&self) -> Vec<TraceFilter> {
-        self.0.iter().map(|trace| trace.of.clone()).collect()
+    pub(crate) fn filters(&self) -> Vec<TraceFilter> {
+        self.0.iter().map(|trace| trace.filter.clone()).collect()
     }
 
     /// Appends packets to the matching traces and removes expired traces. Returns true if any trace
@@ -49,19 +50,23 @@ impl Traces {
     pub(crate) fn add(&mut self, traced: TraceBatch, time_ms: u64, now: Instant) -> bool {
         for packet in traced.packets {
             let topic = packet.message.as_ref().map(|message| &message.topic);
-            for trace in self.0.iter_mut().filter(|trace| trace.of.includes(&packet.client, topic)) {
-                trace.packets.push_back(Seen { number: trace.next, time_ms, packet: packet.clone() });
+            for trace in self.0.iter_mut().filter(|trace| trace.filter.includes(&packet.client, topic)) {
+                trace.packets.push_back(BufferedPacket {
+                    number: trace.next,
+                    time_ms,
+                    packet: packet.clone(),
+                });
                 trace.next += 1;
             }
         }
         for trace in &mut self.0 {
             // Dropped packets leave a gap in the sequence numbers.
             trace.next += traced.left_out;
-            let surplus = trace.packets.len().saturating_sub(KEPT_MAX);
+            let surplus = trace.packets.len().saturating_sub(BUFFERED_MAX);
             trace.packets.drain(..surplus);
         }
         let before = self.0.len();
-        self.0.retain(|trace| now.saturating_since(trace.asked_at) < PATIENCE);
+        self.0.retain(|trace| now.saturating_since(trace.last_read_at) < TRACE_EXPIRY);
         self.0.len() < before
     }
 
@@ -72,26 +77,33 @@ impl Traces {
     /// If there are too many traces.
     pub(crate) fn read(
         &mut self,
-        of: &TraceFilter,
+        filter: &TraceFilter,
         after: u64,
         now: Instant,
-    ) -> Result<(Value, bool), String> {
+    ) -> Result<(Value, bool), RequestError> {
         // On an idle node `add` is not called, so expire the other traces here too.
-        self.0.retain(|trace| trace.of == *of || now.saturating_since(trace.asked_at) < PATIENCE);
-        let known = self.0.iter().position(|trace| trace.of == *of);
+        self.0.retain(|trace| {
+            trace.filter == *filter || now.saturating_since(trace.last_read_at) < TRACE_EXPIRY
+        });
+        let known = self.0.iter().position(|trace| trace.filter == *filter);
         let is_new = known.is_none();
         let index = match known {
             Some(index) => index,
             None if self.0.len() >= TRACES_MAX => {
-                return Err(format!("there are {TRACES_MAX} traces already; stop one of them"));
+                return Err(RequestError::TooManyTraces(TRACES_MAX));
             }
             None => {
-                self.0.push(Trace { of: of.clone(), asked_at: now, next: 1, packets: VecDeque::new() });
+                self.0.push(Trace {
+                    filter: filter.clone(),
+                    last_read_at: now,
+                    next: 1,
+                    packets: VecDeque::new(),
+                });
                 self.0.len() - 1
             }
         };
         let trace = &mut self.0[index];
-        trace.asked_at = now;
+        trace.last_read_at = now;
         let last = trace.next - 1;
         // A cursor from an earlier instance of this trace is reset to the start.
         let after = if after > last { 0 } else { after };
@@ -127,28 +139,28 @@ mod tests {
 
     #[test]
     fn reader_gets_each_packet_once_and_a_count_of_dropped_packets() {
-        let (mut traces, of) = (Traces::default(), TraceFilter::Client("a".into()));
+        let (mut traces, filter) = (Traces::default(), TraceFilter::Client("a".into()));
         let at = Instant::from_millis;
-        assert!(traces.read(&of, 0, at(0)).expect("room").1, "a new trace");
+        assert!(traces.read(&filter, 0, at(0)).expect("the buffer has space").1, "a new trace");
         traces.add(packets(3), 7, at(1));
-        let (seen, is_new) = traces.read(&of, 0, at(2)).expect("there");
+        let (seen, is_new) = traces.read(&filter, 0, at(2)).expect("there");
         assert_eq!(
             (seen["last"].as_u64(), seen["packets"].as_array().map(Vec::len), is_new),
             (Some(3), Some(3), false)
         );
         assert_eq!(seen["packets"][0]["time_ms"], 7);
         traces.add(packets(1_500), 8, at(3));
-        let (seen, _) = traces.read(&of, 3, at(4)).expect("there");
+        let (seen, _) = traces.read(&filter, 3, at(4)).expect("there");
         assert_eq!(
             (seen["left_out"].as_u64(), seen["packets"].as_array().map(Vec::len)),
             (Some(500), Some(1_000))
         );
         traces.add(TraceBatch { left_out: 9, ..packets(1) }, 8, at(4));
-        let (seen, _) = traces.read(&of, 1_503, at(4)).expect("there");
+        let (seen, _) = traces.read(&filter, 1_503, at(4)).expect("there");
         assert_eq!((seen["left_out"].as_u64(), seen["packets"].as_array().map(Vec::len)), (Some(9), Some(1)));
         assert!(
             !traces.add(packets(0), 8, at(5_003)) && traces.add(packets(0), 8, at(5_004)),
-            "nobody reads it"
+            "an unread trace expires"
         );
         assert!(traces.is_empty());
     }

@@ -5,7 +5,7 @@ use super::Peers;
 use super::connection::{Connection, serve};
 use crate::node::{Node, SharedNode};
 use crate::peer::handshake::{Identity, member_nonce, now_s};
-use crate::peer::links::{ConnectionId, Ending, Links};
+use crate::peer::links::{CloseReason, ConnectionId, Links};
 use crate::transport::{Listener, Net, Stream, connect_to_any};
 use crate::util::address::Address;
 use crate::util::deadline_timer::DeadlineTimer;
@@ -46,7 +46,7 @@ pub struct Membership {
 impl<S: Stream> Node<S> {
     /// Sets the addresses at which to dial members; they may be host names. Each overrides the
     /// entry in [`Membership::addresses`]. Call this before [`Node::join`].
-    pub fn reach_members_at(&mut self, addresses: BTreeMap<NodeId, Address>) {
+    pub fn set_member_addresses(&mut self, addresses: BTreeMap<NodeId, Address>) {
         self.peers.configured = addresses;
     }
 
@@ -61,13 +61,13 @@ impl<S: Stream> Node<S> {
     {
         let Membership { identity, addresses, shards, queue_bytes_max, seed } = membership;
         // A task may already be waiting in `leaders_known`, so keep its waker.
-        let waits_for_leaders = shared.borrow().peers.waits_for_leaders.clone();
+        let readiness_waker = shared.borrow().peers.readiness_waker.clone();
         let mut addresses: BTreeMap<NodeId, Address> =
             addresses.into_iter().map(|(node, address)| (node, address.into())).collect();
         addresses.append(&mut shared.borrow_mut().peers.configured);
         shared.borrow_mut().peers = Peers {
             queue_bytes_max: usize::try_from(queue_bytes_max).unwrap_or(usize::MAX),
-            waits_for_leaders,
+            readiness_waker,
             ..Peers::configured(Links::new(identity, seed), addresses, shards)
         };
         spawn_local(accept_peers(listener, shared.clone()));
@@ -77,16 +77,16 @@ impl<S: Stream> Node<S> {
     /// Drives the timer of the link state machine. Ready with the next dial to spawn a task for.
     fn poll_dial(
         &mut self,
-        alarm: &mut DeadlineTimer,
+        deadline_timer: &mut DeadlineTimer,
         context: &mut Context<'_>,
     ) -> Poll<(ConnectionId, Address)> {
         self.drive_links(Links::on_timer);
         if let Some(dial) = self.peers.dials.pop_front() {
             return Poll::Ready(dial);
         }
-        self.peers.dialler.clone_from(context.waker());
+        self.peers.dial_waker.clone_from(context.waker());
         if let Some(deadline) = self.peers.links.deadline()
-            && alarm.poll(self.peers.clock.timer(deadline), context).is_ready()
+            && deadline_timer.poll(self.peers.clock.timer(deadline), context).is_ready()
         {
             context.waker().wake_by_ref();
         }
@@ -100,7 +100,7 @@ impl<S: Stream> Node<S> {
         if self.peers.links.inbound_handshakes() + self.peers.released_inbound >= INBOUND_UNLINKED_MAX {
             return None;
         }
-        let nonce = member_nonce().map_err(|error| self.turned_away(from, &error.into())).ok()?;
+        let nonce = member_nonce().map_err(|error| self.inbound_failed(from, &error.into())).ok()?;
         let id = self.drive_links(|links, now| links.on_accepted(now, now_s(), nonce));
         self.peers.connections.insert(id, Connection::accepted(stream, from));
         Some(id)
@@ -109,9 +109,10 @@ impl<S: Stream> Node<S> {
 
 /// Spawns a task for each dial. Never returns.
 async fn start_dials<N: Net + Clone + 'static>(net: N, node: SharedNode<N::Stream>) {
-    let mut alarm = DeadlineTimer::new();
+    let mut deadline_timer = DeadlineTimer::new();
     loop {
-        let (id, address) = poll_fn(|context| node.borrow_mut().poll_dial(&mut alarm, context)).await;
+        let (id, address) =
+            poll_fn(|context| node.borrow_mut().poll_dial(&mut deadline_timer, context)).await;
         let (net, node) = (net.clone(), node.clone());
         spawn_local(async move {
             dial(&net, &node, id, &address).await;
@@ -125,15 +126,15 @@ async fn start_dials<N: Net + Clone + 'static>(net: N, node: SharedNode<N::Strea
 async fn dial<N: Net>(net: &N, node: &SharedNode<N::Stream>, id: ConnectionId, address: &Address) {
     let mut connecting = pin!(async {
         // The DNS lookup has its own timeout, and continues in the background if cancelled.
-        let numbers = net.look_up(address).await?;
+        let resolved = net.look_up(address).await?;
         node.borrow_mut().drive_links(|links, now| links.on_resolved(now, id));
-        let stream = connect_to_any(net, address, &numbers).await?;
+        let stream = connect_to_any(net, address, &resolved).await?;
         Ok((stream, member_nonce()?))
     });
-    let mut alarm = DeadlineTimer::new();
+    let mut deadline_timer = DeadlineTimer::new();
     poll_fn(|context| {
         let Poll::Ready(connected) = connecting.as_mut().poll(context) else {
-            return node.borrow_mut().poll_connection(id, &mut alarm, context).map(drop);
+            return node.borrow_mut().poll_connection(id, &mut deadline_timer, context).map(drop);
         };
         let mut node = node.borrow_mut();
         match connected {
@@ -141,7 +142,7 @@ async fn dial<N: Net>(net: &N, node: &SharedNode<N::Stream>, id: ConnectionId, a
                 node.peer_connection(id).attach(stream);
                 node.drive_links(|links, _| links.on_connected(id, nonce));
             }
-            Err(error) => node.drive_links(|links, now| links.on_closed(now, id, Ending::Failed(error))),
+            Err(error) => node.drive_links(|links, now| links.on_closed(now, id, CloseReason::Failed(error))),
         }
         Poll::Ready(())
     })
@@ -165,7 +166,7 @@ where
             // The peer closed the connection before we accepted it.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
-                if node.borrow_mut().not_accepted("members", error) {
+                if node.borrow_mut().on_accept_error("members", error) {
                     sleep(ACCEPT_BACKOFF).await;
                 }
             }

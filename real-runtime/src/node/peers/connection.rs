@@ -5,8 +5,8 @@ use crate::node::outbox::Outbox;
 use crate::node::read_budget::ReadBudget;
 use crate::node::{Node, SharedNode};
 use crate::peer::frames::{KEEP_ALIVE, put_header, take_all};
-use crate::peer::handshake::{READ_BYTES_MAX, in_time};
-use crate::peer::links::{ConnectionId, Ending, Interest, Release};
+use crate::peer::handshake::{READ_BYTES_MAX, with_timeout};
+use crate::peer::links::{CloseReason, ConnectionId, Interest, Release};
 use crate::transport::Stream;
 use crate::util::deadline_timer::DeadlineTimer;
 use bytes::{Bytes, BytesMut};
@@ -22,7 +22,7 @@ use tokio::io::{AsyncWriteExt as _, ReadBuf};
 const COPIED_MAX: usize = 4 << 10;
 
 /// Maximum number of reads per poll before the task yields to other connections.
-const READS_A_POLL: usize = 4;
+const READS_PER_POLL: usize = 4;
 
 /// The I/O state of one connection with a member.
 pub(super) struct Connection<S> {
@@ -68,12 +68,12 @@ impl<S: Stream> Connection<S> {
         self.waker.wake_by_ref();
     }
 
-    /// Signals the connection's task to dispose of the connection as `how` specifies.
-    pub(super) fn release(&mut self, how: Release) {
-        if how == Release::Abort {
+    /// Signals the connection's task to dispose of the connection as `release` specifies.
+    pub(super) fn release(&mut self, release: Release) {
+        if release == Release::Abort {
             self.stream = None;
         }
-        self.released = Some(how);
+        self.released = Some(release);
         self.wake();
     }
 
@@ -81,12 +81,12 @@ impl<S: Stream> Connection<S> {
     ///
     /// A frame larger than `queue_bytes_max` is accepted if the queue is empty, since it could
     /// never be sent otherwise.
-    pub(super) fn push_frame(&mut self, frame: Bytes, queue_bytes_max: usize) -> Result<(), Ending> {
+    pub(super) fn push_frame(&mut self, frame: Bytes, queue_bytes_max: usize) -> Result<(), CloseReason> {
         let waiting = self.batch.len() + self.outbox.len();
         if waiting > 0 && waiting + frame.len() > queue_bytes_max {
-            return Err(Ending::QueueFull { bytes: frame.len() });
+            return Err(CloseReason::QueueFull { bytes: frame.len() });
         }
-        put_header(frame.len(), &mut self.batch).map_err(Ending::TooLong)?;
+        put_header(frame.len(), &mut self.batch).map_err(CloseReason::TooLong)?;
         if frame.len() <= COPIED_MAX {
             self.batch.extend_from_slice(&frame);
         } else {
@@ -97,19 +97,19 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Appends `bytes` to the queue and flushes it.
-    pub(super) fn send(&mut self, bytes: Bytes) -> Result<(), Ending> {
+    pub(super) fn send(&mut self, bytes: Bytes) -> Result<(), CloseReason> {
         self.seal();
         self.outbox.push(bytes);
         self.flush()
     }
 
-    pub(super) fn send_keep_alive(&mut self) -> Result<(), Ending> {
+    pub(super) fn send_keep_alive(&mut self) -> Result<(), CloseReason> {
         if self.outbox.is_empty() { self.send(Bytes::from_static(&KEEP_ALIVE)) } else { Ok(()) }
     }
 
     /// Writes until the queue is empty or the socket would block. In the latter case, the
     /// connection's task is woken when the socket becomes writable, and sends the rest.
-    pub(super) fn flush(&mut self) -> Result<(), Ending> {
+    pub(super) fn flush(&mut self) -> Result<(), CloseReason> {
         self.seal();
         let Some(stream) = &mut self.stream else { return Ok(()) };
         if self.outbox.is_empty() {
@@ -117,7 +117,7 @@ impl<S: Stream> Connection<S> {
         }
         let mut context = Context::from_waker(&self.waker);
         match self.outbox.poll_send(stream, &mut context, &mut 0) {
-            Poll::Ready(Err(error)) => Err(Ending::Failed(error)),
+            Poll::Ready(Err(error)) => Err(CloseReason::Failed(error)),
             Poll::Ready(Ok(())) | Poll::Pending => Ok(()),
         }
     }
@@ -132,15 +132,21 @@ impl<S: Stream> Connection<S> {
 /// The task of a connection: performs I/O until the link state machine releases the connection,
 /// then closes it or serves it as an admin connection.
 pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
-    let mut alarm = DeadlineTimer::new();
-    let how = poll_fn(|context| node.borrow_mut().poll_connection(id, &mut alarm, context)).await;
-    let connection = node.borrow_mut().peers.connections.remove(&id).expect("only its task removes it");
+    let mut deadline_timer = DeadlineTimer::new();
+    let release =
+        poll_fn(|context| node.borrow_mut().poll_connection(id, &mut deadline_timer, context)).await;
+    let connection = node
+        .borrow_mut()
+        .peers
+        .connections
+        .remove(&id)
+        .expect("only a connection's own task removes its entry");
     let Connection { stream: Some(mut stream), from, mut outbox, .. } = connection else { return };
     let inbound = usize::from(from.is_some());
     node.borrow_mut().peers.released_inbound += inbound;
-    let flushed = in_time(async {
+    let flushed = with_timeout(async {
         poll_fn(|context| outbox.poll_send(&mut stream, context, &mut 0)).await?;
-        if how == Release::Flush {
+        if release == Release::Flush {
             // Shut down gracefully, so that the peer receives the refusal before the close.
             stream.shutdown().await?;
         }
@@ -148,10 +154,10 @@ pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
     })
     .await;
     // A refusal has already been logged locally, so a failure to deliver it is ignored.
-    if let (Release::Operator(who), Some(from)) = (how, from) {
+    if let (Release::Operator(peer_id), Some(from)) = (release, from) {
         match flushed {
-            Ok(()) => serve_admin(stream, from, who, node.clone()).await,
-            Err(error) => node.borrow_mut().turned_away(from, &error),
+            Ok(()) => serve_admin(stream, from, peer_id, node.clone()).await,
+            Err(error) => node.borrow_mut().inbound_failed(from, &error),
         }
     }
     node.borrow_mut().peers.released_inbound -= inbound;
@@ -162,12 +168,12 @@ impl<S: Stream> Node<S> {
     pub(super) fn poll_connection(
         &mut self,
         id: ConnectionId,
-        alarm: &mut DeadlineTimer,
+        deadline_timer: &mut DeadlineTimer,
         context: &mut Context<'_>,
     ) -> Poll<Release> {
         let connection = self.peer_connection(id);
-        if let Some(how) = connection.released {
-            return Poll::Ready(how);
+        if let Some(release) = connection.released {
+            return Poll::Ready(release);
         }
         connection.waker.clone_from(context.waker());
         self.peers.operate(id, Connection::flush);
@@ -175,14 +181,14 @@ impl<S: Stream> Node<S> {
         // Read the clock before the socket, so that a process that was suspended consumes the bytes
         // that arrived meanwhile before it declares the member timed out.
         let now = self.peers.clock.now();
-        if (0..READS_A_POLL).all(|_| self.poll_read_peer(id, context).is_ready()) {
+        if (0..READS_PER_POLL).all(|_| self.poll_read_peer(id, context).is_ready()) {
             // Yield to other connections.
             context.waker().wake_by_ref();
         }
         self.peers.links.on_connection_timer(now, id);
         self.run_link_actions();
         if let Some(deadline) = self.peers.links.connection_deadline(id)
-            && alarm.poll(self.peers.clock.timer(deadline), context).is_ready()
+            && deadline_timer.poll(self.peers.clock.timer(deadline), context).is_ready()
         {
             context.waker().wake_by_ref();
         }
@@ -190,7 +196,7 @@ impl<S: Stream> Node<S> {
     }
 
     pub(super) fn peer_connection(&mut self, id: ConnectionId) -> &mut Connection<S> {
-        self.peers.connections.get_mut(&id).expect("only its task removes it")
+        self.peers.connections.get_mut(&id).expect("only a connection's own task removes its entry")
     }
 
     /// Reads once, and reports the result to the state machine.
@@ -208,13 +214,13 @@ impl<S: Stream> Node<S> {
             }
             Interest::Handshake(bytes_max) => ready!(poll_read_at_most(stream, bytes_max, context)),
             Interest::Frames | Interest::Liveness => {
-                ready!(self.scratch.poll_read(stream, ReadBudget::FULL, context)).map(|read| read.bytes)
+                ready!(self.read_buffer.poll_read(stream, ReadBudget::FULL, context)).map(|read| read.bytes)
             }
         };
         self.drive_links(|links, now| match read {
-            Ok(bytes) if bytes.is_empty() => links.on_closed(now, id, Ending::Closed),
+            Ok(bytes) if bytes.is_empty() => links.on_closed(now, id, CloseReason::Closed),
             Ok(bytes) => links.on_bytes(now, id, bytes),
-            Err(error) => links.on_closed(now, id, Ending::Failed(error)),
+            Err(error) => links.on_closed(now, id, CloseReason::Failed(error)),
         });
         Poll::Ready(())
     }

@@ -3,7 +3,7 @@
 
 use crate::observability::log::Seldom;
 use crate::peer::handshake::HandshakeError;
-use crate::peer::links::Ending;
+use crate::peer::links::CloseReason;
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -37,7 +37,7 @@ impl PeerLog {
         }
     }
 
-    pub(super) fn down(&mut self, now: Instant, peer: NodeId, why: &Ending) {
+    pub(super) fn down(&mut self, now: Instant, peer: NodeId, why: &CloseReason) {
         if let Some(unwritten) = self.changes.admit(now, (peer, "down")) {
             info!(
                 name: "peer_lost", target: "peers",
@@ -46,7 +46,7 @@ impl PeerLog {
         }
     }
 
-    pub(super) fn cannot_reach(
+    pub(super) fn dial_failed(
         &mut self,
         now: Instant,
         peer: NodeId,
@@ -61,44 +61,44 @@ impl PeerLog {
             HandshakeError::Lost(error) => {
                 info!(
                     name: "peer_unreachable", target: "peers",
-                    peer, %address, unwritten, "cannot reach a member: {error}; trying again"
+                    peer, %address, unwritten, "cannot reach a member: {error}; retrying"
                 );
             }
             error => {
                 warn!(
                     name: "peer_link_refused", target: "peers",
-                    peer, %address, unwritten, "no link with a member: {error}; trying again"
+                    peer, %address, unwritten, "the handshake with a member failed: {error}; retrying"
                 );
             }
         }
     }
 
-    pub(super) fn turned_away(
+    pub(super) fn inbound_failed(
         &mut self,
         now: Instant,
-        who: Option<NodeId>,
+        member: Option<NodeId>,
         from: SocketAddr,
         error: &HandshakeError,
     ) {
-        let Some(unwritten) = self.refusals.admit(now, (who, kind(error))) else { return };
+        let Some(unwritten) = self.refusals.admit(now, (member, kind(error))) else { return };
         match error {
             // Typically a member that was stopped during the handshake, or a port scan.
             HandshakeError::Lost(error) => {
                 info!(
                     name: "peer_connection_lost", target: "peers",
-                    %from, unwritten, "a connection for members ended early: {error}"
+                    %from, unwritten, "an inbound cluster connection ended during the handshake: {error}"
                 );
             }
             HandshakeError::Refused { who: Some(claimed), why } => {
                 warn!(
                     name: "peer_turned_away", target: "peers",
-                    %from, claims_to_be = claimed.0, unwritten, "turned away who wants to be a member: {why}"
+                    %from, claims_to_be = claimed.0, unwritten, "refused an inbound cluster connection: {why}"
                 );
             }
             error => {
                 warn!(
                     name: "peer_turned_away", target: "peers",
-                    %from, unwritten, "turned away who connected as a member: {error}"
+                    %from, unwritten, "refused an inbound cluster connection: {error}"
                 );
             }
         }
@@ -109,7 +109,7 @@ impl PeerLog {
 fn kind(error: &HandshakeError) -> &'static str {
     match error {
         HandshakeError::Lost(_) => "lost",
-        HandshakeError::Nonsense => "nonsense",
+        HandshakeError::Nonsense => "malformed",
         HandshakeError::Refused { .. } => "refused",
         HandshakeError::RefusedByThem(_) => "refused by them",
     }

@@ -25,7 +25,7 @@ impl<S> Peers<S> {
         Peers {
             links,
             members: addresses.iter().map(|(node, address)| (*node, Member::at(address.clone()))).collect(),
-            unmet: if shards == 0 { addresses.keys().copied().collect() } else { BTreeSet::new() },
+            never_linked: if shards == 0 { addresses.keys().copied().collect() } else { BTreeSet::new() },
             configured: addresses,
             leaderless: Some((0..shards).map(ShardId).collect()),
             ..Peers::default()
@@ -34,15 +34,15 @@ impl<S> Peers<S> {
 
     /// Determines the dial addresses of the members reported by the core. A configured address
     /// takes precedence, so that an operator can correct a stale one.
-    fn addresses(&self, told: &BTreeMap<NodeId, String>) -> BTreeMap<NodeId, Address> {
+    fn addresses(&self, reported: &BTreeMap<NodeId, String>) -> BTreeMap<NodeId, Address> {
         let mut addresses = BTreeMap::new();
-        for (node, address) in told.iter().filter(|(node, _)| **node != self.links.own()) {
+        for (node, address) in reported.iter().filter(|(node, _)| **node != self.links.own()) {
             match self.configured.get(node).cloned().map_or_else(|| address.parse(), Ok) {
                 Ok(address) => addresses.extend([(*node, address)]),
                 Err(_) => tracing::error!(
                     name: "member_address_wrong", target: "peers",
                     peer = node.0, address,
-                    "a member's address is none that this version can dial; run the same version on all members"
+                    "cannot parse a member's address; run the same version on all members"
                 ),
             }
         }
@@ -60,24 +60,24 @@ impl Member {
 impl<S: Stream> Node<S> {
     /// Adopts the core's member list. Version 0 means that the core does not know the membership
     /// yet, so the configured members remain.
-    pub(in crate::node) fn set_members(&mut self, version: u64, told: &BTreeMap<NodeId, String>) {
+    pub(in crate::node) fn set_members(&mut self, version: u64, reported: &BTreeMap<NodeId, String>) {
         if version == 0 {
             return;
         }
-        let has_left = !told.contains_key(&self.peers.links.own());
+        let has_left = !reported.contains_key(&self.peers.links.own());
         if has_left && !std::mem::replace(&mut self.peers.has_left, true) {
             tracing::info!(
                 name: "left_cluster", target: "peers",
-                "this node is no member of the cluster any more, and holds nothing: it may be switched off"
+                "this node is no member of the cluster any more, and holds no data: it may be switched off"
             );
         }
-        let wanted = if has_left { BTreeMap::new() } else { self.peers.addresses(told) };
+        let wanted = if has_left { BTreeMap::new() } else { self.peers.addresses(reported) };
         let known: Vec<NodeId> = self.peers.members.keys().copied().collect();
         for peer in known.into_iter().filter(|peer| !wanted.contains_key(peer)) {
             self.peers.members.remove(&peer);
             self.drive_links(|links, now| links.remove_member(now, peer));
         }
-        self.dial_at(wanted);
+        self.set_dial_addresses(wanted);
     }
 
     /// Whether the core knows the membership, as opposed to only the configured list.
@@ -86,15 +86,15 @@ impl<S: Stream> Node<S> {
     }
 
     /// Dials the discovered members in `found`, unless the core already knows the membership.
-    pub(crate) fn meet(&mut self, mut found: BTreeMap<NodeId, Address>) {
+    pub(crate) fn dial_discovered(&mut self, mut found: BTreeMap<NodeId, Address>) {
         if !self.knows_members() {
             found.remove(&self.peers.links.own());
-            self.dial_at(found);
+            self.set_dial_addresses(found);
         }
     }
 
     /// Adds these members, or updates their addresses, and wakes the dial task.
-    fn dial_at(&mut self, wanted: BTreeMap<NodeId, Address>) {
+    fn set_dial_addresses(&mut self, wanted: BTreeMap<NodeId, Address>) {
         for (peer, address) in wanted {
             self.peers.links.add_member(peer);
             let member = self.peers.members.entry(peer).or_insert_with(|| Member::at(address.clone()));
@@ -103,14 +103,15 @@ impl<S: Stream> Node<S> {
                 self.drive_links(|links, now| links.on_address_changed(now, peer));
             }
         }
-        self.peers.dialler.wake_by_ref();
+        self.peers.dial_waker.wake_by_ref();
     }
 
     /// The disconnected members, each with the seconds since its link was lost, or `None` if it was
     /// never connected.
     pub(crate) fn lost_members(&self) -> BTreeMap<NodeId, Option<u64>> {
         let now = self.clock.now();
-        let lost = self.peers.members.iter().filter(|(peer, _)| self.peers.links.carrier(**peer).is_none());
+        let lost =
+            self.peers.members.iter().filter(|(peer, _)| self.peers.links.send_connection(**peer).is_none());
         let since = |at: Instant| now.saturating_since(at).as_secs();
         lost.map(|(node, member)| (*node, member.lost_at.map(since))).collect()
     }

@@ -12,7 +12,7 @@ pub use connect::Membership;
 use super::{Node, SharedNode};
 use crate::peer::Secret;
 use crate::peer::handshake::{HandshakeError, Identity};
-use crate::peer::links::{Action, ConnectionId, Ending, Links};
+use crate::peer::links::{Action, CloseReason, ConnectionId, Links};
 use crate::transport::Stream;
 use crate::util::address::Address;
 use crate::util::clock::Clock;
@@ -43,13 +43,13 @@ pub(super) struct Peers<S> {
     /// Dials that have no task yet.
     dials: VecDeque<(ConnectionId, Address)>,
     /// Wakes the task that starts dials and runs the timer of `links`.
-    dialler: Waker,
+    dial_waker: Waker,
     /// Number of inbound connections that `links` has released but that are still open, mostly
     /// admin connections.
     released_inbound: usize,
     queue_bytes_max: usize,
     /// Connections to flush at the end of the current turn.
-    touched: Vec<ConnectionId>,
+    to_flush: Vec<ConnectionId>,
     /// Wakers of the tasks whose reads are paused by storage backpressure.
     stalled: Vec<Waker>,
     log: PeerLog,
@@ -58,8 +58,8 @@ pub(super) struct Peers<S> {
     leaderless: Option<BTreeSet<ShardId>>,
     /// Members that this node must link with at least once before it is ready. Initially all other
     /// members if the cluster has no shards, otherwise empty.
-    unmet: BTreeSet<NodeId>,
-    waits_for_leaders: Waker,
+    never_linked: BTreeSet<NodeId>,
+    readiness_waker: Waker,
 }
 
 /// Another member.
@@ -72,24 +72,25 @@ struct Member {
 impl<S> Default for Peers<S> {
     /// The state of a node that has not joined a cluster.
     fn default() -> Self {
-        let nobody = Identity { cluster: String::new(), node: NodeId(0), life: 0, secret: Secret::none() };
+        let placeholder =
+            Identity { cluster: String::new(), node: NodeId(0), life: 0, secret: Secret::none() };
         Peers {
-            links: Links::new(nobody, 0),
+            links: Links::new(placeholder, 0),
             clock: Clock::start(),
             members: BTreeMap::new(),
             configured: BTreeMap::new(),
             has_left: false,
             connections: BTreeMap::new(),
             dials: VecDeque::new(),
-            dialler: Waker::noop().clone(),
+            dial_waker: Waker::noop().clone(),
             released_inbound: 0,
             queue_bytes_max: 0,
-            touched: Vec::new(),
+            to_flush: Vec::new(),
             stalled: Vec::new(),
             log: PeerLog::default(),
             leaderless: None,
-            unmet: BTreeSet::new(),
-            waits_for_leaders: Waker::noop().clone(),
+            never_linked: BTreeSet::new(),
+            readiness_waker: Waker::noop().clone(),
         }
     }
 }
@@ -103,7 +104,7 @@ impl<S> Peers<S> {
     /// Whether this node knows every shard's leader or, without shards, has linked with every
     /// member.
     fn is_ready(&self) -> bool {
-        self.leaderless.as_ref().is_some_and(BTreeSet::is_empty) && self.unmet.is_empty()
+        self.leaderless.as_ref().is_some_and(BTreeSet::is_empty) && self.never_linked.is_empty()
     }
 
     /// Records that this node knows the leader of `shard`.
@@ -112,7 +113,7 @@ impl<S> Peers<S> {
             && leaderless.remove(&shard)
             && leaderless.is_empty()
         {
-            self.waits_for_leaders.wake_by_ref();
+            self.readiness_waker.wake_by_ref();
         }
     }
 
@@ -120,7 +121,7 @@ impl<S> Peers<S> {
     fn operate(
         &mut self,
         id: ConnectionId,
-        operation: impl FnOnce(&mut Connection<S>) -> Result<(), Ending>,
+        operation: impl FnOnce(&mut Connection<S>) -> Result<(), CloseReason>,
     ) {
         if let Some(Err(why)) = self.connections.get_mut(&id).map(operation) {
             self.links.on_closed(self.clock.now(), id, why);
@@ -138,7 +139,7 @@ impl<S: Stream> Node<S> {
             if node.peers.is_ready() && !node.stopping {
                 return Poll::Ready(());
             }
-            node.peers.waits_for_leaders.clone_from(context.waker());
+            node.peers.readiness_waker.clone_from(context.waker());
             Poll::Pending
         })
         .await;
@@ -149,9 +150,9 @@ impl<S: Stream> Node<S> {
     pub(super) fn send_peer(&mut self, peer: NodeId, frame: Bytes) {
         let peers = &mut self.peers;
         // During a membership change, the core's view and that of `Links` can briefly differ.
-        let Some(id) = peers.links.carrier(peer) else { return };
-        if !peers.touched.contains(&id) {
-            peers.touched.push(id);
+        let Some(id) = peers.links.send_connection(peer) else { return };
+        if !peers.to_flush.contains(&id) {
+            peers.to_flush.push(id);
         }
         let queue_bytes_max = peers.queue_bytes_max;
         peers.operate(id, |connection| connection.push_frame(frame, queue_bytes_max));
@@ -160,11 +161,11 @@ impl<S: Stream> Node<S> {
 
     /// Writes the frames that this turn has queued for each member.
     pub(super) fn flush_peers(&mut self) {
-        let mut touched = std::mem::take(&mut self.peers.touched);
-        for id in touched.drain(..) {
+        let mut to_flush = std::mem::take(&mut self.peers.to_flush);
+        for id in to_flush.drain(..) {
             self.peers.operate(id, Connection::flush);
         }
-        self.peers.touched = touched;
+        self.peers.to_flush = to_flush;
         self.run_link_actions();
     }
 
@@ -179,7 +180,7 @@ impl<S: Stream> Node<S> {
         while let Some(action) = self.peers.links.poll_action() {
             if !matches!(action, Action::Frame { .. } | Action::KeepAlive { .. }) {
                 // The time of the next dial may have changed.
-                self.peers.dialler.wake_by_ref();
+                self.peers.dial_waker.wake_by_ref();
             }
             self.run_link_action(action);
         }
@@ -202,8 +203,8 @@ impl<S: Stream> Node<S> {
                 }
             }
             Action::Up { peer } => {
-                if peers.unmet.remove(&peer) && peers.unmet.is_empty() {
-                    peers.waits_for_leaders.wake_by_ref();
+                if peers.never_linked.remove(&peer) && peers.never_linked.is_empty() {
+                    peers.readiness_waker.wake_by_ref();
                 }
                 peers.log.up(self.clock.now(), peer);
                 self.handle(Input::PeerUp { peer });
@@ -219,25 +220,25 @@ impl<S: Stream> Node<S> {
             }
             Action::DialFailed { peer, error } => {
                 if let Some(member) = peers.members.get(&peer) {
-                    peers.log.cannot_reach(self.clock.now(), peer, &member.address, &error);
+                    peers.log.dial_failed(self.clock.now(), peer, &member.address, &error);
                 }
             }
             Action::AcceptFailed { id, error } => {
                 if let Some(from) = peers.connections.get(&id).and_then(Connection::accepted_from) {
-                    self.turned_away(from, &error);
+                    self.inbound_failed(from, &error);
                 }
             }
         }
     }
 
-    fn turned_away(&mut self, from: SocketAddr, error: &HandshakeError) {
-        let who = match error {
+    fn inbound_failed(&mut self, from: SocketAddr, error: &HandshakeError) {
+        let claimed = match error {
             // Refusals are rate-limited per claimed member if that is a current member. All other
             // refusals share one limit.
-            HandshakeError::Refused { who, .. } => who.filter(|who| self.peers.members.contains_key(who)),
+            HandshakeError::Refused { who, .. } => who.filter(|node| self.peers.members.contains_key(node)),
             _ => None,
         };
-        self.peers.log.turned_away(self.clock.now(), who, from, error);
+        self.peers.log.inbound_failed(self.clock.now(), claimed, from, error);
     }
 }
 

@@ -29,7 +29,7 @@ const CONNECT: &[u8] = b"\x10\x0D\x00\x04MQTT\x05\x02\x00\x00\x00\x00\x00";
 fn node<S: Stream>() -> SharedNode<S> {
     let node = NodeId(1);
     let options = WalOptions { node, data_id: DataId(1), segment_bytes: 4096 };
-    let (wal, recovered) = Wal::open(Memory::default(), options).expect("a good disk");
+    let (wal, recovered) = Wal::open(Memory::default(), options).expect("the disk works");
     let clock = Clock::start();
     let limits = Limits::default();
     let setup = Setup {
@@ -86,16 +86,19 @@ fn node_accepts_connect_and_sends_disconnect_on_shutdown() {
         let listener = TokioNet.bind("127.0.0.1:0".parse().expect("an address")).await.expect("a port");
         let address = listener.local_addr().expect("bound");
         let mut client = Client::Connecting(spawn_local(async move {
-            let mut stream = TokioNet.connect(address).await.expect("it listens");
-            stream.write_all(CONNECT).await.expect("room");
+            let mut stream = TokioNet.connect(address).await.expect("the listener accepts");
+            stream.write_all(CONNECT).await.expect("the buffer has space");
             let (kind, body) = packet(&mut stream).await;
             assert_eq!((kind, body[1]), (0x20, 0), "CONNACK, welcome");
             stream
         }));
-        let post =
+        let handles =
             NodeHandles { node: node(), listeners: vec![listener], peers: None, shutdown_timeout: LONG };
-        timeout(LONG, run_node(&TokioNet, post, &mut client)).await.expect("in time").expect("in order");
-        let Client::Connected(mut stream) = client else { panic!("nobody asked it to stop") };
+        timeout(LONG, run_node(&TokioNet, handles, &mut client))
+            .await
+            .expect("no timeout")
+            .expect("in order");
+        let Client::Connected(mut stream) = client else { panic!("no shutdown was requested") };
         let (kind, body) = packet(&mut stream).await;
         assert_eq!((kind, body[0]), (0xE0, 0x8B), "DISCONNECT, the server shuts down");
         assert_eq!(stream.read(&mut [0]).await.expect("in order"), 0, "and no more");

@@ -1,6 +1,6 @@
 //! Tests the parking of idle sockets with a mock `IdleSockets`.
 
-use super::{Bench, LONG};
+use super::{Fixture, LONG};
 use crate::node::{IdleSockets, ParkOutcome, ParkingTask};
 use crate::util::tasks::run_in_virtual_time;
 use broker_core::ids::ConnId;
@@ -15,16 +15,16 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::time::{sleep, timeout};
 
 #[derive(Clone, Default)]
-struct MockShelf(Rc<RefCell<Inside>>);
+struct MockIdleSockets(Rc<RefCell<MockState>>);
 
 #[derive(Default)]
-struct Inside {
+struct MockState {
     streams: BTreeMap<ConnId, DuplexStream>,
     readable: Vec<ConnId>,
     waker: Option<Waker>,
 }
 
-impl MockShelf {
+impl MockIdleSockets {
     /// Waits until exactly these connections are parked.
     async fn has(&self, conns: &[u64]) {
         let has_them = || self.0.borrow().streams.keys().map(|conn| conn.0).eq(conns.iter().copied());
@@ -33,7 +33,7 @@ impl MockShelf {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(LONG, wait).await.unwrap_or_else(|_| panic!("{conns:?} are not put away"));
+        timeout(LONG, wait).await.unwrap_or_else(|_| panic!("{conns:?} were not parked"));
     }
 
     fn tell_readable(&self, conn: ConnId) {
@@ -43,7 +43,7 @@ impl MockShelf {
     }
 }
 
-impl IdleSockets<DuplexStream> for MockShelf {
+impl IdleSockets<DuplexStream> for MockIdleSockets {
     fn put(&mut self, conn: ConnId, stream: DuplexStream) -> ParkOutcome<DuplexStream> {
         self.0.borrow_mut().streams.insert(conn, stream);
         ParkOutcome::Done
@@ -64,46 +64,52 @@ impl IdleSockets<DuplexStream> for MockShelf {
 fn idle_client_is_parked_and_unparked_on_read_or_write() {
     run_in_virtual_time(async {
         // The core forwards all received bytes to the first client.
-        let bench = Bench::new(|_, input, out| {
+        let fixture = Fixture::new(|_, input, out| {
             if let Input::ClientBytes { bytes, .. } = input {
                 out.push(Output::SendClient { conn: ConnId(1), bytes: bytes.clone() });
             }
         });
-        let drawer = MockShelf::default();
-        tokio::task::spawn_local(ParkingTask::new(bench.node.clone(), Box::new(drawer.clone())));
+        let drawer = MockIdleSockets::default();
+        tokio::task::spawn_local(ParkingTask::new(fixture.node.clone(), Box::new(drawer.clone())));
         let ((mut first, far), (mut second, other_far)) = (duplex(100), duplex(100));
-        assert!(bench.open(far) && bench.open(other_far));
-        let mut heard = [0; 1];
+        assert!(fixture.open(far) && fixture.open(other_far));
+        let mut received = [0; 1];
         for _ in 0..3 {
             drawer.has(&[1, 2]).await;
-            first.write_all(b"a").await.expect("room");
+            first.write_all(b"a").await.expect("the buffer has space");
             drawer.tell_readable(ConnId(1));
-            timeout(LONG, first.read_exact(&mut heard)).await.expect("in time").expect("heard");
-            assert_eq!((&heard, bench.node.borrow().connections()), (b"a", 2));
+            timeout(LONG, first.read_exact(&mut received))
+                .await
+                .expect("no timeout")
+                .expect("the bytes arrive");
+            assert_eq!((&received, fixture.node.borrow().connections()), (b"a", 2));
             drawer.has(&[1, 2]).await;
-            second.write_all(b"b").await.expect("room");
+            second.write_all(b"b").await.expect("the buffer has space");
             drawer.tell_readable(ConnId(2));
-            timeout(LONG, first.read_exact(&mut heard)).await.expect("in time").expect("heard");
-            assert_eq!(&heard, b"b");
+            timeout(LONG, first.read_exact(&mut received))
+                .await
+                .expect("no timeout")
+                .expect("the bytes arrive");
+            assert_eq!(&received, b"b");
         }
         drawer.has(&[1, 2]).await;
         drop(first);
         drawer.tell_readable(ConnId(1));
-        bench.until("the core knows that it has hung up", |seen| seen.closed.contains(&ConnId(1))).await;
+        fixture.until("the core has seen the close", |observed| observed.closed.contains(&ConnId(1))).await;
     });
 }
 
 #[test]
 fn active_client_is_never_parked() {
     run_in_virtual_time(async {
-        let bench = Bench::new(super::echo);
-        let drawer = MockShelf::default();
-        tokio::task::spawn_local(ParkingTask::new(bench.node.clone(), Box::new(drawer.clone())));
+        let fixture = Fixture::new(super::echo);
+        let drawer = MockIdleSockets::default();
+        tokio::task::spawn_local(ParkingTask::new(fixture.node.clone(), Box::new(drawer.clone())));
         let (mut near, far) = duplex(100);
-        assert!(bench.open(far));
+        assert!(fixture.open(far));
         for _ in 0..1_000 {
-            near.write_all(b"x").await.expect("room");
-            timeout(LONG, near.read_exact(&mut [0])).await.expect("in time").expect("heard");
+            near.write_all(b"x").await.expect("the buffer has space");
+            timeout(LONG, near.read_exact(&mut [0])).await.expect("no timeout").expect("the bytes arrive");
             assert!(drawer.0.borrow().streams.is_empty());
             sleep(Duration::from_millis(40)).await;
         }

@@ -34,7 +34,7 @@ const OUTBOX_BYTES_MAX: u32 = 10_000;
 
 /// A summary of the inputs that the scripted core received.
 #[derive(Default)]
-struct Seen {
+struct Observed {
     received: usize,
     sent: usize,
     opened: BTreeSet<ConnId>,
@@ -49,7 +49,7 @@ type Script = dyn FnMut(Instant, &Input, &mut Vec<Output>);
 
 /// A mock core whose outputs come from a closure.
 struct Scripted {
-    seen: Rc<RefCell<Seen>>,
+    observed: Rc<RefCell<Observed>>,
     deadline: Option<Instant>,
     outputs: Vec<Output>,
     script: Box<Script>,
@@ -57,36 +57,36 @@ struct Scripted {
 
 impl Broker for Scripted {
     fn handle(&mut self, now: Instant, input: Input) {
-        let mut seen = self.seen.borrow_mut();
+        let mut observed = self.observed.borrow_mut();
         match &input {
-            Input::ClientOpened { conn, .. } => drop(seen.opened.insert(*conn)),
-            Input::ClientBytes { bytes, .. } => seen.received += bytes.len(),
-            Input::ClientSent { bytes, .. } => seen.sent += bytes,
-            Input::ClientClosed { conn } => drop(seen.closed.insert(*conn)),
+            Input::ClientOpened { conn, .. } => drop(observed.opened.insert(*conn)),
+            Input::ClientBytes { bytes, .. } => observed.received += bytes.len(),
+            Input::ClientSent { bytes, .. } => observed.sent += bytes,
+            Input::ClientClosed { conn } => drop(observed.closed.insert(*conn)),
             Input::ChangeMembers { .. } => {}
-            Input::Persisted { write } => seen.persisted = Some(*write),
-            Input::Authenticated { decision, .. } => seen.decisions.push(match decision {
+            Input::Persisted { write } => observed.persisted = Some(*write),
+            Input::Authenticated { decision, .. } => observed.decisions.push(match decision {
                 Decision::Allowed(_) => "allowed",
                 Decision::BadUserNameOrPassword => "bad password",
                 Decision::NotAuthorized => "not authorized",
                 Decision::Unavailable => "unavailable",
             }),
             Input::Wake => {
-                seen.wakes += 1;
+                observed.wakes += 1;
                 assert!(
                     self.deadline.take().is_some_and(|deadline| deadline <= now),
-                    "woken before its time"
+                    "woken before the deadline"
                 );
             }
             Input::PeerUp { .. } | Input::PeerFrame { .. } | Input::PeerDown { .. } => {}
             Input::SnapshotStored { .. } | Input::Shutdown => {}
         }
-        drop(seen);
+        drop(observed);
         (self.script)(now, &input, &mut self.outputs);
     }
 
     fn drain(&mut self, out: &mut Vec<Output>) {
-        self.seen.borrow_mut().turns += 1;
+        self.observed.borrow_mut().turns += 1;
         out.append(&mut self.outputs);
     }
 
@@ -137,14 +137,14 @@ impl Storage for Disk {
 }
 
 /// A node built from test doubles, with its turn task running.
-struct Bench<S: 'static> {
+struct Fixture<S: 'static> {
     node: SharedNode<S>,
-    seen: Rc<RefCell<Seen>>,
+    observed: Rc<RefCell<Observed>>,
     disk: Disk,
     turns: tokio::task::JoinHandle<Result<(), StorageError>>,
 }
 
-impl<S: crate::transport::Stream> Bench<S> {
+impl<S: crate::transport::Stream> Fixture<S> {
     fn new(script: impl FnMut(Instant, &Input, &mut Vec<Output>) + 'static) -> Self {
         Self::with(None, Authenticator::anonymous(Anonymous::new(Arc::from([]))), script)
     }
@@ -154,8 +154,9 @@ impl<S: crate::transport::Stream> Bench<S> {
         authenticator: Authenticator,
         script: impl FnMut(Instant, &Input, &mut Vec<Output>) + 'static,
     ) -> Self {
-        let seen = Rc::new(RefCell::new(Seen::default()));
-        let broker = Scripted { seen: seen.clone(), deadline, outputs: Vec::new(), script: Box::new(script) };
+        let observed = Rc::new(RefCell::new(Observed::default()));
+        let broker =
+            Scripted { observed: observed.clone(), deadline, outputs: Vec::new(), script: Box::new(script) };
         let disk = Disk::default();
         let node = Node::new(NodeParts {
             broker: Box::new(broker),
@@ -169,7 +170,7 @@ impl<S: crate::transport::Stream> Bench<S> {
             },
         });
         let turns = tokio::task::spawn_local(TurnTask::new(node.clone()));
-        Bench { node, seen, disk, turns }
+        Fixture { node, observed, disk, turns }
     }
 
     fn open(&self, stream: S) -> bool {
@@ -177,9 +178,9 @@ impl<S: crate::transport::Stream> Bench<S> {
     }
 
     /// Runs the node until the inputs of the core satisfy `reached`.
-    async fn until(&self, what: &str, reached: impl Fn(&Seen) -> bool) {
+    async fn until(&self, what: &str, reached: impl Fn(&Observed) -> bool) {
         let wait = async {
-            while !reached(&self.seen.borrow()) {
+            while !reached(&self.observed.borrow()) {
                 tokio::task::yield_now().await;
             }
         };
@@ -207,18 +208,21 @@ fn credentials(user: Option<&'static str>) -> Credentials {
 #[test]
 fn echoed_bytes_are_intact_and_reported_as_sent() {
     run(async {
-        let bench = Bench::new(echo);
+        let fixture = Fixture::new(echo);
         let (near, far) = duplex(3_000);
-        assert!(bench.open(far));
+        assert!(fixture.open(far));
         let data: Vec<u8> = (0..100_000_u32).map(|i| i.to_le_bytes()[0]).collect();
         let expected = data.clone();
         let (mut reading, mut writing) = tokio::io::split(near);
-        let writer = tokio::task::spawn_local(async move { writing.write_all(&data).await.expect("taken") });
+        let writer =
+            tokio::task::spawn_local(
+                async move { writing.write_all(&data).await.expect("the write succeeds") },
+            );
         let mut echoed = vec![0; expected.len()];
-        timeout(LONG, reading.read_exact(&mut echoed)).await.expect("in time").expect("echoed");
+        timeout(LONG, reading.read_exact(&mut echoed)).await.expect("no timeout").expect("echoed");
         writer.await.expect("all was written");
         assert_eq!(echoed, expected);
-        bench.until("all is credited", |seen| seen.sent == expected.len()).await;
+        fixture.until("all bytes are reported as sent", |observed| observed.sent == expected.len()).await;
     });
 }
 
@@ -271,11 +275,11 @@ impl AsyncWrite for Counting {
 }
 
 #[test]
-#[cfg_attr(madsim, ignore = "there tasks run in any order, not in that in which they were woken")]
+#[cfg_attr(madsim, ignore = "madsim does not run tasks in wake order")]
 fn concurrent_input_is_batched_into_one_write_per_client() {
     run(async {
         // The core broadcasts all received bytes to every client, twice.
-        let bench = Bench::new(|_, input, out| {
+        let fixture = Fixture::new(|_, input, out| {
             if let Input::ClientBytes { bytes, .. } = input {
                 for conn in 1..=20 {
                     let pieces = [bytes.clone(), bytes.clone()];
@@ -287,22 +291,27 @@ fn concurrent_input_is_batched_into_one_write_per_client() {
         let mut near = Vec::new();
         for _ in 0..20 {
             let (ours, theirs) = duplex(1_000);
-            assert!(bench.open(Counting { inner: theirs, writes: writes.clone() }));
+            assert!(fixture.open(Counting { inner: theirs, writes: writes.clone() }));
             near.push(ours);
         }
-        bench
-            .until("all are open, and the turn is over", |seen| seen.opened.len() == 20 && seen.turns >= 1)
+        fixture
+            .until("all are open, and the turn is over", |observed| {
+                observed.opened.len() == 20 && observed.turns >= 1
+            })
             .await;
-        let turns_before = bench.seen.borrow().turns;
+        let turns_before = fixture.observed.borrow().turns;
         for stream in &mut near {
-            stream.write_all(b"x").await.expect("room");
+            stream.write_all(b"x").await.expect("the buffer has space");
         }
-        let mut heard = [0; 40];
+        let mut received = [0; 40];
         for stream in &mut near {
-            timeout(LONG, stream.read_exact(&mut heard)).await.expect("in time").expect("heard");
+            timeout(LONG, stream.read_exact(&mut received))
+                .await
+                .expect("no timeout")
+                .expect("the bytes arrive");
         }
         assert_eq!(*writes.borrow(), 20, "800 pieces to 20 clients");
-        let turns = bench.seen.borrow().turns - turns_before;
+        let turns = fixture.observed.borrow().turns - turns_before;
         assert!(turns <= 2, "one turn, and one after the credit, not {turns}");
     });
 }
@@ -310,64 +319,64 @@ fn concurrent_input_is_batched_into_one_write_per_client() {
 #[test]
 fn full_outbox_pauses_reading() {
     run(async {
-        let bench = Bench::new(echo);
+        let fixture = Fixture::new(echo);
         let (mut near, far) = duplex(100);
-        assert!(bench.open(far));
+        assert!(fixture.open(far));
         let flood = async { near.write_all(&[0; 1_000_000]).await };
         assert!(timeout(Duration::from_millis(200), flood).await.is_err(), "the flood is stopped");
-        let received = bench.seen.borrow().received;
+        let received = fixture.observed.borrow().received;
         assert!(
             (OUTBOX_BYTES_MAX as usize..OUTBOX_BYTES_MAX as usize + 300).contains(&received),
             "{received}"
         );
         // Reading resumes once the client drains its outbox.
         let mut sink = vec![0; 5_000];
-        timeout(LONG, near.read_exact(&mut sink)).await.expect("in time").expect("echoed");
-        bench.until("more is read", |seen| seen.received > received).await;
+        timeout(LONG, near.read_exact(&mut sink)).await.expect("no timeout").expect("echoed");
+        fixture.until("more is read", |observed| observed.received > received).await;
     });
 }
 
 #[test]
 fn storage_backpressure_pauses_client_reads() {
     run(async {
-        let bench = Bench::new(echo);
+        let fixture = Fixture::new(echo);
         let (mut near, far) = duplex(1_000);
-        assert!(bench.open(far));
-        bench.disk.change(|disk| disk.full = true);
-        near.write_all(b"hello").await.expect("room");
+        assert!(fixture.open(far));
+        fixture.disk.change(|disk| disk.full = true);
+        near.write_all(b"hello").await.expect("the buffer has space");
         assert!(timeout(Duration::from_millis(50), near.read_u8()).await.is_err());
-        assert_eq!(bench.seen.borrow().received, 0);
-        bench.disk.change(|disk| disk.full = false);
-        assert_eq!(timeout(LONG, near.read_u8()).await.expect("in time").expect("echoed"), b'h');
+        assert_eq!(fixture.observed.borrow().received, 0);
+        fixture.disk.change(|disk| disk.full = false);
+        assert_eq!(timeout(LONG, near.read_u8()).await.expect("no timeout").expect("echoed"), b'h');
     });
 }
 
 #[test]
 fn core_can_pause_and_resume_reading() {
     run(async {
-        let bench = Bench::new(|_, input, out| match input {
+        let fixture = Fixture::new(|_, input, out| match input {
             Input::ClientBytes { conn, .. } => out.push(Output::ReadClient { conn: *conn, on: false }),
             Input::Persisted { .. } => out.push(Output::ReadClient { conn: ConnId(1), on: true }),
             _ => {}
         });
         let (mut near, far) = duplex(10);
-        assert!(bench.open(far));
-        near.write_all(b"first").await.expect("room");
-        bench.until("the first is read", |seen| seen.received == 5).await;
+        assert!(fixture.open(far));
+        near.write_all(b"first").await.expect("the buffer has space");
+        fixture.until("the first is read", |observed| observed.received == 5).await;
         // The pause takes effect at the end of the turn.
         tokio::task::yield_now().await;
-        near.write_all(b"second").await.expect("room");
+        near.write_all(b"second").await.expect("the buffer has space");
         tokio::time::sleep(Duration::from_millis(20)).await;
-        assert_eq!(bench.seen.borrow().received, 5);
-        bench.disk.change(|disk| disk.reports.persisted = Some(WriteId(1)));
-        bench.until("the second is read", |seen| seen.received == 11).await;
+        assert_eq!(fixture.observed.borrow().received, 5);
+        fixture.disk.change(|disk| disk.reports.persisted = Some(WriteId(1)));
+        fixture.until("the second is read", |observed| observed.received == 11).await;
     });
 }
 
 #[test]
 fn close_flushes_the_outbox_first() {
     run(async {
-        let bench = Bench::new(|_, input, out| {
+        let fixture = Fixture::new(|_, input, out| {
             if let Input::ClientBytes { conn, .. } = input {
                 let bytes = Bytes::from_static(&[9; 5_000]);
                 out.push(Output::SendClient { conn: *conn, bytes });
@@ -375,69 +384,66 @@ fn close_flushes_the_outbox_first() {
             }
         });
         let (mut near, far) = duplex(64);
-        assert!(bench.open(far));
-        near.write_all(b"x").await.expect("room");
+        assert!(fixture.open(far));
+        near.write_all(b"x").await.expect("the buffer has space");
         let mut all = Vec::new();
-        timeout(LONG, near.read_to_end(&mut all)).await.expect("in time").expect("no error");
+        timeout(LONG, near.read_to_end(&mut all)).await.expect("no timeout").expect("no error");
         assert_eq!(all, [9; 5_000]);
         drop(near);
         let ended = async {
-            while bench.node.borrow().connections() > 0 {
+            while fixture.node.borrow().connections() > 0 {
                 tokio::task::yield_now().await;
             }
         };
         timeout(LONG, ended).await.expect("the task ends with the stream");
-        assert!(bench.seen.borrow().closed.is_empty(), "the core knew already");
+        assert!(fixture.observed.borrow().closed.is_empty(), "the core knew already");
     });
 }
 
 #[test]
 fn close_times_out_if_the_client_does_not_read() {
     run(async {
-        let bench = Bench::new(|_, input, out| {
+        let fixture = Fixture::new(|_, input, out| {
             if let Input::ClientOpened { conn, .. } = input {
                 out.push(Output::SendClient { conn: *conn, bytes: Bytes::from_static(&[9; 5_000]) });
                 out.push(Output::CloseClient { conn: *conn });
             }
         });
         let (_near, far) = duplex(64);
-        assert!(bench.open(far));
+        assert!(fixture.open(far));
         let begun = tokio::time::Instant::now();
-        while bench.node.borrow().connections() > 0 {
+        while fixture.node.borrow().connections() > 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
             assert!(begun.elapsed() < LONG, "never given up");
         }
-        assert!(begun.elapsed() >= CLOSE_TIMEOUT, "it had its time");
+        assert!(begun.elapsed() >= CLOSE_TIMEOUT, "the close timeout has elapsed");
     });
 }
 
 #[test]
 fn client_close_is_reported_to_the_core() {
     run(async {
-        let bench = Bench::new(nothing);
+        let fixture = Fixture::new(nothing);
         let (near, far) = duplex(64);
-        assert!(bench.open(far));
+        assert!(fixture.open(far));
         drop(near);
-        bench.until("closed", |seen| seen.closed.contains(&ConnId(1))).await;
+        fixture.until("closed", |observed| observed.closed.contains(&ConnId(1))).await;
     });
 }
 
 #[test]
 fn connections_over_the_limit_are_rejected() {
     run(async {
-        let bench = Bench::new(nothing);
+        let fixture = Fixture::new(nothing);
         let mut near = Vec::new();
         let mut open = || {
             let (ours, theirs) = duplex(1);
             near.push(ours);
-            bench.open(theirs)
+            fixture.open(theirs)
         };
         // The configured limit, plus the extra connections that the core rejects with an MQTT
         // packet.
-        assert_eq!(
-            (0..100).filter(|_| open()).count(),
-            CONNECTIONS_MAX as usize + super::CONNECTIONS_TO_REFUSE_MAX
-        );
+        assert_eq!((0..100).filter(|_| open()).count(), CONNECTIONS_MAX as usize + super::REFUSAL_SLOTS);
     });
 }
 
@@ -446,44 +452,44 @@ fn a_deadline_wakes_the_core_once_and_not_early() {
     run(async {
         let at = Instant::from_millis(30);
         let anonymous = Authenticator::anonymous(Anonymous::new(Arc::from([])));
-        let bench: Bench<DuplexStream> = Bench::with(Some(at), anonymous, nothing);
-        bench.until("woken", |seen| seen.wakes > 0).await;
+        let fixture: Fixture<DuplexStream> = Fixture::with(Some(at), anonymous, nothing);
+        fixture.until("woken", |observed| observed.wakes > 0).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
-        assert_eq!(bench.seen.borrow().wakes, 1);
+        assert_eq!(fixture.observed.borrow().wakes, 1);
     });
 }
 
 #[test]
 fn writes_are_submitted_and_reported_when_durable() {
     run(async {
-        let bench = Bench::new(|_, input, out| {
+        let fixture = Fixture::new(|_, input, out| {
             if let Input::ClientBytes { bytes, .. } = input {
                 let records = vec![Record { lsn: Lsn(1), body: bytes.clone() }];
                 out.push(Output::Persist { write: WriteId(7), records, urgent: true });
             }
         });
         let (mut near, far) = duplex(64);
-        assert!(bench.open(far));
-        near.write_all(b"x").await.expect("room");
-        bench.until("read", |seen| seen.received == 1).await;
+        assert!(fixture.open(far));
+        near.write_all(b"x").await.expect("the buffer has space");
+        fixture.until("read", |observed| observed.received == 1).await;
         tokio::task::yield_now().await;
-        assert_eq!(bench.disk.0.borrow().asked, [WriteId(7)]);
-        assert_eq!(bench.seen.borrow().persisted, None);
-        bench.disk.change(|disk| disk.reports.persisted = Some(WriteId(7)));
-        bench.until("reported", |seen| seen.persisted == Some(WriteId(7))).await;
+        assert_eq!(fixture.disk.0.borrow().asked, [WriteId(7)]);
+        assert_eq!(fixture.observed.borrow().persisted, None);
+        fixture.disk.change(|disk| disk.reports.persisted = Some(WriteId(7)));
+        fixture.until("reported", |observed| observed.persisted == Some(WriteId(7))).await;
     });
 }
 
 #[test]
 fn disk_failure_stops_the_node_before_any_output() {
     run(async {
-        let bench = Bench::new(echo);
+        let fixture = Fixture::new(echo);
         let (mut near, far) = duplex(64);
-        assert!(bench.open(far));
-        bench.until("open", |seen| seen.opened.len() == 1).await;
-        bench.disk.0.borrow_mut().failed = true;
-        near.write_all(b"x").await.expect("room");
-        let ended = timeout(LONG, bench.turns).await.expect("in time").expect("no panic");
+        assert!(fixture.open(far));
+        fixture.until("open", |observed| observed.opened.len() == 1).await;
+        fixture.disk.0.borrow_mut().failed = true;
+        near.write_all(b"x").await.expect("the buffer has space");
+        let ended = timeout(LONG, fixture.turns).await.expect("no timeout").expect("no panic");
         assert_eq!(ended, Err(StorageError::ThreadGone));
         assert!(timeout(Duration::from_millis(20), near.read_u8()).await.is_err(), "nothing was sent");
     });
@@ -492,21 +498,21 @@ fn disk_failure_stops_the_node_before_any_output() {
 #[test]
 fn shutdown_completes_after_the_last_client_closes() {
     run(async {
-        let bench = Bench::new(|_, input, out| {
+        let fixture = Fixture::new(|_, input, out| {
             if let Input::Shutdown = input {
                 out.push(Output::SendClient { conn: ConnId(1), bytes: Bytes::from_static(b"bye") });
                 out.push(Output::CloseClient { conn: ConnId(1) });
             }
         });
         let (mut near, far) = duplex(64);
-        assert!(bench.open(far));
-        bench.node.borrow_mut().shut_down();
-        assert!(!bench.open(duplex(1).1), "no new client");
+        assert!(fixture.open(far));
+        fixture.node.borrow_mut().shut_down();
+        assert!(!fixture.open(duplex(1).1), "no new client");
         let mut all = Vec::new();
-        timeout(LONG, near.read_to_end(&mut all)).await.expect("in time").expect("no error");
+        timeout(LONG, near.read_to_end(&mut all)).await.expect("no timeout").expect("no error");
         assert_eq!(all, b"bye");
         drop(near);
-        let ended = timeout(LONG, bench.turns).await.expect("in time").expect("no panic");
+        let ended = timeout(LONG, fixture.turns).await.expect("no timeout").expect("no panic");
         assert_eq!(ended, Ok(()));
     });
 }
@@ -517,7 +523,7 @@ fn password_checks_are_asynchronous_and_bounded() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("passwords");
         Passwords::set(&path, "alice", b"secret").expect("a new file");
-        let passwords = Arc::new(Passwords::read(&path).expect("what we wrote"));
+        let passwords = Arc::new(Passwords::read(&path).expect("the file is valid"));
         let gate = PasswordGate::new(Arc::from([]), passwords, false);
         let ask_all = |_: Instant, input: &Input, out: &mut Vec<Output>| {
             if let Input::ClientOpened { conn, .. } = input {
@@ -527,15 +533,15 @@ fn password_checks_are_asynchronous_and_bounded() {
                 );
             }
         };
-        let bench = Bench::with(
+        let fixture = Fixture::with(
             None,
             Authenticator::passwords(gate, AuthLimits { at_once_max: 2, waiting_max: 2 }),
             ask_all,
         );
         let (_near, far) = duplex(1);
-        assert!(bench.open(far));
-        bench.until("all are answered", |seen| seen.decisions.len() == 4).await;
-        let mut decisions = bench.seen.borrow().decisions.clone();
+        assert!(fixture.open(far));
+        fixture.until("all are answered", |observed| observed.decisions.len() == 4).await;
+        let mut decisions = fixture.observed.borrow().decisions.clone();
         // The request without a user name and the one over the queue limit are answered
         // immediately. The other two are answered when their checks finish, in any order.
         assert_eq!(decisions[..2], ["not authorized", "unavailable"]);
@@ -550,7 +556,11 @@ fn password_check_is_skipped_for_closed_connection() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("passwords");
         Passwords::set(&path, "alice", b"secret").expect("a new file");
-        let gate = PasswordGate::new(Arc::from([]), Arc::new(Passwords::read(&path).expect("ours")), false);
+        let gate = PasswordGate::new(
+            Arc::from([]),
+            Arc::new(Passwords::read(&path).expect("the input is valid")),
+            false,
+        );
         let ask_and_close = |_: Instant, input: &Input, out: &mut Vec<Output>| {
             if let Input::ClientOpened { conn, .. } = input {
                 let conn = *conn;
@@ -564,11 +574,11 @@ fn password_check_is_skipped_for_closed_connection() {
             }
         };
         let bounds = AuthLimits { at_once_max: 1, waiting_max: 3 };
-        let bench = Bench::with(None, Authenticator::passwords(gate, bounds), ask_and_close);
+        let fixture = Fixture::with(None, Authenticator::passwords(gate, bounds), ask_and_close);
         let near_ends: Vec<_> =
-            (0..3).map(|_| duplex(1)).map(|(near, far)| (near, bench.open(far))).collect();
+            (0..3).map(|_| duplex(1)).map(|(near, far)| (near, fixture.open(far))).collect();
         assert!(near_ends.iter().all(|(_, taken)| *taken));
-        bench.until("those who are there are answered", |seen| seen.decisions.len() == 2).await;
-        assert_eq!(bench.seen.borrow().decisions, ["allowed", "allowed"]);
+        fixture.until("the connected clients are answered", |observed| observed.decisions.len() == 2).await;
+        assert_eq!(fixture.observed.borrow().decisions, ["allowed", "allowed"]);
     });
 }

@@ -1,8 +1,8 @@
 //! Tests when sockets are offered to I/O threads, and when those threads are woken.
 
-use super::{Bench, Bytes, ConnId, DuplexStream, Input, Instant, Output, duplex, run};
+use super::{Bytes, ConnId, DuplexStream, Fixture, Input, Instant, Output, duplex, run};
 use crate::node::OffloadPool;
-use crate::node::link::USES_BEFORE_OFFLOAD;
+use crate::node::client::USES_BEFORE_OFFLOAD;
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
@@ -30,22 +30,22 @@ impl OffloadPool<DuplexStream> for Exchange {
 #[test]
 fn receive_only_client_is_offloaded_and_still_read() {
     run(async {
-        let bench = Bench::new(|_, input, out| {
+        let fixture = Fixture::new(|_, input, out| {
             if let Input::SnapshotStored { .. } = input {
                 out.push(Output::SendClient { conn: ConnId(1), bytes: Bytes::from_static(b"x") });
             }
         });
         let ((mut at_home, far), (mut moved, stream)) = (duplex(100), duplex(100));
-        bench.node.borrow_mut().spread_over(Box::new(Exchange { stream, is_done: false }));
-        assert!(bench.open(far));
+        fixture.node.borrow_mut().set_offload_pool(Box::new(Exchange { stream, is_done: false }));
+        assert!(fixture.open(far));
         let messages = usize::from(USES_BEFORE_OFFLOAD) + 1;
         for sent in 1..=messages {
-            bench.disk.change(|disk| disk.reports.snapshots.push(Default::default()));
-            bench.until("it is sent", |seen| seen.sent == sent).await;
+            fixture.disk.change(|disk| disk.reports.snapshots.push(Default::default()));
+            fixture.until("it is sent", |observed| observed.sent == sent).await;
         }
         assert_eq!(at_home.read(&mut [0; 100]).await.expect("open"), messages);
         moved.write_all(b"ping").await.expect("open");
-        bench.until("it is read where it is now", |seen| seen.received == 4).await;
+        fixture.until("the offloaded stream is read", |observed| observed.received == 4).await;
     });
 }
 
@@ -78,7 +78,7 @@ impl OffloadPool<DuplexStream> for EverySecond {
 #[test]
 fn offloaded_sockets_are_flushed_before_local_ones() {
     run(async {
-        let bench = Bench::new(|_, input, out| {
+        let fixture = Fixture::new(|_, input, out| {
             if let Input::SnapshotStored { .. } = input {
                 let send = |conn| Output::SendClient { conn: ConnId(conn), bytes: Bytes::from_static(b"x") };
                 out.extend((1..=4).map(send));
@@ -88,10 +88,10 @@ fn offloaded_sockets_are_flushed_before_local_ones() {
         let had_news = Rc::new(RefCell::new(Vec::new()));
         let threads =
             EverySecond { serves_next: false.into(), clients: clients.into(), had_news: had_news.clone() };
-        bench.node.borrow_mut().spread_over(Box::new(threads));
-        assert!(streams.into_iter().all(|stream| bench.open(stream)));
-        bench.disk.change(|disk| disk.reports.snapshots.push(Default::default()));
-        bench.until("all is sent", |seen| seen.sent == 4).await;
+        fixture.node.borrow_mut().set_offload_pool(Box::new(threads));
+        assert!(streams.into_iter().all(|stream| fixture.open(stream)));
+        fixture.disk.change(|disk| disk.reports.snapshots.push(Default::default()));
+        fixture.until("all is sent", |observed| observed.sent == 4).await;
         let first = had_news.take().into_iter().find(|news| news.contains(&true));
         assert_eq!(first, Some(vec![false, true, false, true]));
     });

@@ -1,7 +1,7 @@
 //! The alert rules: derives the current alert conditions from a node's state.
 
 use crate::config::AlertOptions;
-use crate::os::host_stats::Machine;
+use crate::os::host_stats::HostStats;
 use broker_core::ids::NodeId;
 use broker_core::internal::message::node_of;
 use broker_core::time::Duration;
@@ -31,7 +31,7 @@ pub(super) struct RuleInput {
     /// Messages dropped at full queues in the last minute.
     pub(super) queue_drops: u64,
     pub(super) view: NodeView,
-    pub(super) machine: Machine,
+    pub(super) machine: HostStats,
     /// The time until the certificate expires.
     pub(super) certificate: Option<Duration>,
     /// Connections refused for bad credentials or missing authorization in the last minute.
@@ -182,7 +182,7 @@ fn quoted(client: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{AlertOptions, DAY, Duration, Health, Machine, NodeId, NodeView, RuleInput, judge, quoted};
+    use super::{AlertOptions, DAY, Duration, Health, HostStats, NodeId, NodeView, RuleInput, judge, quoted};
     use broker_core::ids::ShardId;
     use broker_core::view::{FullestQueue, ShardStats, ShardView};
     use serde_json::{Value, json};
@@ -216,7 +216,11 @@ mod tests {
                 Some(1),
                 Some(ShardStats { behind: [(NodeId(2), Some(10_000))].into(), ..ShardStats::default() }),
             )),
-            machine: Machine { disk_free_bytes: Some(10), disk_total_bytes: Some(100), ..Machine::default() },
+            machine: HostStats {
+                disk_free_bytes: Some(10),
+                disk_total_bytes: Some(100),
+                ..HostStats::default()
+            },
             certificate: Some(DAY * 14),
             failed_logins: 30,
             ..RuleInput::default()
@@ -238,7 +242,7 @@ mod tests {
             ("queue_nearly_full", RuleInput { view: with(shard(Some(1), Some(full))), ..well() }),
             (
                 "disk_nearly_full",
-                RuleInput { machine: Machine { disk_free_bytes: Some(9), ..well().machine }, ..well() },
+                RuleInput { machine: HostStats { disk_free_bytes: Some(9), ..well().machine }, ..well() },
             ),
             (
                 "certificate_expires",

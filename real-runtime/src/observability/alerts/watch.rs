@@ -5,7 +5,7 @@ use super::tracker::State;
 use super::webhook::Webhook;
 use super::{AlertTracker, Notice};
 use crate::config::Config;
-use crate::os::host_stats::Machine;
+use crate::os::host_stats::HostStats;
 use crate::transport::tls::Keys;
 use crate::util::clock;
 use broker_core::codec::ReasonCode;
@@ -61,7 +61,7 @@ pub(crate) fn watch<H: AlertHost>(
             let refused = codes.iter().filter_map(|code| view.counters.refused.get(&code.code()));
             let facts = RuleInput {
                 queue_drops: drops.in_last_minute(health.queue_drops.count, now),
-                machine: Machine::disk_of(&data),
+                machine: HostStats::sample_disk(&data),
                 certificate: keys.time_left(),
                 failed_logins: refusals.in_last_minute(refused.sum(), now),
                 view,

@@ -2,7 +2,7 @@
 //! no timeout; the caller owns the time.
 
 use super::{
-    ANYBODY, DUPLEX_MARKER, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Peer,
+    ANY_NODE, DUPLEX_MARKER, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Peer,
 };
 use crate::peer::hello::{BODY_BYTES_MAX, Challenge, HEADER_BYTES, Header, Hello, Message};
 use crate::peer::refusal::Refusal;
@@ -31,10 +31,10 @@ pub(crate) struct Exchange {
 /// the proofs cover.
 #[derive(Debug)]
 enum State {
-    Challenge { wanted: NodeId, hello: Vec<u8> },
-    Welcome { met: HandshakeOutcome },
+    Challenge { target: NodeId, hello: Vec<u8> },
+    Welcome { outcome: HandshakeOutcome },
     Hello { wall_s: u64 },
-    Proof { met: HandshakeOutcome, secret: Secret, hello: Vec<u8>, challenge: Vec<u8> },
+    Proof { outcome: HandshakeOutcome, secret: Secret, hello: Vec<u8>, challenge: Vec<u8> },
 }
 
 /// The result of [`Exchange::receive`].
@@ -45,25 +45,31 @@ pub(crate) enum Step {
     /// Send this message and go on reading.
     Reply(Vec<u8>),
     /// The other side is authenticated. Send `reply` before any frame.
-    Done { met: HandshakeOutcome, reply: Option<Vec<u8>> },
+    Done { outcome: HandshakeOutcome, reply: Option<Vec<u8>> },
     /// The handshake has failed. Send `reply`, then close the connection.
     Failed { error: HandshakeError, reply: Option<Vec<u8>> },
 }
 
 impl Exchange {
-    /// Starts the dialler's side of a handshake with `wanted`. Also returns the first message to
+    /// Starts the dialler's side of a handshake with `target`. Also returns the first message to
     /// send.
-    pub(crate) fn dial(us: &Identity, wanted: NodeId, nonce: Nonce) -> (Self, Vec<u8>) {
-        let cluster = us.cluster.as_bytes().to_vec();
-        let hello =
-            Message::Hello(Hello { cluster, from: us.node, to: wanted, life: us.life, nonce }).encode();
-        let state = State::Challenge { wanted, hello: hello.clone() };
+    pub(crate) fn dial(identity: &Identity, target: NodeId, nonce: Nonce) -> (Self, Vec<u8>) {
+        let cluster = identity.cluster.as_bytes().to_vec();
+        let hello = Message::Hello(Hello {
+            cluster,
+            from: identity.node,
+            to: target,
+            boot_epoch: identity.life,
+            nonce,
+        })
+        .encode();
+        let state = State::Challenge { target, hello: hello.clone() };
         (Exchange { nonce, state, input: Vec::new() }, hello)
     }
 
     /// Starts the acceptor's side. `wall_s` is the current Unix time in seconds, for checking the
     /// expiry of invitations.
-    pub(crate) fn answer(nonce: Nonce, wall_s: u64) -> Self {
+    pub(crate) fn accept(nonce: Nonce, wall_s: u64) -> Self {
         Exchange { nonce, state: State::Hello { wall_s }, input: Vec::new() }
     }
 
@@ -73,13 +79,13 @@ impl Exchange {
         HEADER_BYTES + body_bytes - self.input.len()
     }
 
-    /// Consumes at most [`Exchange::bytes_wanted`] of `bytes`. `life_least` returns the highest
+    /// Consumes at most [`Exchange::bytes_wanted`] of `bytes`. `min_boot_epoch` returns the highest
     /// boot epoch seen from a member, or `None` for a non-member.
     pub(crate) fn receive(
         &mut self,
         bytes: &mut impl Buf,
-        us: &Identity,
-        life_least: impl Fn(NodeId) -> Option<u64>,
+        identity: &Identity,
+        min_boot_epoch: impl Fn(NodeId) -> Option<u64>,
     ) -> Step {
         let wanted = self.bytes_wanted();
         self.input.put(bytes.take(wanted));
@@ -96,7 +102,7 @@ impl Exchange {
         let message = Message::decode(&header, &self.input[HEADER_BYTES..]);
         self.input.clear();
         match message {
-            Some(message) => self.on_message(message, us, life_least),
+            Some(message) => self.on_message(message, identity, min_boot_epoch),
             None => fail(HandshakeError::Nonsense),
         }
     }
@@ -104,63 +110,64 @@ impl Exchange {
     fn on_message(
         &mut self,
         message: Message,
-        us: &Identity,
-        life_least: impl Fn(NodeId) -> Option<u64>,
+        identity: &Identity,
+        min_boot_epoch: impl Fn(NodeId) -> Option<u64>,
     ) -> Step {
         match (&self.state, message) {
             (_, Message::Refused(why)) => fail(HandshakeError::RefusedByThem(why)),
             (State::Hello { wall_s }, Message::Hello(hello)) => {
-                let is_known = life_least(hello.from).is_some();
-                self.on_hello(hello, us, is_known, *wall_s)
+                let is_known = min_boot_epoch(hello.from).is_some();
+                self.on_hello(hello, identity, is_known, *wall_s)
             }
-            (State::Challenge { wanted, hello }, Message::Challenge(challenge)) => {
-                if !us.secret.verify(&[DIALLED, hello, &unproven(&challenge)], &challenge.proof) {
-                    return refuse(Some(*wanted), Refusal::WrongSecret);
+            (State::Challenge { target, hello }, Message::Challenge(challenge)) => {
+                if !identity.secret.verify(&[DIALLED, hello, &without_proof(&challenge)], &challenge.proof) {
+                    return refuse(Some(*target), Refusal::WrongSecret);
                 }
-                if life_least(*wanted).is_some_and(|least| challenge.life < least) {
-                    return refuse(Some(*wanted), Refusal::OlderLife);
+                if min_boot_epoch(*target).is_some_and(|least| challenge.boot_epoch < least) {
+                    return refuse(Some(*target), Refusal::OlderLife);
                 }
-                let peer = Peer { node: *wanted, life: challenge.life };
-                let met =
-                    HandshakeOutcome { peer, talks_back: both_support_duplex(&self.nonce, &challenge.nonce) };
-                let proof = us.secret.prove(&[DIALLER, hello, &Message::Challenge(challenge).encode()]);
-                self.state = State::Welcome { met };
+                let peer = Peer { node: *target, life: challenge.boot_epoch };
+                let outcome =
+                    HandshakeOutcome { peer, is_duplex: both_support_duplex(&self.nonce, &challenge.nonce) };
+                let proof = identity.secret.prove(&[DIALLER, hello, &Message::Challenge(challenge).encode()]);
+                self.state = State::Welcome { outcome };
                 Step::Reply(Message::Proof(proof).encode())
             }
-            (State::Proof { met, secret, hello, challenge }, Message::Proof(proof)) => {
-                let Peer { node, life } = met.peer;
+            (State::Proof { outcome, secret, hello, challenge }, Message::Proof(proof)) => {
+                let Peer { node, life: boot_epoch } = outcome.peer;
                 if !secret.verify(&[DIALLER, hello, challenge], &proof) {
                     return refuse(Some(node), Refusal::WrongSecret);
                 }
                 // Check the claimed boot epoch only after the node has authenticated.
-                if life_least(node).is_some_and(|least| life < least) {
+                if min_boot_epoch(node).is_some_and(|least| boot_epoch < least) {
                     return refuse(Some(node), Refusal::OlderLife);
                 }
-                Step::Done { met: *met, reply: Some(Message::Welcome.encode()) }
+                Step::Done { outcome: *outcome, reply: Some(Message::Welcome.encode()) }
             }
-            (State::Welcome { met }, Message::Welcome) => Step::Done { met: *met, reply: None },
+            (State::Welcome { outcome }, Message::Welcome) => Step::Done { outcome: *outcome, reply: None },
             _ => fail(HandshakeError::Nonsense),
         }
     }
 
     /// Handles the dialler's `Hello`. `is_known` is true if the claimed node ID is a member's.
-    fn on_hello(&mut self, hello: Hello, us: &Identity, is_known: bool, wall_s: u64) -> Step {
-        let peer = Peer { node: hello.from, life: hello.life };
+    fn on_hello(&mut self, hello: Hello, identity: &Identity, is_known: bool, wall_s: u64) -> Step {
+        let peer = Peer { node: hello.from, life: hello.boot_epoch };
         let is_invited = peer.node == INVITED && !is_known;
-        if let Some(why) = validate_hello(us, &hello, peer.node == OPERATOR || is_invited || is_known) {
+        if let Some(why) = validate_hello(identity, &hello, peer.node == OPERATOR || is_invited || is_known) {
             return refuse(Some(peer.node), why);
         }
         if is_invited && peer.life < wall_s {
             return refuse(Some(peer.node), Refusal::Expired);
         }
-        let secret = if is_invited { us.secret.invitation(peer.life) } else { us.secret.clone() };
-        let met = HandshakeOutcome { peer, talks_back: both_support_duplex(&self.nonce, &hello.nonce) };
+        let secret = if is_invited { identity.secret.invitation(peer.life) } else { identity.secret.clone() };
+        let outcome = HandshakeOutcome { peer, is_duplex: both_support_duplex(&self.nonce, &hello.nonce) };
         // The encoding is canonical, so re-encoding reproduces the received bytes.
         let hello = Message::Hello(hello).encode();
-        let mut challenge = Challenge { life: us.life, nonce: self.nonce, proof: [0; PROOF_BYTES] };
-        challenge.proof = secret.prove(&[DIALLED, &hello, &unproven(&challenge)]);
+        let mut challenge =
+            Challenge { boot_epoch: identity.life, nonce: self.nonce, proof: [0; PROOF_BYTES] };
+        challenge.proof = secret.prove(&[DIALLED, &hello, &without_proof(&challenge)]);
         let challenge = Message::Challenge(challenge).encode();
-        self.state = State::Proof { met, secret, hello, challenge: challenge.clone() };
+        self.state = State::Proof { outcome, secret, hello, challenge: challenge.clone() };
         Step::Reply(challenge)
     }
 
@@ -168,8 +175,8 @@ impl Exchange {
     fn claimed_peer(&self) -> Option<NodeId> {
         match &self.state {
             State::Hello { .. } => None,
-            State::Challenge { wanted, .. } => Some(*wanted),
-            State::Welcome { met } | State::Proof { met, .. } => Some(met.peer.node),
+            State::Challenge { target, .. } => Some(*target),
+            State::Welcome { outcome } | State::Proof { outcome, .. } => Some(outcome.peer.node),
         }
     }
 }
@@ -183,12 +190,14 @@ fn refuse(who: Option<NodeId>, why: Refusal) -> Step {
     Step::Failed { error: HandshakeError::Refused { who, why }, reply }
 }
 
-fn validate_hello(us: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {
-    if hello.cluster != us.cluster.as_bytes() {
+fn validate_hello(identity: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {
+    if hello.cluster != identity.cluster.as_bytes() {
         Some(Refusal::OtherCluster)
-    } else if hello.to != us.node && !(hello.to == ANYBODY && [OPERATOR, INVITED].contains(&hello.from)) {
+    } else if hello.to != identity.node
+        && !(hello.to == ANY_NODE && [OPERATOR, INVITED].contains(&hello.from))
+    {
         Some(Refusal::OtherNode)
-    } else if hello.from == us.node {
+    } else if hello.from == identity.node {
         Some(Refusal::SameNode)
     } else if !is_member {
         Some(Refusal::NotMember)
@@ -203,6 +212,6 @@ fn both_support_duplex(one: &Nonce, other: &Nonce) -> bool {
 }
 
 /// The part of the challenge that its proof covers: the message with a zeroed proof.
-pub(super) fn unproven(challenge: &Challenge) -> Vec<u8> {
+pub(super) fn without_proof(challenge: &Challenge) -> Vec<u8> {
     Message::Challenge(Challenge { proof: [0; PROOF_BYTES], ..challenge.clone() }).encode()
 }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   dialler                                   acceptor
-//!     Hello: cluster, from, to, life, nonce ──►
-//!     ◄── Challenge: life, nonce, proof             or Refused
+//!     Hello: cluster, from, to, epoch, nonce ─►
+//!     ◄── Challenge: epoch, nonce, proof            or Refused
 //!     Proof ──►                                     or Refused
 //!     ◄── Welcome                                   or Refused
 //! ```
@@ -11,13 +11,13 @@
 //! A proof is an HMAC-SHA-256 keyed with the cluster secret. It covers the prover's role and the
 //! transcript so far, which includes a fresh nonce from each side, so it cannot be replayed on
 //! another connection. The role and both node IDs also prevent reflecting a proof back to its
-//! sender. `life` is the sender's boot epoch.
+//! sender. `epoch` is the sender's boot epoch.
 //!
 //! A dialler that identifies as [`OPERATOR`] is an admin client rather than a member. Knowing the
 //! secret is sufficient authorization. After the handshake, its connection carries admin requests
 //! ([`super::admin_protocol`]).
 //!
-//! The protocol logic is a sans-IO state machine. [`dial`] and [`answer`] run it over a stream.
+//! The protocol logic is a sans-IO state machine. [`dial`] and [`accept`] run it over a stream.
 
 mod exchange;
 
@@ -49,8 +49,8 @@ pub const OPERATOR: NodeId = NodeId(0);
 pub const INVITED: NodeId = NodeId(u32::MAX);
 
 /// A wildcard target with which an admin client or invited node accepts whichever member answers.
-/// The version built from commit 9b8caab refuses it.
-pub const ANYBODY: NodeId = NodeId(0);
+/// The first release refuses it.
+pub const ANY_NODE: NodeId = NodeId(0);
 
 /// This node's identity in the handshake.
 #[derive(Clone, Debug)]
@@ -80,7 +80,7 @@ pub(crate) struct HandshakeOutcome {
     /// The remote side's identity.
     pub(crate) peer: Peer,
     /// Whether both sides can send frames on a connection that they accepted.
-    pub(crate) talks_back: bool,
+    pub(crate) is_duplex: bool,
 }
 
 /// Why a handshake failed.
@@ -105,20 +105,18 @@ impl fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             HandshakeError::Lost(error) if error.kind() == io::ErrorKind::UnexpectedEof => f.write_str(
-                "the connection ended during the handshake; if only one of the two members encrypts, set `cluster.ca` on \
-                 all or on none",
+                "the connection ended during the handshake; if only one of the two members uses TLS, set \
+                 `cluster.ca` on all members or on none",
             ),
-            HandshakeError::Lost(error) => write!(f, "the connection broke during the handshake: {error}"),
-            HandshakeError::Nonsense => {
-                f.write_str(
-                    "what answers does not speak as a member of a cluster; correct the address, or set `cluster.ca` on all \
-                     members or on none",
-                )
-            }
-            HandshakeError::Refused { why, .. } => write!(f, "refused: {why}"),
-            HandshakeError::RefusedByThem(Some(why)) => write!(f, "it refused: {why}"),
+            HandshakeError::Lost(error) => write!(f, "the connection failed during the handshake: {error}"),
+            HandshakeError::Nonsense => f.write_str(
+                "the peer does not speak the cluster protocol; correct the address, or set `cluster.ca` on \
+                     all members or on none",
+            ),
+            HandshakeError::Refused { why, .. } => write!(f, "this node refused the peer: {why}"),
+            HandshakeError::RefusedByThem(Some(why)) => write!(f, "the peer refused this node: {why}"),
             HandshakeError::RefusedByThem(None) => {
-                f.write_str("it refused, for a reason that this version does not know")
+                f.write_str("the peer refused this node with an unknown reason code; see the log of the peer")
             }
         }
     }
@@ -132,51 +130,51 @@ impl From<io::Error> for HandshakeError {
     }
 }
 
-/// Performs the dialler's side of the handshake with node `wanted`. `nonce` must be fresh and
-/// random. `life_least` is the highest boot epoch seen from `wanted` so far.
+/// Performs the dialler's side of the handshake with node `target`. `nonce` must be fresh and
+/// random. `min_boot_epoch` is the highest boot epoch seen from `target` so far.
 ///
 /// # Errors
 /// If either side refuses the other, or the connection fails. The connection is unusable
 /// afterwards.
 pub async fn dial<S>(
     stream: &mut S,
-    us: &Identity,
-    wanted: NodeId,
+    identity: &Identity,
+    target: NodeId,
     nonce: Nonce,
-    life_least: u64,
+    min_boot_epoch: u64,
 ) -> Result<Peer, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let (exchange, hello) = Exchange::dial(us, wanted, nonce);
+    let (exchange, hello) = Exchange::dial(identity, target, nonce);
     send(stream, &hello).await?;
-    complete(stream, exchange, us, |_| Some(life_least)).await
+    complete(stream, exchange, identity, |_| Some(min_boot_epoch)).await
 }
 
 /// Performs the acceptor's side of the handshake and returns the dialler's identity. `nonce` must
-/// be fresh and random. `life_least` returns the highest boot epoch seen from a member, or `None`
+/// be fresh and random. `min_boot_epoch` returns the highest boot epoch seen from a member, or `None`
 /// for a non-member. The boot epoch of [`OPERATOR`] is not checked.
 ///
 /// # Errors
 /// If either side refuses the other, or the connection fails. The connection is unusable
 /// afterwards.
-pub async fn answer<S>(
+pub async fn accept<S>(
     stream: &mut S,
-    us: &Identity,
+    identity: &Identity,
     nonce: Nonce,
-    life_least: impl Fn(NodeId) -> Option<u64>,
+    min_boot_epoch: impl Fn(NodeId) -> Option<u64>,
 ) -> Result<Peer, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    complete(stream, Exchange::answer(nonce, now_s()), us, life_least).await
+    complete(stream, Exchange::accept(nonce, now_s()), identity, min_boot_epoch).await
 }
 
 /// Applies the handshake timeout to `handshake`, which may include connecting.
 ///
 /// # Errors
 /// Any error of `handshake`. A timeout is reported as a lost connection.
-pub async fn in_time<T>(
+pub async fn with_timeout<T>(
     handshake: impl Future<Output = Result<T, HandshakeError>>,
 ) -> Result<T, HandshakeError> {
     match timeout(HANDSHAKE_TIMEOUT, handshake).await {
@@ -201,7 +199,7 @@ pub fn nonce() -> io::Result<Nonce> {
 /// If the operating system's random number generator fails.
 pub(crate) fn member_nonce() -> io::Result<Nonce> {
     let mut nonce = nonce()?;
-    *nonce.last_chunk_mut().expect("it is longer") = DUPLEX_MARKER;
+    *nonce.last_chunk_mut().expect("a nonce is longer than the marker") = DUPLEX_MARKER;
     Ok(nonce)
 }
 
@@ -214,8 +212,8 @@ pub(crate) fn now_s() -> u64 {
 async fn complete<S>(
     stream: &mut S,
     mut exchange: Exchange,
-    us: &Identity,
-    life_least: impl Fn(NodeId) -> Option<u64>,
+    identity: &Identity,
+    min_boot_epoch: impl Fn(NodeId) -> Option<u64>,
 ) -> Result<Peer, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -224,15 +222,15 @@ where
     loop {
         let bytes = &mut buffer[..exchange.bytes_wanted()];
         stream.read_exact(bytes).await?;
-        let step = exchange.receive(&mut &*bytes, us, &life_least);
+        let step = exchange.receive(&mut &*bytes, identity, &min_boot_epoch);
         match step {
             Step::Incomplete => {}
             Step::Reply(message) => send(stream, &message).await?,
-            Step::Done { met, reply } => {
+            Step::Done { outcome, reply } => {
                 if let Some(message) = reply {
                     send(stream, &message).await?;
                 }
-                return Ok(met.peer);
+                return Ok(outcome.peer);
             }
             Step::Failed { error, reply } => {
                 // Shut down gracefully, so that the peer receives the refusal before the close. If

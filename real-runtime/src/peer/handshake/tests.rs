@@ -1,6 +1,6 @@
-use super::exchange::{DIALLED, unproven};
+use super::exchange::{DIALLED, without_proof};
 use super::{
-    ANYBODY, HandshakeError, INVITED, Identity, Nonce, OPERATOR, Peer, Refusal, Secret, answer, dial,
+    ANY_NODE, HandshakeError, INVITED, Identity, Nonce, OPERATOR, Peer, Refusal, Secret, accept, dial,
 };
 use crate::peer::hello::{Challenge, HEADER_BYTES, Header, Hello, Message};
 use broker_core::ids::NodeId;
@@ -15,12 +15,12 @@ use tokio::io::{
 use tokio::time::timeout;
 
 const LONG: Duration = Duration::from_secs(10);
-const ROOM: usize = 4_096;
+const BUFFER_BYTES: usize = 4_096;
 
 type Outcome = Result<Peer, HandshakeError>;
 
 fn run<T>(test: impl Future<Output = T>) -> T {
-    crate::util::tasks::run(async { timeout(LONG, test).await.expect("in time") })
+    crate::util::tasks::run(async { timeout(LONG, test).await.expect("no timeout") })
 }
 
 fn secret(text: &str) -> Secret {
@@ -36,19 +36,19 @@ fn member(node: u32) -> Identity {
 }
 
 /// Runs a handshake in which `one` dials `two`, expecting node `wanted`. Both have seen boot epoch
-/// `life_least` from every member.
-fn handshake_as(one: &Identity, two: &Identity, wanted: u32, life_least: u64) -> (Outcome, Outcome) {
-    let (mut near, mut far) = duplex(ROOM);
+/// `min_boot_epoch` from every member.
+fn handshake_as(one: &Identity, two: &Identity, wanted: u32, min_boot_epoch: u64) -> (Outcome, Outcome) {
+    let (mut near, mut far) = duplex(BUFFER_BYTES);
     run(async {
         both(
-            dial(&mut near, one, NodeId(wanted), [1; 32], life_least),
-            answer(&mut far, two, [2; 32], |node| (1..=3).contains(&node.0).then_some(life_least)),
+            dial(&mut near, one, NodeId(wanted), [1; 32], min_boot_epoch),
+            accept(&mut far, two, [2; 32], |node| (1..=3).contains(&node.0).then_some(min_boot_epoch)),
         )
         .await
     })
 }
 
-fn meet(one: &Identity, two: &Identity) -> (Outcome, Outcome) {
+fn handshake(one: &Identity, two: &Identity) -> (Outcome, Outcome) {
     handshake_as(one, two, two.node.0, 0)
 }
 
@@ -72,26 +72,26 @@ fn refused(outcomes: (Outcome, Outcome)) -> (&'static str, Refusal) {
 fn members_authenticate_each_other() {
     let one = member(1);
     let two = Identity { life: 9, ..member(2) };
-    let (to_one, to_two) = meet(&one, &two);
+    let (to_one, to_two) = handshake(&one, &two);
     assert_eq!(to_one.expect("a member"), Peer { node: NodeId(2), life: 9 });
     assert_eq!(to_two.expect("a member"), Peer { node: NodeId(1), life: 5 });
     let (one, two) =
         (Identity { secret: Secret::none(), ..member(1) }, Identity { secret: Secret::none(), ..member(2) });
-    assert!(meet(&one, &two).0.is_ok(), "without a secret, too, if nobody has one");
+    assert!(handshake(&one, &two).0.is_ok(), "members without a secret accept each other");
 }
 
 #[test]
 fn each_refusal_is_reported_to_both_sides() {
     let (one, two) = (member(1), member(2));
     let other_cluster = Identity { cluster: "laboratory".to_owned(), ..member(1) };
-    assert_eq!(refused(meet(&other_cluster, &two)), ("the dialled", Refusal::OtherCluster));
+    assert_eq!(refused(handshake(&other_cluster, &two)), ("the dialled", Refusal::OtherCluster));
     assert_eq!(refused(handshake_as(&one, &two, 3, 0)), ("the dialled", Refusal::OtherNode));
-    assert_eq!(refused(meet(&member(2), &two)), ("the dialled", Refusal::SameNode));
-    assert_eq!(refused(meet(&member(4), &two)), ("the dialled", Refusal::NotMember));
-    let ignorant = Identity { secret: secret("another secret of some length"), ..member(1) };
-    assert_eq!(refused(meet(&ignorant, &two)), ("the dialler", Refusal::WrongSecret));
+    assert_eq!(refused(handshake(&member(2), &two)), ("the dialled", Refusal::SameNode));
+    assert_eq!(refused(handshake(&member(4), &two)), ("the dialled", Refusal::NotMember));
+    let without_secret = Identity { secret: secret("another secret of some length"), ..member(1) };
+    assert_eq!(refused(handshake(&without_secret, &two)), ("the dialler", Refusal::WrongSecret));
     let without = Identity { secret: Secret::none(), ..member(1) };
-    assert_eq!(refused(meet(&without, &two)), ("the dialler", Refusal::WrongSecret));
+    assert_eq!(refused(handshake(&without, &two)), ("the dialler", Refusal::WrongSecret));
 }
 
 #[test]
@@ -100,8 +100,8 @@ fn admin_needs_the_secret_but_no_boot_epoch() {
     let (to_two, to_operator) = handshake_as(&operator, &member(2), 2, 5);
     assert_eq!(to_two.expect("a member"), Peer { node: NodeId(2), life: 5 });
     assert_eq!(to_operator.expect("it knows the secret"), Peer { node: OPERATOR, life: 0 });
-    let ignorant = Identity { secret: secret("another secret of some length"), ..operator };
-    assert_eq!(refused(meet(&ignorant, &member(2))), ("the dialler", Refusal::WrongSecret));
+    let without_secret = Identity { secret: secret("another secret of some length"), ..operator };
+    assert_eq!(refused(handshake(&without_secret, &member(2))), ("the dialler", Refusal::WrongSecret));
 }
 
 #[test]
@@ -113,22 +113,26 @@ fn invitation_is_accepted_until_it_expires() {
         ..member(1)
     };
     let never = u64::MAX;
-    let (to_two, to_invited) = handshake_as(&invited(never), &member(2), ANYBODY.0, 0);
+    let (to_two, to_invited) = handshake_as(&invited(never), &member(2), ANY_NODE.0, 0);
     assert_eq!(to_two.expect("a member").life, 5);
     assert_eq!(to_invited.expect("it was invited"), Peer { node: INVITED, life: never });
-    assert_eq!(refused(meet(&invited(1_000), &member(2))), ("the dialled", Refusal::Expired));
+    assert_eq!(refused(handshake(&invited(1_000), &member(2))), ("the dialled", Refusal::Expired));
     let longer = Identity { life: never, ..invited(1_000) };
-    assert_eq!(refused(meet(&longer, &member(2))), ("the dialler", Refusal::WrongSecret));
+    assert_eq!(refused(handshake(&longer, &member(2))), ("the dialler", Refusal::WrongSecret));
     let one = Identity { node: NodeId(1), ..invited(never) };
-    assert_eq!(refused(meet(&one, &member(2))), ("the dialler", Refusal::WrongSecret), "it is no member yet");
+    assert_eq!(
+        refused(handshake(&one, &member(2))),
+        ("the dialler", Refusal::WrongSecret),
+        "the node is not a member yet"
+    );
 }
 
 #[test]
 fn only_non_members_may_use_the_wildcard_target() {
     let operator = Identity { life: 0, ..member(OPERATOR.0) };
-    assert!(handshake_as(&operator, &member(2), ANYBODY.0, 0).0.is_ok());
+    assert!(handshake_as(&operator, &member(2), ANY_NODE.0, 0).0.is_ok());
     assert_eq!(
-        refused(handshake_as(&member(1), &member(2), ANYBODY.0, 0)),
+        refused(handshake_as(&member(1), &member(2), ANY_NODE.0, 0)),
         ("the dialled", Refusal::OtherNode)
     );
 }
@@ -139,26 +143,28 @@ fn stale_boot_epoch_is_refused_by_either_side() {
     assert_eq!(refused(handshake_as(&one, &two, 2, 6)), ("the dialler", Refusal::OlderLife));
     assert_eq!(refused(handshake_as(&two, &one, 1, 6)), ("the dialled", Refusal::OlderLife));
     let (to_one, to_two) = handshake_as(&one, &Identity { life: 6, ..member(2) }, 2, 6);
-    assert!(to_one.is_ok() && to_two.is_ok(), "the same life again is a new connection");
+    assert!(to_one.is_ok() && to_two.is_ok(), "a new connection may have the same boot epoch");
 }
 
 /// Answers the challenge with `proof`, without knowing the secret. Returns the acceptor's reply and
 /// outcome.
 async fn dial_with(proof: impl FnOnce(&Challenge) -> [u8; 32]) -> (Message, Outcome) {
-    let (mut near, mut far) = duplex(ROOM);
+    let (mut near, mut far) = duplex(BUFFER_BYTES);
     let two = member(2);
     let dialler = async {
         let hello = hello(7);
-        near.write_all(&Message::Hello(hello).encode()).await.expect("room");
-        let Message::Challenge(challenge) = next(&mut near).await else { panic!("it asks for a proof") };
-        near.write_all(&Message::Proof(proof(&challenge)).encode()).await.expect("room");
+        near.write_all(&Message::Hello(hello).encode()).await.expect("the buffer has space");
+        let Message::Challenge(challenge) = next(&mut near).await else {
+            panic!("the acceptor sends a challenge")
+        };
+        near.write_all(&Message::Proof(proof(&challenge)).encode()).await.expect("the buffer has space");
         next(&mut near).await
     };
-    both(dialler, answer(&mut far, &two, [9; 32], |_| Some(0))).await
+    both(dialler, accept(&mut far, &two, [9; 32], |_| Some(0))).await
 }
 
 fn hello(nonce: u8) -> Hello {
-    Hello { cluster: b"lab".to_vec(), from: NodeId(1), to: NodeId(2), life: 5, nonce: [nonce; 32] }
+    Hello { cluster: b"lab".to_vec(), from: NodeId(1), to: NodeId(2), boot_epoch: 5, nonce: [nonce; 32] }
 }
 
 async fn next(stream: &mut DuplexStream) -> Message {
@@ -183,14 +189,14 @@ fn guessed_and_reflected_proofs_are_refused() {
 }
 
 /// Runs a successful handshake and returns all bytes that the dialler sent.
-async fn overheard(nonces: (Nonce, Nonce)) -> Vec<u8> {
-    let (near, mut far) = duplex(ROOM);
+async fn recorded_handshake(nonces: (Nonce, Nonce)) -> Vec<u8> {
+    let (near, mut far) = duplex(BUFFER_BYTES);
     let mut near = RecordingStream { inner: near, said: Vec::new() };
     let (one, two) = (member(1), member(2));
     let outcomes =
-        both(dial(&mut near, &one, NodeId(2), nonces.0, 0), answer(&mut far, &two, nonces.1, |_| Some(0)));
-    let (dialler, answerer) = outcomes.await;
-    assert!(dialler.is_ok() && answerer.is_ok(), "{dialler:?}, {answerer:?}");
+        both(dial(&mut near, &one, NodeId(2), nonces.0, 0), accept(&mut far, &two, nonces.1, |_| Some(0)));
+    let (dialler, acceptor) = outcomes.await;
+    assert!(dialler.is_ok() && acceptor.is_ok(), "{dialler:?}, {acceptor:?}");
     near.said
 }
 
@@ -255,16 +261,19 @@ async fn both<A: Future, B: Future>(one: A, two: B) -> (A::Output, B::Output) {
 
 /// Replays recorded handshake bytes to member 2.
 async fn replay(heard: &[u8], nonce: Nonce) -> Outcome {
-    let (mut near, mut far) = duplex(ROOM);
-    near.write_all(heard).await.expect("room");
-    answer(&mut far, &member(2), nonce, |_| Some(0)).await
+    let (mut near, mut far) = duplex(BUFFER_BYTES);
+    near.write_all(heard).await.expect("the buffer has space");
+    accept(&mut far, &member(2), nonce, |_| Some(0)).await
 }
 
 #[test]
 fn replayed_handshake_is_refused() {
     run(async {
-        let heard = overheard(([1; 32], [2; 32])).await;
-        assert!(replay(&heard, [2; 32]).await.is_ok(), "the same random number twice: it was heard whole");
+        let heard = recorded_handshake(([1; 32], [2; 32])).await;
+        assert!(
+            replay(&heard, [2; 32]).await.is_ok(),
+            "with the same nonce, the recording is a complete valid handshake"
+        );
         let again = replay(&heard, [3; 32]).await;
         assert!(matches!(again, Err(HandshakeError::Refused { why: Refusal::WrongSecret, .. })), "{again:?}");
     });
@@ -272,30 +281,30 @@ fn replayed_handshake_is_refused() {
 
 #[test]
 fn dialler_refuses_acceptor_without_the_secret() {
-    let (mut near, mut far) = duplex(ROOM);
+    let (mut near, mut far) = duplex(BUFFER_BYTES);
     let (one, outcome) = (member(1), async {
-        let Message::Hello(_) = next(&mut far).await else { panic!("it introduces itself") };
-        let challenge = Challenge { life: 1, nonce: [4; 32], proof: [5; 32] };
-        far.write_all(&Message::Challenge(challenge).encode()).await.expect("room");
+        let Message::Hello(_) = next(&mut far).await else { panic!("the dialler sends Hello") };
+        let challenge = Challenge { boot_epoch: 1, nonce: [4; 32], proof: [5; 32] };
+        far.write_all(&Message::Challenge(challenge).encode()).await.expect("the buffer has space");
         next(&mut far).await
     });
     let (dialled, told) = run(both(dial(&mut near, &one, NodeId(2), [1; 32], 0), outcome));
     assert!(matches!(dialled, Err(HandshakeError::Refused { why: Refusal::WrongSecret, .. })));
-    assert_eq!(told, Message::Refused(Some(Refusal::WrongSecret)), "and hears no proof");
+    assert_eq!(told, Message::Refused(Some(Refusal::WrongSecret)), "a refused dialler receives no proof");
 }
 
 #[test]
 fn tampered_boot_epoch_invalidates_the_proof() {
     let outcome = run(async {
-        let (mut near, mut far) = duplex(ROOM);
+        let (mut near, mut far) = duplex(BUFFER_BYTES);
         let one = member(1);
         let forger = async {
-            let Message::Hello(hello) = next(&mut far).await else { panic!("it introduces itself") };
-            let mut challenge = Challenge { life: 5, nonce: [4; 32], proof: [0; 32] };
+            let Message::Hello(hello) = next(&mut far).await else { panic!("the dialler sends Hello") };
+            let mut challenge = Challenge { boot_epoch: 5, nonce: [4; 32], proof: [0; 32] };
             let hello_bytes = Message::Hello(hello).encode();
-            challenge.proof = member(2).secret.prove(&[DIALLED, &hello_bytes, &unproven(&challenge)]);
-            challenge.life = 6;
-            far.write_all(&Message::Challenge(challenge).encode()).await.expect("room");
+            challenge.proof = member(2).secret.prove(&[DIALLED, &hello_bytes, &without_proof(&challenge)]);
+            challenge.boot_epoch = 6;
+            far.write_all(&Message::Challenge(challenge).encode()).await.expect("the buffer has space");
             next(&mut far).await
         };
         both(dial(&mut near, &one, NodeId(2), [1; 32], 0), forger).await.0
@@ -306,11 +315,11 @@ fn tampered_boot_epoch_invalidates_the_proof() {
 #[test]
 fn unknown_version_gets_a_version_independent_refusal() {
     run(async {
-        let (mut near, mut far) = duplex(ROOM);
+        let (mut near, mut far) = duplex(BUFFER_BYTES);
         let mut bytes = Message::Hello(hello(1)).encode();
         bytes[8] = 9;
-        near.write_all(&bytes).await.expect("room");
-        let outcome = answer(&mut far, &member(2), [2; 32], |_| Some(0)).await;
+        near.write_all(&bytes).await.expect("the buffer has space");
+        let outcome = accept(&mut far, &member(2), [2; 32], |_| Some(0)).await;
         assert!(
             matches!(outcome, Err(HandshakeError::Refused { why: Refusal::UnknownVersion, .. })),
             "{outcome:?}"
@@ -327,9 +336,9 @@ fn malformed_input_is_rejected_without_a_reply() {
     oversized[11..13].copy_from_slice(&u16::MAX.to_le_bytes());
     for bytes in [&mqtt[..], &[0xFF; 600], &out_of_turn, &oversized] {
         run(async {
-            let (mut near, mut far) = duplex(ROOM);
-            near.write_all(bytes).await.expect("room");
-            let outcome = answer(&mut far, &member(2), [2; 32], |_| Some(0)).await;
+            let (mut near, mut far) = duplex(BUFFER_BYTES);
+            near.write_all(bytes).await.expect("the buffer has space");
+            let outcome = accept(&mut far, &member(2), [2; 32], |_| Some(0)).await;
             assert!(matches!(outcome, Err(HandshakeError::Nonsense)), "{outcome:?}");
             drop(far);
             assert_eq!(near.read(&mut [0; 1]).await.expect("the end"), 0, "no word");
@@ -340,12 +349,12 @@ fn malformed_input_is_rejected_without_a_reply() {
 #[test]
 fn truncated_handshake_is_reported_as_lost() {
     run(async {
-        let heard = overheard(([1; 32], [2; 32])).await;
+        let heard = recorded_handshake(([1; 32], [2; 32])).await;
         for cut in 0..heard.len() {
-            let (mut near, mut far) = duplex(ROOM);
-            near.write_all(&heard[..cut]).await.expect("room");
+            let (mut near, mut far) = duplex(BUFFER_BYTES);
+            near.write_all(&heard[..cut]).await.expect("the buffer has space");
             drop(near);
-            let outcome = answer(&mut far, &member(2), [2; 32], |_| Some(0)).await;
+            let outcome = accept(&mut far, &member(2), [2; 32], |_| Some(0)).await;
             assert!(matches!(outcome, Err(HandshakeError::Lost(_))), "cut at {cut}: {outcome:?}");
         }
     });

@@ -9,7 +9,7 @@ use std::io;
 use std::time::Duration;
 
 /// An inbound connection on which nothing arrives for this long is closed.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
+pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Identifies a connection within one process. A later connection has a higher number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +33,7 @@ pub(crate) enum Action {
     /// Pass a frame to the core.
     Frame { peer: NodeId, frame: Bytes },
     /// Report `PeerDown` to the core.
-    Down { peer: NodeId, why: Ending },
+    Down { peer: NodeId, why: CloseReason },
     /// Log that dialling `peer` has not led to a link.
     DialFailed { peer: NodeId, error: HandshakeError },
     /// Log that the handshake of an accepted connection has failed. The release follows.
@@ -67,50 +67,53 @@ pub(crate) enum Interest {
 
 /// Why a connection ended.
 #[derive(Debug)]
-pub(crate) enum Ending {
+pub(crate) enum CloseReason {
     Closed,
     Failed(io::Error),
-    Silent,
+    KeepAliveTimeout,
     Unpaired,
     QueueFull { bytes: usize },
     TooLong(FrameTooLong),
-    Spoke,
+    UnexpectedData,
     Replaced,
-    StartedAnew,
-    Moved,
+    Restarted,
+    AddressChanged,
     Left,
 }
 
-impl fmt::Display for Ending {
+impl fmt::Display for CloseReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Ending::Closed => f.write_str("it closed the connection"),
-            Ending::Failed(error) => error.fmt(f),
-            Ending::Silent => write!(f, "nothing came for {} ms", SILENCE_MAX.as_millis()),
-            Ending::Unpaired => f.write_str(
+            CloseReason::Closed => f.write_str("the member closed the connection"),
+            CloseReason::Failed(error) => error.fmt(f),
+            CloseReason::KeepAliveTimeout => {
+                write!(f, "received nothing for {} ms", KEEP_ALIVE_TIMEOUT.as_millis())
+            }
+            CloseReason::Unpaired => f.write_str(
                 "the member accepts this node's connection but does not dial back; check that it can reach \
                  this node's `cluster.listen`",
             ),
-            Ending::QueueFull { bytes } => write!(
+            CloseReason::QueueFull { bytes } => write!(
                 f,
-                "it does not take what is sent as fast as it is made, and {bytes} bytes more do not fit \
-                 `cluster.queue_bytes_max`"
+                "the member reads too slowly: {bytes} more bytes would exceed `cluster.queue_bytes_max`"
             ),
-            Ending::TooLong(error) => write!(f, "there was {error}"),
-            Ending::Spoke => f.write_str("it said something where it is to listen"),
-            Ending::Replaced => f.write_str("it has connected anew"),
-            Ending::StartedAnew => f.write_str("it was started anew"),
-            Ending::Moved => f.write_str("it has another address now"),
-            Ending::Left => f.write_str("it is no member any more"),
+            CloseReason::TooLong(error) => error.fmt(f),
+            CloseReason::UnexpectedData => {
+                f.write_str("the member sent data on a connection on which it must only receive")
+            }
+            CloseReason::Replaced => f.write_str("the member opened a new connection"),
+            CloseReason::Restarted => f.write_str("the member restarted"),
+            CloseReason::AddressChanged => f.write_str("the member's address changed"),
+            CloseReason::Left => f.write_str("the member left the cluster"),
         }
     }
 }
 
-impl From<Ending> for HandshakeError {
-    fn from(why: Ending) -> Self {
+impl From<CloseReason> for HandshakeError {
+    fn from(why: CloseReason) -> Self {
         HandshakeError::Lost(match why {
-            Ending::Closed => io::Error::new(io::ErrorKind::UnexpectedEof, "early eof"),
-            Ending::Failed(error) => error,
+            CloseReason::Closed => io::Error::new(io::ErrorKind::UnexpectedEof, "early eof"),
+            CloseReason::Failed(error) => error,
             other => io::Error::other(other.to_string()),
         })
     }

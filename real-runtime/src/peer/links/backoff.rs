@@ -27,7 +27,7 @@ impl Backoff {
     /// Draws the next delay from the upper half of its range, so that two members do not dial in
     /// lockstep.
     pub(super) fn next_delay(&mut self, rng: &mut Rng) -> Duration {
-        let half_us = u64::try_from(self.delay.as_micros() / 2).expect("a second at most");
+        let half_us = u64::try_from(self.delay.as_micros() / 2).expect("the delay is at most one second");
         self.delay = (2 * self.delay).min(DELAY_MAX);
         Duration::from_micros(half_us + rng.below(half_us + 1))
     }

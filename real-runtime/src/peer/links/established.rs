@@ -4,7 +4,7 @@
 //! read in that time as well, so that its end is noticed and a dead connection is not paired later.
 //! Frames that arrive early are held until the link is up.
 
-use super::api::{Ending, Interest, SILENCE_MAX};
+use super::api::{CloseReason, Interest, KEEP_ALIVE_TIMEOUT};
 use crate::peer::frames::Splitter;
 use crate::peer::handshake::HandshakeOutcome;
 use broker_core::ids::NodeId;
@@ -27,9 +27,9 @@ pub(super) const EARLY_BYTES_MAX: usize = 64 << 10;
 pub(super) struct Established {
     pub(super) peer: NodeId,
     /// Whether both sides can send frames on a connection that they accepted.
-    pub(super) talks_back: bool,
+    pub(super) is_duplex: bool,
     /// Whether the member sends its frames on this connection.
-    brings_frames: bool,
+    receives_frames: bool,
     direction: Direction,
     splitter: Splitter,
     /// `Some` while the connection is unpaired.
@@ -40,8 +40,8 @@ pub(super) struct Established {
 enum Direction {
     /// Dialled by this node. The deadline `pair_by` applies while the connection is unpaired.
     Outbound { keep_alive_at: Instant, pair_by: Instant },
-    /// Dialled by the member. `heard_at` is when the keep-alive timeout last restarted.
-    Inbound { heard_at: Instant },
+    /// Dialled by the member. `last_received_at` is when the keep-alive timeout last restarted.
+    Inbound { last_received_at: Instant },
 }
 
 #[derive(Debug, Default)]
@@ -53,22 +53,31 @@ struct EarlyFrames {
 
 impl Established {
     /// A connection that `own`, this node, began to dial at `dialled_at`.
-    pub(super) fn outbound(now: Instant, own: NodeId, met: HandshakeOutcome, dialled_at: Instant) -> Self {
+    pub(super) fn outbound(
+        now: Instant,
+        own: NodeId,
+        outcome: HandshakeOutcome,
+        dialled_at: Instant,
+    ) -> Self {
         let pair_by = now + PAIRING_TIMEOUT + now.saturating_since(dialled_at);
         let direction = Direction::Outbound { keep_alive_at: now + KEEP_ALIVE_INTERVAL, pair_by };
-        Self::new(met, met.talks_back && own < met.peer.node, direction)
+        Self::new(outcome, outcome.is_duplex && own < outcome.peer.node, direction)
     }
 
     /// A connection that `own`, this node, has accepted.
-    pub(super) fn inbound(now: Instant, own: NodeId, met: HandshakeOutcome) -> Self {
-        Self::new(met, !met.talks_back || own > met.peer.node, Direction::Inbound { heard_at: now })
+    pub(super) fn inbound(now: Instant, own: NodeId, outcome: HandshakeOutcome) -> Self {
+        Self::new(
+            outcome,
+            !outcome.is_duplex || own > outcome.peer.node,
+            Direction::Inbound { last_received_at: now },
+        )
     }
 
-    fn new(met: HandshakeOutcome, brings_frames: bool, direction: Direction) -> Self {
+    fn new(outcome: HandshakeOutcome, receives_frames: bool, direction: Direction) -> Self {
         Established {
-            peer: met.peer.node,
-            talks_back: met.talks_back,
-            brings_frames,
+            peer: outcome.peer.node,
+            is_duplex: outcome.is_duplex,
+            receives_frames,
             direction,
             splitter: Splitter::default(),
             early: Some(EarlyFrames::default()),
@@ -78,7 +87,7 @@ impl Established {
     pub(super) fn interest(&self) -> Interest {
         match &self.early {
             Some(early) if early.bytes >= EARLY_BYTES_MAX => Interest::Paused,
-            None if self.brings_frames => Interest::Frames,
+            None if self.receives_frames => Interest::Frames,
             _ => Interest::Liveness,
         }
     }
@@ -86,7 +95,7 @@ impl Established {
     /// Marks the connection as paired. Returns the frames that arrived before.
     pub(super) fn pair(&mut self, now: Instant) -> Vec<Bytes> {
         if self.interest() == Interest::Paused {
-            self.restart_silence_timer(now);
+            self.restart_keep_alive_timer(now);
         }
         self.early.take().map(|early| early.frames).unwrap_or_default()
     }
@@ -97,16 +106,16 @@ impl Established {
         now: Instant,
         bytes: Bytes,
         deliver: impl FnMut(Bytes),
-    ) -> Result<(), Ending> {
-        if matches!(self.direction, Direction::Outbound { .. }) && !self.brings_frames {
-            return Err(Ending::Spoke);
+    ) -> Result<(), CloseReason> {
+        if matches!(self.direction, Direction::Outbound { .. }) && !self.receives_frames {
+            return Err(CloseReason::UnexpectedData);
         }
-        self.restart_silence_timer(now);
+        self.restart_keep_alive_timer(now);
         let Some(early) = &mut self.early else {
-            return self.splitter.push(bytes, deliver).map_err(Ending::TooLong);
+            return self.splitter.push(bytes, deliver).map_err(CloseReason::TooLong);
         };
         early.bytes += bytes.len();
-        self.splitter.push(bytes, |frame| early.frames.push(frame)).map_err(Ending::TooLong)?;
+        self.splitter.push(bytes, |frame| early.frames.push(frame)).map_err(CloseReason::TooLong)?;
         if early.frames.is_empty() && self.splitter.is_empty() {
             // Keep-alives are not buffered, so they do not count towards the limit.
             early.bytes = 0;
@@ -114,16 +123,16 @@ impl Established {
         Ok(())
     }
 
-    pub(super) fn restart_silence_timer(&mut self, now: Instant) {
-        if let Direction::Inbound { heard_at } = &mut self.direction {
-            *heard_at = now;
+    pub(super) fn restart_keep_alive_timer(&mut self, now: Instant) {
+        if let Direction::Inbound { last_received_at } = &mut self.direction {
+            *last_received_at = now;
         }
     }
 
     /// When [`Established::on_timer`] is due.
     pub(super) fn deadline(&self) -> Instant {
         match self.direction {
-            Direction::Inbound { heard_at } => heard_at + SILENCE_MAX,
+            Direction::Inbound { last_received_at } => last_received_at + KEEP_ALIVE_TIMEOUT,
             Direction::Outbound { keep_alive_at, pair_by } if self.early.is_some() => {
                 keep_alive_at.min(pair_by)
             }
@@ -132,11 +141,11 @@ impl Established {
     }
 
     /// Handles the deadline, which has passed. `Ok` means that a keep-alive is due.
-    pub(super) fn on_timer(&mut self, now: Instant) -> Result<(), Ending> {
+    pub(super) fn on_timer(&mut self, now: Instant) -> Result<(), CloseReason> {
         match &mut self.direction {
-            Direction::Inbound { .. } => Err(Ending::Silent),
+            Direction::Inbound { .. } => Err(CloseReason::KeepAliveTimeout),
             Direction::Outbound { pair_by, .. } if self.early.is_some() && *pair_by <= now => {
-                Err(Ending::Unpaired)
+                Err(CloseReason::Unpaired)
             }
             Direction::Outbound { keep_alive_at, .. } => {
                 *keep_alive_at = now + KEEP_ALIVE_INTERVAL;

@@ -6,13 +6,13 @@ use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 
 /// A link that was up this long resets the backoff.
-const STABLE: Duration = Duration::from_secs(1);
+const STABLE_LINK_DURATION: Duration = Duration::from_secs(1);
 
 /// The link state for one other member.
 #[derive(Debug)]
 pub(super) struct Member {
     /// The highest boot epoch seen from the member. Both established connections belong to it.
-    pub(super) life: u64,
+    pub(super) boot_epoch: u64,
     pub(super) outbound: Outbound,
     /// The established connection that the member has dialled.
     pub(super) inbound: Option<ConnectionId>,
@@ -39,14 +39,14 @@ pub(super) enum Outbound {
 pub(super) struct Up {
     pub(super) since: Instant,
     /// The connection on which this node sends frames.
-    pub(super) carrier: ConnectionId,
+    pub(super) send_connection: ConnectionId,
 }
 
 impl Member {
     /// A member that is due to be dialled.
     pub(super) fn new(rng: Rng) -> Self {
         Member {
-            life: 0,
+            boot_epoch: 0,
             outbound: Outbound::Waiting { until: Instant::ZERO },
             inbound: None,
             inbound_latest: ConnectionId::default(),
@@ -57,14 +57,14 @@ impl Member {
         }
     }
 
-    pub(super) fn is_former(&self) -> bool {
+    pub(super) fn is_removed(&self) -> bool {
         self.forget_at.is_some()
     }
 
     /// When to drop a removed member, or to dial a current one.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.outbound {
-            _ if self.is_former() => self.forget_at,
+            _ if self.is_removed() => self.forget_at,
             // The member has dialled this node, so it is probably reachable.
             Outbound::Waiting { .. } if self.inbound.is_some() && self.backoff.may_skip => {
                 Some(Instant::ZERO)
@@ -88,7 +88,7 @@ impl Member {
 
     /// Marks the link as down, and returns the established connections. A dial in progress goes on.
     pub(super) fn disconnect(&mut self, now: Instant) -> impl Iterator<Item = ConnectionId> + use<> {
-        if self.up.take().is_some_and(|up| now.saturating_since(up.since) >= STABLE) {
+        if self.up.take().is_some_and(|up| now.saturating_since(up.since) >= STABLE_LINK_DURATION) {
             self.backoff = Backoff::default();
         }
         let outbound = match self.outbound {

@@ -24,8 +24,8 @@ mod member;
 mod tests;
 
 #[cfg(test)]
-pub(crate) use api::SILENCE_MAX;
-pub(crate) use api::{Action, ConnectionId, Ending, Interest, Release};
+pub(crate) use api::KEEP_ALIVE_TIMEOUT;
+pub(crate) use api::{Action, CloseReason, ConnectionId, Interest, Release};
 
 use super::handshake::{
     Exchange, HANDSHAKE_TIMEOUT, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Step,
@@ -52,7 +52,7 @@ const REMOVAL_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// that was released are ignored.
 #[derive(Debug)]
 pub(crate) struct Links {
-    us: Identity,
+    identity: Identity,
     rng: Rng,
     members: BTreeMap<NodeId, Member>,
     connections: BTreeMap<ConnectionId, Connection>,
@@ -87,9 +87,9 @@ struct Dial {
 
 impl Links {
     /// Creates the state of a node without other members. `seed` determines the backoff jitter.
-    pub(crate) fn new(us: Identity, seed: u64) -> Self {
+    pub(crate) fn new(identity: Identity, seed: u64) -> Self {
         Links {
-            us,
+            identity,
             rng: Rng::from_seed(seed),
             members: BTreeMap::new(),
             connections: BTreeMap::new(),
@@ -100,12 +100,12 @@ impl Links {
 
     /// This node's ID.
     pub(crate) fn own(&self) -> NodeId {
-        self.us.node
+        self.identity.node
     }
 
     /// The connection on which to send frames to `peer`. `None` while the link is down.
-    pub(crate) fn carrier(&self, peer: NodeId) -> Option<ConnectionId> {
-        Some(self.members.get(&peer)?.up?.carrier)
+    pub(crate) fn send_connection(&self, peer: NodeId) -> Option<ConnectionId> {
+        Some(self.members.get(&peer)?.up?.send_connection)
     }
 
     /// The number of accepted connections that are still in their handshake.
@@ -138,7 +138,7 @@ impl Links {
     /// Closes all connections with `peer` and dials it at once, because its address has changed.
     pub(crate) fn on_address_changed(&mut self, now: Instant, peer: NodeId) {
         self.cancel_dial(now, peer);
-        self.disconnect(now, peer, Ending::Moved);
+        self.disconnect(now, peer, CloseReason::AddressChanged);
         if let Some(member) = self.members.get_mut(&peer) {
             member.backoff = Backoff::default();
             member.outbound = Outbound::Waiting { until: now };
@@ -154,10 +154,10 @@ impl Links {
     /// period.
     pub(crate) fn on_timer(&mut self, now: Instant) {
         let due = self.members.iter().filter(|(_, member)| member.deadline().is_some_and(|at| at <= now));
-        let due: Vec<(NodeId, bool)> = due.map(|(peer, member)| (*peer, member.is_former())).collect();
-        for (peer, is_former) in due {
-            if is_former {
-                self.disconnect(now, peer, Ending::Left);
+        let due: Vec<(NodeId, bool)> = due.map(|(peer, member)| (*peer, member.is_removed())).collect();
+        for (peer, is_removed) in due {
+            if is_removed {
+                self.disconnect(now, peer, CloseReason::Left);
                 self.members.remove(&peer);
             } else {
                 let id = self.insert(Connection::Resolving(Dial { peer, begun: now }));
@@ -181,7 +181,7 @@ impl Links {
         if let Some(connection) = self.connections.get_mut(&id)
             && let Connection::Connecting { dial, deadline } = *connection
         {
-            let (exchange, message) = Exchange::dial(&self.us, dial.peer, nonce);
+            let (exchange, message) = Exchange::dial(&self.identity, dial.peer, nonce);
             *connection = Connection::Handshaking { dial: Some(dial), exchange, deadline };
             self.actions.push_back(Action::Send { id, message });
         }
@@ -190,7 +190,7 @@ impl Links {
     /// Reports an accepted connection. `nonce` must be fresh and random. `wall_s` is the current
     /// Unix time in seconds.
     pub(crate) fn on_accepted(&mut self, now: Instant, wall_s: u64, nonce: Nonce) -> ConnectionId {
-        let exchange = Exchange::answer(nonce, wall_s);
+        let exchange = Exchange::accept(nonce, wall_s);
         self.insert(Connection::Handshaking { dial: None, exchange, deadline: now + HANDSHAKE_TIMEOUT })
     }
 
@@ -207,8 +207,8 @@ impl Links {
     pub(crate) fn on_bytes(&mut self, now: Instant, id: ConnectionId, mut bytes: Bytes) {
         match self.connections.get_mut(&id) {
             Some(Connection::Handshaking { dial, exchange, .. }) => {
-                let life_least = |peer| current(&self.members, peer).map(|member| member.life);
-                let (dial, step) = (*dial, exchange.receive(&mut bytes, &self.us, life_least));
+                let min_boot_epoch = |peer| current(&self.members, peer).map(|member| member.boot_epoch);
+                let (dial, step) = (*dial, exchange.receive(&mut bytes, &self.identity, min_boot_epoch));
                 assert!(bytes.is_empty(), "the driver has read more than the handshake wanted");
                 self.on_step(now, id, dial, step);
             }
@@ -227,12 +227,12 @@ impl Links {
     /// pause is not blamed on the peer.
     pub(crate) fn on_read_deferred(&mut self, now: Instant, id: ConnectionId) {
         if let Some(Connection::Established(established)) = self.connections.get_mut(&id) {
-            established.restart_silence_timer(now);
+            established.restart_keep_alive_timer(now);
         }
     }
 
     /// A connection has ended, or could not be made.
-    pub(crate) fn on_closed(&mut self, now: Instant, id: ConnectionId, why: Ending) {
+    pub(crate) fn on_closed(&mut self, now: Instant, id: ConnectionId, why: CloseReason) {
         match self.connections.get(&id) {
             Some(Connection::Established(established)) => self.disconnect(now, established.peer, why),
             Some(Connection::Resolving(dial) | Connection::Connecting { dial, .. }) => {
@@ -263,14 +263,14 @@ impl Links {
             return;
         }
         let Some(Connection::Established(established)) = self.connections.get_mut(&id) else {
-            return self.on_closed(now, id, Ending::Failed(io::ErrorKind::TimedOut.into()));
+            return self.on_closed(now, id, CloseReason::Failed(io::ErrorKind::TimedOut.into()));
         };
         let peer = established.peer;
         match established.on_timer(now) {
             Ok(()) => self.actions.push_back(Action::KeepAlive { id }),
             Err(why) => {
-                if matches!(why, Ending::Unpaired) {
-                    self.actions.push_back(Action::DialFailed { peer, error: Ending::Unpaired.into() });
+                if matches!(why, CloseReason::Unpaired) {
+                    self.actions.push_back(Action::DialFailed { peer, error: CloseReason::Unpaired.into() });
                 }
                 self.disconnect(now, peer, why);
             }
@@ -282,9 +282,9 @@ impl Links {
         match step {
             Step::Incomplete => {}
             Step::Reply(message) => self.actions.push_back(send(message)),
-            Step::Done { met, reply } => {
+            Step::Done { outcome, reply } => {
                 self.actions.extend(reply.map(send));
-                self.on_authenticated(now, id, dial, met);
+                self.on_authenticated(now, id, dial, outcome);
             }
             Step::Failed { error, reply } => {
                 let how = if reply.is_some() { Release::Flush } else { Release::Abort };
@@ -299,9 +299,9 @@ impl Links {
         now: Instant,
         id: ConnectionId,
         dial: Option<Dial>,
-        met: HandshakeOutcome,
+        outcome: HandshakeOutcome,
     ) {
-        let (peer, life) = (met.peer.node, met.peer.life);
+        let (peer, boot_epoch) = (outcome.peer.node, outcome.peer.life);
         let member = current(&self.members, peer);
         if dial.is_none() && (peer == OPERATOR || (peer == INVITED && member.is_none())) {
             return self.release(id, Release::Operator(peer));
@@ -309,25 +309,26 @@ impl Links {
         // A member dials one connection at a time, so it has abandoned any connection accepted
         // before the latest one, even if that older handshake completes only now.
         let is_superseded = |member: &Member| dial.is_none() && id < member.inbound_latest;
-        let Some(member) = member.filter(|member| life >= member.life && !is_superseded(member)) else {
+        let Some(member) = member.filter(|member| boot_epoch >= member.boot_epoch && !is_superseded(member))
+        else {
             return self.abandon(now, id, dial, Release::Abort);
         };
-        if life > member.life {
-            self.disconnect(now, peer, Ending::StartedAnew);
+        if boot_epoch > member.boot_epoch {
+            self.disconnect(now, peer, CloseReason::Restarted);
             let member = self.member(peer);
-            member.life = life;
+            member.boot_epoch = boot_epoch;
             member.backoff.may_skip = true;
         } else if dial.is_none() && member.inbound.is_some() {
-            self.disconnect(now, peer, Ending::Replaced);
+            self.disconnect(now, peer, CloseReason::Replaced);
         }
-        let own = self.us.node;
+        let own = self.identity.node;
         let member = self.member(peer);
         let established = if let Some(dial) = dial {
             member.outbound = Outbound::Established(id);
-            Established::outbound(now, own, met, dial.begun)
+            Established::outbound(now, own, outcome, dial.begun)
         } else {
             (member.inbound, member.inbound_latest) = (Some(id), id);
-            Established::inbound(now, own, met)
+            Established::inbound(now, own, outcome)
         };
         self.connections.insert(id, Connection::Established(established));
         self.pair(now, peer);
@@ -340,22 +341,23 @@ impl Links {
             return;
         };
         self.actions.push_back(Action::Up { peer });
-        let mut talks_back = self.us.node > peer;
+        let mut is_duplex = self.identity.node > peer;
         for id in [outbound, inbound] {
             let Some(Connection::Established(established)) = self.connections.get_mut(&id) else {
                 unreachable!("a member's connection is released only with its link");
             };
-            talks_back &= established.talks_back;
+            is_duplex &= established.is_duplex;
             if established.interest() == Interest::Paused {
                 self.actions.push_back(Action::Resume { id });
             }
             self.actions.extend(established.pair(now).into_iter().map(|frame| Action::Frame { peer, frame }));
         }
-        self.member(peer).up = Some(Up { since: now, carrier: if talks_back { inbound } else { outbound } });
+        self.member(peer).up =
+            Some(Up { since: now, send_connection: if is_duplex { inbound } else { outbound } });
     }
 
     /// Closes the established connections with `peer`, and reports the link as down if it was up.
-    fn disconnect(&mut self, now: Instant, peer: NodeId, why: Ending) {
+    fn disconnect(&mut self, now: Instant, peer: NodeId, why: CloseReason) {
         let Some(member) = self.members.get_mut(&peer) else { return };
         let was_up = member.up.is_some();
         for id in member.disconnect(now) {
@@ -410,11 +412,11 @@ impl Links {
     }
 
     fn member(&mut self, peer: NodeId) -> &mut Member {
-        self.members.get_mut(&peer).expect("a member is forgotten only after its connections")
+        self.members.get_mut(&peer).expect("a member is removed only after its connections are closed")
     }
 }
 
 /// Looks up a member, unless it has been removed.
 fn current(members: &BTreeMap<NodeId, Member>, peer: NodeId) -> Option<&Member> {
-    members.get(&peer).filter(|member| !member.is_former())
+    members.get(&peer).filter(|member| !member.is_removed())
 }

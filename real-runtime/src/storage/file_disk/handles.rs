@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 
 /// Maximum number of cached files. Exceeded only while more files than this have unsynced writes.
-const KEPT_MAX: usize = 8;
+const CACHED_MAX: usize = 8;
 
 /// Open files, by name.
 #[derive(Debug, Default)]
@@ -26,14 +26,14 @@ struct Handle {
 }
 
 impl Handles {
-    /// The file called `name`. Opens it in `folder` if it is not open.
-    pub(super) fn get(&mut self, folder: &Path, name: &str) -> io::Result<&File> {
+    /// The file called `name`. Opens it in `dir` if it is not open.
+    pub(super) fn get(&mut self, dir: &Path, name: &str) -> io::Result<&File> {
         if !self.files.contains_key(name) {
-            let file = OpenOptions::new().read(true).write(true).open(folder.join(name))?;
+            let file = OpenOptions::new().read(true).write(true).open(dir.join(name))?;
             self.insert(name, file, false);
         }
         self.uses += 1;
-        let handle = self.files.get_mut(name).expect("it is open");
+        let handle = self.files.get_mut(name).expect("the file was opened above");
         handle.last_use = self.uses;
         Ok(&handle.file)
     }
@@ -44,7 +44,7 @@ impl Handles {
     }
 
     /// Records whether the open file `name` has unsynced writes.
-    pub(super) fn note(&mut self, name: &str, is_dirty: bool) {
+    pub(super) fn set_dirty(&mut self, name: &str, is_dirty: bool) {
         self.files.get_mut(name).into_iter().for_each(|handle| handle.is_dirty = is_dirty);
     }
 
@@ -62,7 +62,7 @@ impl Handles {
     }
 
     fn insert(&mut self, name: &str, file: File, is_dirty: bool) {
-        while self.files.len() >= KEPT_MAX {
+        while self.files.len() >= CACHED_MAX {
             let clean = self.files.iter().filter(|(_, handle)| !handle.is_dirty);
             let Some((oldest, _)) = clean.min_by_key(|(_, handle)| handle.last_use) else { break };
             let oldest = oldest.clone();
@@ -75,23 +75,23 @@ impl Handles {
 
 #[cfg(test)]
 mod tests {
-    use super::{File, Handles, KEPT_MAX};
+    use super::{CACHED_MAX, File, Handles};
 
     #[test]
     fn cache_is_bounded_but_never_evicts_unsynced_files() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary folder");
         let mut handles = Handles::default();
         let name = |number: usize| format!("{number}");
-        for number in 0..3 * KEPT_MAX {
-            handles.created(&name(number), File::create_new(folder.path().join(name(number))).expect("new"));
+        for number in 0..3 * CACHED_MAX {
+            handles.created(&name(number), File::create_new(dir.path().join(name(number))).expect("new"));
         }
-        assert_eq!(handles.files.len(), 3 * KEPT_MAX, "each has something to sync");
-        for number in 0..3 * KEPT_MAX {
-            handles.note(&name(number), false);
+        assert_eq!(handles.files.len(), 3 * CACHED_MAX, "every file is unsynced");
+        for number in 0..3 * CACHED_MAX {
+            handles.set_dirty(&name(number), false);
         }
         handles.remove(&name(0));
-        handles.get(folder.path(), &name(0)).expect("it is there");
-        assert_eq!(handles.files.len(), KEPT_MAX);
+        handles.get(dir.path(), &name(0)).expect("it is there");
+        assert_eq!(handles.files.len(), CACHED_MAX);
         assert!(handles.files.contains_key(&name(0)) && !handles.files.contains_key(&name(1)));
     }
 }

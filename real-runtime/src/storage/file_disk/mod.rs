@@ -25,8 +25,8 @@ const DEFERRED_CLOSE_FREE_BYTES_MIN: u64 = 4 << 30;
 #[derive(Debug)]
 pub struct FileDisk {
     folder: PathBuf,
-    /// The directory itself, kept open for fsync. `None` until `hold` is called.
-    folder_file: Option<File>,
+    /// The directory itself, kept open for fsync. `None` until `prepare_for_writes` is called.
+    dir_file: Option<File>,
     open: Handles,
     /// `None` while the directory does not exist.
     lock: Option<DirLock>,
@@ -41,33 +41,33 @@ impl FileDisk {
     /// # Errors
     /// If another process holds the lock, or the directory cannot be created, opened or locked.
     pub fn open(folder: &Path) -> Result<FileDisk, DataDirError> {
-        let mut disk = FileDisk::look(folder)?;
-        disk.hold()?;
+        let mut disk = FileDisk::open_lazily(folder)?;
+        disk.prepare_for_writes()?;
         Ok(disk)
     }
 
     /// Like [`FileDisk::open`], but does not modify the directory. It is only created or modified
-    /// by [`FileDisk::hold`] or by the first mutating call.
+    /// by [`FileDisk::prepare_for_writes`] or by the first mutating call.
     ///
     /// # Errors
     /// As [`FileDisk::open`].
-    pub fn look(folder: &Path) -> Result<FileDisk, DataDirError> {
-        Self::look_with(folder, DirLock::look)
+    pub fn open_lazily(folder: &Path) -> Result<FileDisk, DataDirError> {
+        Self::open_with(folder, DirLock::lock_existing)
     }
 
-    /// Like [`FileDisk::look`], but does not take the lock. For read-only use.
+    /// Like [`FileDisk::open_lazily`], but does not take the lock. For read-only use.
     #[cfg(not(madsim))]
     pub(crate) fn open_unlocked(folder: &Path) -> Result<FileDisk, DataDirError> {
-        Self::look_with(folder, |folder| Ok(DirLock::not_held(folder)))
+        Self::open_with(folder, |folder| Ok(DirLock::unlocked(folder)))
     }
 
-    fn look_with(
+    fn open_with(
         folder: &Path,
         lock: fn(&Path) -> Result<DirLock, DataDirError>,
     ) -> Result<FileDisk, DataDirError> {
         let lock = if folder.is_dir() { Some(lock(folder)?) } else { None };
         let (folder, open) = (folder.to_owned(), Handles::default());
-        Ok(FileDisk { folder, folder_file: None, open, lock, closing: None })
+        Ok(FileDisk { folder, dir_file: None, open, lock, closing: None })
     }
 
     /// Prepares the directory for writing: creates and locks it if necessary, and writes this
@@ -75,30 +75,30 @@ impl FileDisk {
     ///
     /// # Errors
     /// As [`FileDisk::open`].
-    pub fn hold(&mut self) -> Result<(), DataDirError> {
-        if self.folder_file.is_some() {
+    pub fn prepare_for_writes(&mut self) -> Result<(), DataDirError> {
+        if self.dir_file.is_some() {
             return Ok(());
         }
         let folder = &self.folder;
         let unusable = |what| move |error| DataDirError::Unusable { folder: folder.clone(), what, error };
-        create_folder(folder).map_err(unusable("cannot be created"))?;
-        let folder_file = File::open(folder).map_err(unusable("cannot be opened"))?;
+        create_dir_durably(folder).map_err(unusable("cannot be created"))?;
+        let dir_file = File::open(folder).map_err(unusable("cannot be opened"))?;
         match &mut self.lock {
-            Some(lock) => lock.sign()?,
+            Some(lock) => lock.claim()?,
             None => self.lock = Some(DirLock::take(folder)?),
         }
-        self.folder_file = Some(folder_file);
+        self.dir_file = Some(dir_file);
         Ok(())
     }
 
     /// The path of the directory.
-    pub fn folder(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.folder
     }
 
-    /// Calls `hold` and maps its error to a `DiskError`. Must precede every modification.
-    fn hold_for(&mut self, call: &'static str, name: &str) -> Result<(), DiskError> {
-        self.hold().map_err(|error| {
+    /// Calls `prepare_for_writes` and maps its error to a `DiskError`. Must precede every modification.
+    fn prepare_for(&mut self, call: &'static str, name: &str) -> Result<(), DiskError> {
+        self.prepare_for_writes().map_err(|error| {
             let (file, reason) = (name.to_owned(), error.to_string());
             DiskError { call, file, kind: DiskErrorKind::Other, reason }
         })
@@ -154,7 +154,7 @@ impl Disk for FileDisk {
     }
 
     fn create(&mut self, name: &str, len: u64) -> Result<(), DiskError> {
-        self.hold_for("create", name)?;
+        self.prepare_for("create", name)?;
         let path = self.folder.join(name);
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path);
         let file = file.map_err(|error| failed("create", name, &error))?;
@@ -176,27 +176,27 @@ impl Disk for FileDisk {
     fn read_at(&mut self, name: &str, offset: u64, len: usize) -> Result<Vec<u8>, DiskError> {
         let file_len = self.len(name).map_err(|error| DiskError { call: "read_at", ..error })?;
         let len = file_len.saturating_sub(offset).min(len as u64);
-        let mut bytes = vec![0; usize::try_from(len).expect("at most the length asked for")];
+        let mut bytes = vec![0; usize::try_from(len).expect("the length is at most the requested usize")];
         let file = self.file("read_at", name)?;
         file.read_exact_at(&mut bytes, offset).map_err(|error| failed("read_at", name, &error))?;
         Ok(bytes)
     }
 
     fn write_at(&mut self, name: &str, offset: u64, data: &[u8]) -> Result<(), DiskError> {
-        self.hold_for("write_at", name)?;
+        self.prepare_for("write_at", name)?;
         let written = self.file("write_at", name)?.write_all_at(data, offset);
-        self.open.note(name, true);
+        self.open.set_dirty(name, true);
         written.map_err(|error| failed("write_at", name, &error))
     }
 
     fn sync(&mut self, name: &str) -> Result<(), DiskError> {
         self.file("sync", name)?.sync_data().map_err(|error| failed("sync", name, &error))?;
-        self.open.note(name, false);
+        self.open.set_dirty(name, false);
         Ok(())
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
-        self.hold_for("rename", from)?;
+        self.prepare_for("rename", from)?;
         let renamed = std::fs::rename(self.folder.join(from), self.folder.join(to));
         renamed.map_err(|error| failed("rename", from, &error))?;
         self.open.rename(from, to);
@@ -204,7 +204,7 @@ impl Disk for FileDisk {
     }
 
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
-        self.hold_for("remove", name)?;
+        self.prepare_for("remove", name)?;
         let file = self.open_for_deferred_close(name);
         std::fs::remove_file(self.folder.join(name)).map_err(|error| failed("remove", name, &error))?;
         self.open.remove(name);
@@ -213,8 +213,8 @@ impl Disk for FileDisk {
     }
 
     fn sync_dir(&mut self) -> Result<(), DiskError> {
-        self.hold_for("sync_dir", ".")?;
-        let folder = self.folder_file.as_ref().expect("it is held");
+        self.prepare_for("sync_dir", ".")?;
+        let folder = self.dir_file.as_ref().expect("the lock is held");
         folder.sync_all().map_err(|error| failed("sync_dir", ".", &error))
     }
 
@@ -227,7 +227,7 @@ impl Disk for FileDisk {
 }
 
 /// Creates `folder` and its missing ancestors, and fsyncs the parent of each.
-fn create_folder(folder: &Path) -> io::Result<()> {
+fn create_dir_durably(folder: &Path) -> io::Result<()> {
     if folder.is_dir() {
         return Ok(());
     }
@@ -235,7 +235,7 @@ fn create_folder(folder: &Path) -> io::Result<()> {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    create_folder(parent)?;
+    create_dir_durably(parent)?;
     match DirBuilder::new().mode(0o700).create(folder) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists && folder.is_dir() => Ok(()),
         Err(error) => Err(error),
@@ -248,7 +248,7 @@ fn write_zeros(file: &File, len: u64) -> io::Result<()> {
     let mut at = 0;
     while at < len {
         let part = (len - at).min(zeros.len() as u64);
-        file.write_all_at(&zeros[..usize::try_from(part).expect("at most a megabyte")], at)?;
+        file.write_all_at(&zeros[..usize::try_from(part).expect("a chunk is at most 1 MiB")], at)?;
         at += part;
     }
     Ok(())
@@ -284,7 +284,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("new").join("data");
         let mut expected = Vec::new();
-        for life in 0..5_u64 {
+        for boot in 0..5_u64 {
             let (mut wal, recovered) = Wal::open(FileDisk::open(&path).unwrap(), OPTIONS).unwrap();
             let upto = recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.upto.0);
             assert_eq!(recovered.records, expected[usize::try_from(upto).unwrap()..]);
@@ -296,7 +296,7 @@ mod tests {
                 wal.append(&expected[expected.len() - 1..]).unwrap();
                 wal.sync().unwrap();
             }
-            let upto = Lsn(wal.last_lsn().0 - life);
+            let upto = Lsn(wal.last_lsn().0 - boot);
             wal.store_snapshot(&Snapshot { upto, chunks: vec![Bytes::from_static(b"state")] }).unwrap();
         }
         let names = FileDisk::open(&path).unwrap().list().unwrap();

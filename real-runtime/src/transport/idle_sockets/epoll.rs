@@ -25,7 +25,7 @@ pub(crate) struct EpollIdleSockets {
     epoll: AsyncFd<OwnedFd>,
     sockets: BTreeMap<ConnId, net::TcpStream>,
     /// Admission permits of the parked connections that have one.
-    seats: BTreeMap<ConnId, Permit>,
+    permits: BTreeMap<ConnId, Permit>,
     events: Vec<epoll::Event>,
 }
 
@@ -34,13 +34,13 @@ impl EpollIdleSockets {
     ///
     /// # Errors
     /// If the epoll instance cannot be created, for example because no file descriptor is left.
-    #[expect(deprecated, reason = "an `OwnedFd` is what the new, unsafe way demands")]
+    #[expect(deprecated, reason = "the replacement is unsafe, and an `OwnedFd` meets its requirements")]
     pub(crate) fn new() -> io::Result<Self> {
         let epoll = AsyncFd::new(epoll::create(CreateFlags::CLOEXEC)?)?;
         Ok(EpollIdleSockets {
             epoll,
             sockets: BTreeMap::new(),
-            seats: BTreeMap::new(),
+            permits: BTreeMap::new(),
             events: Vec::with_capacity(EVENTS_MAX),
         })
     }
@@ -52,28 +52,29 @@ impl IdleSockets<SecureStream<TcpStream>> for EpollIdleSockets {
         conn: ConnId,
         mut stream: SecureStream<TcpStream>,
     ) -> ParkOutcome<SecureStream<TcpStream>> {
-        io_threads::settle(&mut stream);
-        if let SecureStream::Distant(distant, _) = &stream {
-            distant.recall();
+        io_threads::restore_returned_socket(&mut stream);
+        if let SecureStream::Distant(proxy, _) = &stream {
+            proxy.recall();
             return ParkOutcome::NotYet(stream);
         }
-        let SecureStream::Plain(socket, seat) = stream else { return ParkOutcome::Refused(stream) };
+        let SecureStream::Plain(socket, permit) = stream else { return ParkOutcome::Refused(stream) };
         let Ok(socket) = socket.into_std() else { return ParkOutcome::Lost };
         let number = EventData::new_u64(conn.0);
         if epoll::add(&self.epoll, &socket, number, EventFlags::IN | EventFlags::RDHUP).is_err() {
-            return TcpStream::from_std(socket)
-                .map_or(ParkOutcome::Lost, |socket| ParkOutcome::Refused(SecureStream::Plain(socket, seat)));
+            return TcpStream::from_std(socket).map_or(ParkOutcome::Lost, |socket| {
+                ParkOutcome::Refused(SecureStream::Plain(socket, permit))
+            });
         }
         self.sockets.insert(conn, socket);
-        self.seats.extend(seat.map(|seat| (conn, seat)));
+        self.permits.extend(permit.map(|permit| (conn, permit)));
         ParkOutcome::Done
     }
 
     fn take(&mut self, conn: ConnId) -> Option<io::Result<SecureStream<TcpStream>>> {
-        let (socket, seat) = (self.sockets.remove(&conn)?, self.seats.remove(&conn));
+        let (socket, permit) = (self.sockets.remove(&conn)?, self.permits.remove(&conn));
         let taken = epoll::delete(&self.epoll, &socket).map_err(io::Error::from);
         let socket = taken.and_then(|()| TcpStream::from_std(socket));
-        Some(socket.map(|socket| SecureStream::Plain(socket, seat)))
+        Some(socket.map(|socket| SecureStream::Plain(socket, permit)))
     }
 
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<ConnId> {
@@ -94,7 +95,7 @@ impl IdleSockets<SecureStream<TcpStream>> for EpollIdleSockets {
 
 impl fmt::Debug for EpollIdleSockets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SystemShelf").field("sockets", &self.sockets.len()).finish_non_exhaustive()
+        f.debug_struct("EpollIdleSockets").field("sockets", &self.sockets.len()).finish_non_exhaustive()
     }
 }
 
@@ -111,28 +112,30 @@ mod tests {
     fn parked_socket_is_returned_with_its_unread_data() {
         run(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            let mut shelf = EpollIdleSockets::new().expect("a file");
+            let mut idle_sockets = EpollIdleSockets::new().expect("a file");
             let mut clients = Vec::new();
             for number in 1..=3 {
                 let address = listener.local_addr().expect("it is bound");
-                clients.push(TcpStream::connect(address).await.expect("it listens"));
+                clients.push(TcpStream::connect(address).await.expect("the listener accepts"));
                 let (socket, _) = listener.accept().await.expect("a client");
                 assert!(matches!(
-                    shelf.put(ConnId(number), SecureStream::Plain(socket, None)),
+                    idle_sockets.put(ConnId(number), SecureStream::Plain(socket, None)),
                     ParkOutcome::Done
                 ));
             }
-            let silent = poll_fn(|context| Poll::Ready(shelf.poll_next(context).is_pending())).await;
-            assert!(silent && shelf.take(ConnId(4)).is_none());
+            let is_pending =
+                poll_fn(|context| Poll::Ready(idle_sockets.poll_next(context).is_pending())).await;
+            assert!(is_pending && idle_sockets.take(ConnId(4)).is_none());
             for (number, text) in [(2, "hello"), (1, ""), (3, "bye")] {
                 let mut client = clients.remove(if number == 2 { 1 } else { 0 });
-                client.write_all(text.as_bytes()).await.expect("room");
+                client.write_all(text.as_bytes()).await.expect("the buffer has space");
                 drop(client);
-                assert_eq!(poll_fn(|context| shelf.poll_next(context)).await, ConnId(number));
-                let mut socket = shelf.take(ConnId(number)).expect("it is here").expect("a socket");
-                let mut heard = String::new();
-                socket.read_to_string(&mut heard).await.expect("its end");
-                assert_eq!(heard, text);
+                assert_eq!(poll_fn(|context| idle_sockets.poll_next(context)).await, ConnId(number));
+                let mut socket =
+                    idle_sockets.take(ConnId(number)).expect("the socket is parked").expect("a socket");
+                let mut received = String::new();
+                socket.read_to_string(&mut received).await.expect("end of stream");
+                assert_eq!(received, text);
             }
         });
     }

@@ -5,10 +5,10 @@ use std::mem::discriminant;
 use std::time::Duration;
 
 /// The interval at which CPU usage is sampled and a decision is made.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// CPU usage of the node's thread, as a fraction of a core, at which offloading starts. Time spent
 /// waiting for a core does not count.
-const BUSY: f64 = 0.9;
+const SATURATED_USAGE: f64 = 0.9;
 /// Combined CPU usage, in cores, above which offloading pays off. Below it, either one thread could
 /// do the work more cheaply, or no spare core is available.
 const WORTHWHILE_USAGE_MIN: f64 = 1.1;
@@ -22,30 +22,30 @@ const BACKOFF_SAMPLES_MAX: u32 = 1_500;
 /// Two threads count as balanced if the ratio of their CPU usage is at least this.
 const BALANCED_RATIO: f64 = 0.9;
 /// Number of samples to skip once the search oscillates by a single socket.
-const REST: u32 = 25;
+const COOLDOWN_SAMPLES: u32 = 25;
 
 /// The state of the load balancer.
 #[derive(Debug)]
 pub(super) struct Balance {
-    own: CpuUsage,
-    others: Vec<CpuUsage>,
+    node_thread: CpuUsage,
+    io_threads: Vec<CpuUsage>,
     state: State,
     /// Length of the next backoff, in samples.
-    pause: u32,
-    latest: Option<Move>,
+    backoff: u32,
+    latest: Option<Migration>,
     /// Whether the search has overshot since the threads were last balanced, so that the step size
     /// is now shrinking.
     is_narrowed: bool,
-    rest: u32,
+    cooldown: u32,
 }
 
 /// Whether offloading is active.
 #[derive(Clone, Copy, Debug)]
 enum State {
-    /// Only the node's thread serves sockets. Offloading is not retried for `pause` samples.
-    Alone { pause: u32 },
-    /// Offloading is active. `useless` counts the consecutive samples below `WORTHWHILE_USAGE_MIN`.
-    Together { useless: u32 },
+    /// Only the node's thread serves sockets. Offloading is not retried for `backoff` samples.
+    Disabled { backoff: u32 },
+    /// Offloading is active. `low_samples` counts the consecutive samples below `WORTHWHILE_USAGE_MIN`.
+    Enabled { low_samples: u32 },
 }
 
 /// A thread's cumulative CPU time at the last sample, and its usage in the last interval as a
@@ -58,100 +58,116 @@ struct CpuUsage {
 
 /// How many sockets may migrate before the next sample, and in which direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Move {
-    pub(super) way: Way,
+pub(super) struct Migration {
+    pub(super) direction: Direction,
     pub(super) count: u32,
 }
 
 /// Direction of a migration: to or from the I/O thread with this index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Direction {
     To(usize),
     From(usize),
 }
 
 impl Balance {
     pub(super) fn new() -> Self {
-        let (own, others, latest, is_narrowed, rest) = Default::default();
-        let state = State::Alone { pause: 0 };
-        Balance { own, others, state, pause: BACKOFF_SAMPLES_MIN, latest, is_narrowed, rest }
+        let (node_thread, io_threads, latest, is_narrowed, cooldown) = Default::default();
+        let state = State::Disabled { backoff: 0 };
+        Balance {
+            node_thread,
+            io_threads,
+            state,
+            backoff: BACKOFF_SAMPLES_MIN,
+            latest,
+            is_narrowed,
+            cooldown,
+        }
     }
 
-    /// Takes a sample, `time` after the previous one, and plans the next migration. `own` and
-    /// `others` are the threads' cumulative CPU times, zero for a thread not yet started. `left` is
-    /// the unused count of the previous [`Move`].
+    /// Takes a sample, `time` after the previous one, and plans the next migration. `node_thread` and
+    /// `io_threads` are the threads' cumulative CPU times, zero for a thread not yet started. `left` is
+    /// the unused count of the previous [`Migration`].
     ///
     /// The count doubles with each sample until it overshoots, and is then halved, as in a binary
     /// search. This balances a thousand sockets in a few seconds, whatever their individual load.
-    pub(super) fn look(
+    pub(super) fn sample(
         &mut self,
         time: Duration,
-        own: Duration,
-        others: &[Duration],
+        node_thread: Duration,
+        io_threads: &[Duration],
         left: u32,
-    ) -> Option<Move> {
-        self.own.add(time, own);
-        self.others.resize(others.len(), CpuUsage::default());
-        self.others.iter_mut().zip(others).for_each(|(course, used)| course.add(time, *used));
+    ) -> Option<Migration> {
+        self.node_thread.add(time, node_thread);
+        self.io_threads.resize(io_threads.len(), CpuUsage::default());
+        self.io_threads.iter_mut().zip(io_threads).for_each(|(usage, used)| usage.add(time, *used));
         self.change_state();
-        if self.rest > 0 {
-            self.rest -= 1;
+        if self.cooldown > 0 {
+            self.cooldown -= 1;
             return None;
         }
-        let Some(way) = self.way() else {
+        let Some(direction) = self.direction() else {
             self.latest = None;
             return None;
         };
         self.is_narrowed &= self.latest.is_some();
-        let goes_on = self.latest.is_some_and(|latest| discriminant(&latest.way) == discriminant(&way));
+        let is_same_direction =
+            self.latest.is_some_and(|latest| discriminant(&latest.direction) == discriminant(&direction));
         let count = match self.latest.map(|latest| latest.count) {
             None => 1,
-            Some(count) if goes_on && !self.is_narrowed => {
+            Some(count) if is_same_direction && !self.is_narrowed => {
                 count.saturating_mul(if left == 0 { 2 } else { 1 })
             }
-            Some(1) if !goes_on && self.is_narrowed => {
-                (self.latest, self.rest) = (None, REST);
+            Some(1) if !is_same_direction && self.is_narrowed => {
+                (self.latest, self.cooldown) = (None, COOLDOWN_SAMPLES);
                 return None;
             }
             Some(count) => {
                 // A step of one socket in the same direction was not enough: widen the search.
-                self.is_narrowed = !goes_on || count > 1;
+                self.is_narrowed = !is_same_direction || count > 1;
                 (count / 2).max(1)
             }
         };
-        self.latest = Some(Move { way, count });
+        self.latest = Some(Migration { direction, count });
         self.latest
     }
 
     fn change_state(&mut self) {
-        let all = self.own.share + self.others.iter().map(|course| course.share).sum::<f64>();
+        let all = self.node_thread.share + self.io_threads.iter().map(|usage| usage.share).sum::<f64>();
         self.state = match self.state {
-            State::Alone { pause: 0 } if self.own.share >= BUSY => State::Together { useless: 0 },
-            State::Alone { pause } => State::Alone { pause: pause.saturating_sub(1) },
-            State::Together { .. } if all >= WORTHWHILE_USAGE_MIN => {
-                self.pause = 0;
-                State::Together { useless: 0 }
+            State::Disabled { backoff: 0 } if self.node_thread.share >= SATURATED_USAGE => {
+                State::Enabled { low_samples: 0 }
             }
-            State::Together { useless: TRIAL_SAMPLES } => {
-                let pause = self.pause;
-                (self.pause, self.rest) = ((2 * pause).clamp(BACKOFF_SAMPLES_MIN, BACKOFF_SAMPLES_MAX), 0);
-                State::Alone { pause }
+            State::Disabled { backoff } => State::Disabled { backoff: backoff.saturating_sub(1) },
+            State::Enabled { .. } if all >= WORTHWHILE_USAGE_MIN => {
+                self.backoff = 0;
+                State::Enabled { low_samples: 0 }
             }
-            State::Together { useless } => State::Together { useless: useless + 1 },
+            State::Enabled { low_samples: TRIAL_SAMPLES } => {
+                let backoff = self.backoff;
+                (self.backoff, self.cooldown) =
+                    ((2 * backoff).clamp(BACKOFF_SAMPLES_MIN, BACKOFF_SAMPLES_MAX), 0);
+                State::Disabled { backoff }
+            }
+            State::Enabled { low_samples } => State::Enabled { low_samples: low_samples + 1 },
         };
     }
 
     /// The direction in which sockets should migrate. `None` if the load is balanced, if there are
     /// no I/O threads, or if offloading is off and they are idle.
-    fn way(&self) -> Option<Way> {
+    fn direction(&self) -> Option<Direction> {
         let by_share = |one: &(usize, f64), other: &(usize, f64)| one.1.total_cmp(&other.1);
-        let others = || self.others.iter().map(|course| course.share).enumerate();
-        let (least, most) = (others().min_by(by_share)?, others().max_by(by_share)?);
+        let io_threads = || self.io_threads.iter().map(|usage| usage.share).enumerate();
+        let (least, most) = (io_threads().min_by(by_share)?, io_threads().max_by(by_share)?);
         match self.state {
-            State::Alone { .. } if most.1 > 0.0 => Some(Way::From(most.0)),
-            State::Together { .. } if least.1 < BALANCED_RATIO * self.own.share => Some(Way::To(least.0)),
-            State::Together { .. } if self.own.share < BALANCED_RATIO * most.1 => Some(Way::From(most.0)),
-            State::Alone { .. } | State::Together { .. } => None,
+            State::Disabled { .. } if most.1 > 0.0 => Some(Direction::From(most.0)),
+            State::Enabled { .. } if least.1 < BALANCED_RATIO * self.node_thread.share => {
+                Some(Direction::To(least.0))
+            }
+            State::Enabled { .. } if self.node_thread.share < BALANCED_RATIO * most.1 => {
+                Some(Direction::From(most.0))
+            }
+            State::Disabled { .. } | State::Enabled { .. } => None,
         }
     }
 }
@@ -165,7 +181,7 @@ impl CpuUsage {
 
 #[cfg(test)]
 mod tests {
-    use super::{Balance, Duration, LOOK_EVERY, Way};
+    use super::{Balance, Direction, Duration, SAMPLE_INTERVAL};
 
     /// A model of threads whose sockets each demand a given fraction of a core. The first thread is
     /// the node's, and has the additional load `work`.
@@ -178,13 +194,21 @@ mod tests {
         cores: f64,
         moves: u32,
         /// Number of samples at which some socket was offloaded.
-        apart: u32,
+        offloaded_samples: u32,
     }
 
     impl Threads {
         fn new(work: f64, sockets: Vec<Vec<f64>>) -> Self {
             let used = vec![Duration::ZERO; sockets.len()];
-            Threads { work, sockets, used, balance: Balance::new(), cores: 9.0, moves: 0, apart: 0 }
+            Threads {
+                work,
+                sockets,
+                used,
+                balance: Balance::new(),
+                cores: 9.0,
+                moves: 0,
+                offloaded_samples: 0,
+            }
         }
 
         fn shares(&self) -> Vec<f64> {
@@ -200,22 +224,24 @@ mod tests {
                 let shares = self.shares();
                 let enough = (self.cores / shares.iter().map(|share| share.min(1.0)).sum::<f64>()).min(1.0);
                 for (used, share) in self.used.iter_mut().zip(shares) {
-                    *used += LOOK_EVERY.mul_f64(share.min(1.0) * enough);
+                    *used += SAMPLE_INTERVAL.mul_f64(share.min(1.0) * enough);
                 }
-                self.apart += u32::from(self.sockets[1..].iter().any(|sockets| !sockets.is_empty()));
-                let Some(next) = self.balance.look(LOOK_EVERY, self.used[0], &self.used[1..], left) else {
+                self.offloaded_samples +=
+                    u32::from(self.sockets[1..].iter().any(|sockets| !sockets.is_empty()));
+                let Some(next) = self.balance.sample(SAMPLE_INTERVAL, self.used[0], &self.used[1..], left)
+                else {
                     left = 0;
                     continue;
                 };
-                let (from, to) = match next.way {
-                    Way::To(thread) => (0, thread + 1),
-                    Way::From(thread) => (thread + 1, 0),
+                let (from, to) = match next.direction {
+                    Direction::To(thread) => (0, thread + 1),
+                    Direction::From(thread) => (thread + 1, 0),
                 };
                 let count = self.sockets[from].len().min(next.count as usize);
                 let moving: Vec<f64> = self.sockets[from].drain(..count).collect();
                 self.sockets[to].extend(moving);
-                self.moves += u32::try_from(count).expect("few");
-                left = next.count - u32::try_from(count).expect("few");
+                self.moves += u32::try_from(count).expect("the count fits in 32 bits");
+                left = next.count - u32::try_from(count).expect("the count fits in 32 bits");
             }
             self.shares()
         }
@@ -228,7 +254,7 @@ mod tests {
         assert_eq!(threads.moves, 0);
         let mut alone = Threads::new(0.5, vec![vec![0.01; 100]]);
         alone.run(10);
-        assert_eq!(alone.moves, 0, "there is nobody else");
+        assert_eq!(alone.moves, 0, "there is no I/O thread");
     }
 
     #[test]
@@ -288,7 +314,7 @@ mod tests {
         let mut threads = Threads::new(0.3, vec![vec![0.01; 100], vec![]]);
         threads.cores = 0.95;
         threads.run(600);
-        assert!(threads.apart < 150, "{} looks of 3,000", threads.apart);
+        assert!(threads.offloaded_samples < 150, "{} of 3,000 samples", threads.offloaded_samples);
     }
 
     #[test]

@@ -6,9 +6,9 @@
 //! thread is the busier one, when one thread suffices again, or when their clients go idle.
 //!
 //! ```text
-//!   node's thread                                   I/O thread
-//!   LinkTask ◄─► Distant ◄──── Pipe: bytes ────► Pump ◄─► socket
-//!                   └─► Line ─── Tray: ready pipes ──► Courier ─► wakes the pumps
+//!   node's thread                                          I/O thread
+//!   ClientTask ◄─► OffloadedSocket ◄──── Pipe: bytes ────► Pump ◄─► socket
+//!                     └─► WakeQueue ─── Mailbox ─────────► WakeDispatcher ─► wakes the pumps
 //! ```
 //! Offloading is transparent to the connection: its end of the pipe behaves like the socket, and
 //! delegates to the socket once that is back. A pipe is bounded like a socket buffer, so
@@ -21,16 +21,16 @@ mod pump;
 mod transfer;
 
 pub use super::stream::OffloadedSocket;
-pub(crate) use transfer::settle;
+pub(crate) use transfer::restore_returned_socket;
 
 use crate::transport::offload::OffloadPool;
-use crate::transport::offload::pipe::{End, PIPE_BYTES_MAX, Pipe, Side, SocketInTransit, lock};
-use crate::transport::offload::wake_queue::{Line, Mailbox, WakeDispatcher};
+use crate::transport::offload::pipe::{Closure, PIPE_BYTES_MAX, Pipe, Side, SocketInTransit, lock};
+use crate::transport::offload::wake_queue::{Mailbox, WakeDispatcher, WakeQueue};
 use crate::transport::stream::SecureStream;
-use balance::{Balance, LOOK_EVERY, Move, Way};
+use balance::{Balance, Direction, Migration, SAMPLE_INTERVAL};
 use broker_core::time::Instant;
 use pick::Picker;
-use pump::{Pump, Scratch};
+use pump::{Pump, ReadBuffer};
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::RefCell;
 use std::fmt;
@@ -57,16 +57,16 @@ pub struct IoThreads {
     threads_max: usize,
     threads: Vec<IoThread>,
     balance: Balance,
-    looked_at: Instant,
-    next: Option<Move>,
+    sampled_at: Instant,
+    next: Option<Migration>,
     /// Selects which sockets to offload from the node's thread.
     picker: Picker,
 }
 
 /// The node thread's handle to one I/O thread.
 struct IoThread {
-    line: Rc<Line<Socket>>,
-    tray: Arc<Mailbox<Socket>>,
+    wake_queue: Rc<WakeQueue<Socket>>,
+    mailbox: Arc<Mailbox<Socket>>,
     used_ns: Arc<AtomicU64>,
     /// Selects which of this thread's sockets to move back.
     picker: Picker,
@@ -76,41 +76,42 @@ impl IoThreads {
     /// Creates a pool that may grow to `threads_max` threads.
     pub fn new(threads_max: usize, now: Instant) -> Self {
         let (threads, next, picker) = Default::default();
-        IoThreads { threads_max, threads, balance: Balance::new(), looked_at: now, next, picker }
+        IoThreads { threads_max, threads, balance: Balance::new(), sampled_at: now, next, picker }
     }
 
     /// The picker of the thread that owns this socket. `None` if the socket cannot migrate.
     fn picker_of(&mut self, stream: &SecureStream<TcpStream>) -> Option<&mut Picker> {
         match stream {
             SecureStream::Plain(..) | SecureStream::Accepted(_) => Some(&mut self.picker),
-            SecureStream::Distant(distant, _) => {
-                let helper = self.threads.iter_mut().find(|helper| distant.is_at(&helper.line))?;
-                Some(&mut helper.picker)
+            SecureStream::Distant(proxy, _) => {
+                let io_thread =
+                    self.threads.iter_mut().find(|io_thread| proxy.is_served_by(&io_thread.wake_queue))?;
+                Some(&mut io_thread.picker)
             }
             SecureStream::Web(_) | SecureStream::Dialled(_) => None,
         }
     }
 
     /// Samples each thread's CPU usage and plans the next migration, starting a thread if needed.
-    fn decide(&mut self, passed: Duration) {
+    fn decide(&mut self, elapsed: Duration) {
         let mut others: Vec<Duration> = self.threads.iter().map(IoThread::used).collect();
         if others.len() < self.threads_max {
             others.push(Duration::ZERO);
         }
         let left = self.next.map_or(0, |next| next.count);
-        self.next = self.balance.look(passed, thread_cpu_time(), &others, left);
+        self.next = self.balance.sample(elapsed, thread_cpu_time(), &others, left);
         let count = self.next.map_or(0, |next| next.count);
         self.picker.plan(count);
-        self.threads.iter_mut().for_each(|helper| helper.picker.plan(count));
-        if !self.next.is_some_and(|next| next.way == Way::To(self.threads.len())) {
+        self.threads.iter_mut().for_each(|io_thread| io_thread.picker.plan(count));
+        if !self.next.is_some_and(|next| next.direction == Direction::To(self.threads.len())) {
             return;
         }
         match IoThread::start(self.threads.len() + 1) {
-            Ok(helper) => self.threads.push(helper),
+            Ok(io_thread) => self.threads.push(io_thread),
             Err(error) => {
                 tracing::warn!(
                     name: "io_thread_not_started", target: "node",
-                    %error, "the system has no thread left to serve sockets; the present ones go on"
+                    %error, "cannot start another I/O thread; continuing with the existing threads"
                 );
                 (self.threads_max, self.next) = (self.threads.len(), None);
             }
@@ -120,31 +121,31 @@ impl IoThreads {
 
 impl OffloadPool<SecureStream<TcpStream>> for IoThreads {
     fn look(&mut self, now: Instant) {
-        let passed = now.saturating_since(self.looked_at);
-        if passed >= LOOK_EVERY {
-            self.looked_at = now;
-            self.decide(passed);
+        let elapsed = now.saturating_since(self.sampled_at);
+        if elapsed >= SAMPLE_INTERVAL {
+            self.sampled_at = now;
+            self.decide(elapsed);
         }
     }
 
     fn take(&mut self, stream: &mut SecureStream<TcpStream>) -> bool {
-        settle(stream);
+        restore_returned_socket(stream);
         let is_picked = self.picker_of(stream).is_some_and(Picker::picks);
         let Some(next) = self.next.as_mut().filter(|next| is_picked && next.count > 0) else { return false };
-        match (next.way, &*stream) {
-            (Way::To(thread), SecureStream::Plain(..) | SecureStream::Accepted(_)) => {
-                let helper = &self.threads[thread];
+        match (next.direction, &*stream) {
+            (Direction::To(thread), SecureStream::Plain(..) | SecureStream::Accepted(_)) => {
+                let io_thread = &self.threads[thread];
                 let pipe = Pipe::new();
-                let distant = OffloadedSocket::new(pipe.clone(), helper.line.clone());
-                let Some(socket) = replace_with_proxy(stream, distant) else { return false };
-                helper.tray.send_socket(pipe, socket);
+                let proxy = OffloadedSocket::new(pipe.clone(), io_thread.wake_queue.clone());
+                let Some(socket) = replace_with_proxy(stream, proxy) else { return false };
+                io_thread.mailbox.send_socket(pipe, socket);
                 next.count -= 1;
                 true
             }
-            (Way::From(thread), SecureStream::Distant(distant, _))
-                if distant.is_at(&self.threads[thread].line) =>
+            (Direction::From(thread), SecureStream::Distant(proxy, _))
+                if proxy.is_served_by(&self.threads[thread].wake_queue) =>
             {
-                distant.recall();
+                proxy.recall();
                 next.count -= 1;
                 false
             }
@@ -157,17 +158,17 @@ impl OffloadPool<SecureStream<TcpStream>> for IoThreads {
     }
 
     fn wake(&self) {
-        self.threads.iter().for_each(|helper| helper.line.flush_wakeups());
+        self.threads.iter().for_each(|io_thread| io_thread.wake_queue.flush_wakeups());
     }
 }
 
 impl IoThread {
     /// Starts an I/O thread. `number` is used in its name.
     fn start(number: usize) -> io::Result<IoThread> {
-        let (to_helper, to_core) = (Mailbox::new(), Mailbox::new());
-        let (from_core, to_core_too) = (to_helper.clone(), to_core.clone());
+        let (to_io_thread, to_core) = (Mailbox::new(), Mailbox::new());
+        let (from_core, to_core_too) = (to_io_thread.clone(), to_core.clone());
         let used_ns = Arc::new(AtomicU64::new(0));
-        let says_use = used_ns.clone();
+        let reported_ns = used_ns.clone();
         let (started, is_started) = mpsc::channel();
         thread::Builder::new().name(format!("sockets-{number}")).spawn(move || {
             let runtime = Builder::new_current_thread().enable_io().build_local(LocalOptions::default());
@@ -175,7 +176,7 @@ impl IoThread {
                 Ok(runtime) => runtime.block_on(async {
                     // The spawning thread is blocked waiting for this message.
                     let _ = started.send(Ok(()));
-                    serve(from_core, to_core_too, says_use).await;
+                    serve(from_core, to_core_too, reported_ns).await;
                 }),
                 Err(error) => {
                     let _ = started.send(Err(error));
@@ -183,9 +184,13 @@ impl IoThread {
             }
         })?;
         is_started.recv().map_err(io::Error::other)??;
-        let line = Line::new(Side::Core, to_helper.clone());
-        spawn_local(WakeDispatcher { line: line.clone(), from_other: to_core, welcome: |_, _| {} });
-        Ok(IoThread { line, tray: to_helper, used_ns, picker: Picker::default() })
+        let wake_queue = WakeQueue::new(Side::Core, to_io_thread.clone());
+        spawn_local(WakeDispatcher {
+            wake_queue: wake_queue.clone(),
+            from_other: to_core,
+            on_socket: |_, _| {},
+        });
+        Ok(IoThread { wake_queue, mailbox: to_io_thread, used_ns, picker: Picker::default() })
     }
 
     /// The CPU time that the thread has used.
@@ -196,34 +201,34 @@ impl IoThread {
 
 impl Drop for IoThread {
     fn drop(&mut self) {
-        self.tray.close();
+        self.mailbox.close();
     }
 }
 
 /// Main loop of an I/O thread: serves offloaded sockets until the node's thread closes the queue.
 async fn serve(from_core: Arc<Mailbox<Socket>>, to_core: Arc<Mailbox<Socket>>, used_ns: Arc<AtomicU64>) {
-    let line = Line::new(Side::Socket, to_core);
-    let scratch: Scratch = Rc::new(RefCell::new(vec![0; PIPE_BYTES_MAX].into()));
-    let welcome = {
-        let line = line.clone();
+    let wake_queue = WakeQueue::new(Side::Socket, to_core);
+    let read_buffer: ReadBuffer = Rc::new(RefCell::new(vec![0; PIPE_BYTES_MAX].into()));
+    let on_socket = {
+        let wake_queue = wake_queue.clone();
         move |pipe: Arc<Pipe<Socket>>, unpack: SocketInTransit<Socket>| match unpack() {
             Ok(socket) => {
-                spawn_local(Pump::new(socket, pipe, line.clone(), scratch.clone()));
+                spawn_local(Pump::new(socket, pipe, wake_queue.clone(), read_buffer.clone()));
             }
             Err(error) => {
-                lock(&pipe.inward).end = Some(End::Failed(error.kind()));
-                line.tell(&pipe);
+                lock(&pipe.inbound).end = Some(Closure::Failed(error.kind()));
+                wake_queue.notify(&pipe);
             }
         }
     };
-    let mut courier = WakeDispatcher { line, from_other: from_core, welcome };
-    let mut said_at = std::time::Instant::now();
+    let mut dispatcher = WakeDispatcher { wake_queue, from_other: from_core, on_socket };
+    let mut reported_at = std::time::Instant::now();
     let ended = spawn_local(poll_fn(move |context| {
-        if said_at.elapsed() >= CPU_REPORT_INTERVAL {
-            said_at = std::time::Instant::now();
+        if reported_at.elapsed() >= CPU_REPORT_INTERVAL {
+            reported_at = std::time::Instant::now();
             used_ns.store(thread_cpu_time().as_nanos().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
         }
-        Pin::new(&mut courier).poll(context)
+        Pin::new(&mut dispatcher).poll(context)
     }));
     // A panic has already been printed. It ends the thread and its connections.
     let _ = ended.await;

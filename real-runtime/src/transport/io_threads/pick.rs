@@ -16,7 +16,7 @@ pub(super) struct Picker {
     /// Number of offers to skip between two picks.
     gap: u32,
     /// Number of offers still to skip before the next pick.
-    to_pass: u32,
+    to_skip: u32,
 }
 
 impl Picker {
@@ -29,8 +29,8 @@ impl Picker {
     /// Records an offer. Returns true if it is picked.
     pub(super) fn picks(&mut self) -> bool {
         self.offers = self.offers.saturating_add(1);
-        let is_picked = self.to_pass == 0;
-        self.to_pass = if is_picked { self.gap } else { self.to_pass - 1 };
+        let is_picked = self.to_skip == 0;
+        self.to_skip = if is_picked { self.gap } else { self.to_skip - 1 };
         is_picked
     }
 }

@@ -1,8 +1,8 @@
 //! Copies bytes between an offloaded socket and its pipe, on an I/O thread.
 
 use super::transfer::{Socket, pack};
-use crate::transport::offload::pipe::{End, Pipe, Side, Way, lock};
-use crate::transport::offload::wake_queue::Line;
+use crate::transport::offload::pipe::{Closure, HalfPipe, Pipe, Side, lock};
+use crate::transport::offload::wake_queue::WakeQueue;
 use bytes::{Buf as _, Bytes};
 use std::cell::RefCell;
 use std::future::Future;
@@ -15,10 +15,10 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 /// Maximum number of reads per poll before the task yields to other sockets.
-const READS_A_POLL: usize = 4;
+const READS_PER_POLL: usize = 4;
 
 /// The read buffer that all sockets of a thread share.
-pub(super) type Scratch = Rc<RefCell<Box<[u8]>>>;
+pub(super) type ReadBuffer = Rc<RefCell<Box<[u8]>>>;
 
 /// The task that serves one offloaded socket.
 pub(super) struct Pump {
@@ -30,8 +30,8 @@ pub(super) struct Pump {
 /// The socket's end of a pipe.
 struct PipeEnd {
     pipe: Arc<Pipe<Socket>>,
-    line: Rc<Line<Socket>>,
-    scratch: Scratch,
+    wake_queue: Rc<WakeQueue<Socket>>,
+    read_buffer: ReadBuffer,
     /// Bytes taken from the pipe but not yet written to the socket.
     writing: Bytes,
 }
@@ -40,34 +40,34 @@ impl Pump {
     pub(super) fn new(
         socket: Socket,
         pipe: Arc<Pipe<Socket>>,
-        line: Rc<Line<Socket>>,
-        scratch: Scratch,
+        wake_queue: Rc<WakeQueue<Socket>>,
+        read_buffer: ReadBuffer,
     ) -> Self {
-        Pump { socket: Some(socket), end: PipeEnd { pipe, line, scratch, writing: Bytes::new() } }
+        Pump { socket: Some(socket), end: PipeEnd { pipe, wake_queue, read_buffer, writing: Bytes::new() } }
     }
 
     /// Returns the socket to the node's thread if no output is pending and neither direction has
     /// ended. True on success.
-    fn give_back(&mut self) -> bool {
-        let PipeEnd { pipe, line, .. } = &self.end;
-        let mut outward = lock(&pipe.outward);
-        let has_ended = outward.end.is_some() || lock(&pipe.inward).end.is_some();
-        if has_ended || !outward.buffer.is_empty() {
+    fn return_socket(&mut self) -> bool {
+        let PipeEnd { pipe, wake_queue, .. } = &self.end;
+        let mut outbound = lock(&pipe.outbound);
+        let has_ended = outbound.end.is_some() || lock(&pipe.inbound).end.is_some();
+        if has_ended || !outbound.buffer.is_empty() {
             return false;
         }
         match self.socket.take().map(pack) {
-            Some(Ok((parcel, _))) => *lock(&pipe.returned) = Some(parcel),
-            Some(Err(stays)) => {
-                self.socket = Some(stays);
+            Some(Ok((in_transit, _))) => *lock(&pipe.returned) = Some(in_transit),
+            Some(Err(stream)) => {
+                self.socket = Some(stream);
                 pipe.is_recalled.store(false, Ordering::Release);
                 return false;
             }
             None => return true,
         }
-        outward.end = Some(End::Returned);
-        drop(outward);
-        lock(&pipe.inward).end = Some(End::Returned);
-        line.tell(pipe);
+        outbound.end = Some(Closure::Returned);
+        drop(outbound);
+        lock(&pipe.inbound).end = Some(Closure::Returned);
+        wake_queue.notify(pipe);
         true
     }
 }
@@ -77,25 +77,25 @@ impl PipeEnd {
     fn poll_send(&mut self, socket: &mut Socket, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             if self.writing.is_empty() {
-                let mut way = lock(&self.pipe.outward);
-                if way.buffer.is_empty() {
-                    let is_last = way.end == Some(End::Said);
-                    drop(way);
+                let mut half = lock(&self.pipe.outbound);
+                if half.buffer.is_empty() {
+                    let is_last = half.end == Some(Closure::ShutdownRequested);
+                    drop(half);
                     return self.poll_flush(socket, is_last, context);
                 }
-                self.writing = way.buffer.split().freeze();
-                way.taken = self.writing.len();
+                self.writing = half.buffer.split().freeze();
+                half.taken = self.writing.len();
             }
             let count = ready!(Pin::new(&mut *socket).poll_write(context, &self.writing))?;
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.writing.advance(count);
-            let mut way = lock(&self.pipe.outward);
-            way.taken = self.writing.len();
-            if way.should_wake_writer() {
-                drop(way);
-                self.line.tell(&self.pipe);
+            let mut half = lock(&self.pipe.outbound);
+            half.taken = self.writing.len();
+            if half.should_wake_writer() {
+                drop(half);
+                self.wake_queue.notify(&self.pipe);
             }
         }
     }
@@ -115,36 +115,36 @@ impl PipeEnd {
             return socket.poll_flush(context);
         }
         ready!(socket.as_mut().poll_shutdown(context))?;
-        lock(&self.pipe.outward).end = Some(End::Arrived);
-        self.line.tell(&self.pipe);
+        lock(&self.pipe.outbound).end = Some(Closure::ShutdownComplete);
+        self.wake_queue.notify(&self.pipe);
         Poll::Ready(Ok(()))
     }
 
     /// Reads from the socket into the pipe. Ready once the inbound direction has ended.
     fn poll_receive(&mut self, socket: &mut Socket, context: &mut Context<'_>) -> Poll<()> {
-        let mut scratch = self.scratch.borrow_mut();
-        for _ in 0..READS_A_POLL {
-            let room = {
-                let mut way = lock(&self.pipe.inward);
-                if way.end.is_some() {
+        let mut read_buffer = self.read_buffer.borrow_mut();
+        for _ in 0..READS_PER_POLL {
+            let free_capacity = {
+                let mut half = lock(&self.pipe.inbound);
+                if half.end.is_some() {
                     return Poll::Ready(());
                 }
-                way.is_awaited = way.room() == 0;
-                way.room()
+                half.is_writer_blocked = half.free_capacity() == 0;
+                half.free_capacity()
             };
-            if room == 0 {
+            if free_capacity == 0 {
                 return Poll::Pending;
             }
-            let mut read = ReadBuf::new(&mut scratch[..room]);
+            let mut read = ReadBuf::new(&mut read_buffer[..free_capacity]);
             let result = ready!(Pin::new(&mut *socket).poll_read(context, &mut read));
-            let mut way = lock(&self.pipe.inward);
+            let mut half = lock(&self.pipe.inbound);
             match result {
-                Ok(()) if !read.filled().is_empty() => way.buffer.extend_from_slice(read.filled()),
-                Ok(()) => way.end = Some(End::Said),
-                Err(error) => way.end = Some(End::Failed(error.kind())),
+                Ok(()) if !read.filled().is_empty() => half.buffer.extend_from_slice(read.filled()),
+                Ok(()) => half.end = Some(Closure::ShutdownRequested),
+                Err(error) => half.end = Some(Closure::Failed(error.kind())),
             }
-            drop(way);
-            self.line.tell(&self.pipe);
+            drop(half);
+            self.wake_queue.notify(&self.pipe);
         }
         context.waker().wake_by_ref();
         Poll::Pending
@@ -153,9 +153,9 @@ impl PipeEnd {
     /// Whether the pipe holds bytes that the connection has not read. If so, requests a wake-up for
     /// when it reads them.
     fn is_unread(&self) -> bool {
-        let mut way = lock(&self.pipe.inward);
-        way.is_awaited = !way.buffer.is_empty();
-        way.is_awaited
+        let mut half = lock(&self.pipe.inbound);
+        half.is_writer_blocked = !half.buffer.is_empty();
+        half.is_writer_blocked
     }
 }
 
@@ -165,25 +165,25 @@ impl Future for Pump {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let pump = &mut *self;
         let (Some(socket), end) = (&mut pump.socket, &mut pump.end) else { return Poll::Ready(()) };
-        end.pipe.listen(Side::Socket, context);
-        let has_failed = |way: &Way| matches!(way.end, Some(End::Failed(_)));
+        end.pipe.register_waker(Side::Socket, context);
+        let has_failed = |half: &HalfPipe| matches!(half.end, Some(Closure::Failed(_)));
         let mut is_all_sent = false;
-        if !has_failed(&lock(&end.pipe.outward)) {
+        if !has_failed(&lock(&end.pipe.outbound)) {
             match end.poll_send(socket, context) {
                 Poll::Ready(Ok(())) => is_all_sent = true,
                 Poll::Ready(Err(error)) => {
-                    let mut way = lock(&end.pipe.outward);
-                    (way.end, way.taken) = (Some(End::Failed(error.kind())), 0);
-                    way.buffer.clear();
-                    drop(way);
+                    let mut half = lock(&end.pipe.outbound);
+                    (half.end, half.taken) = (Some(Closure::Failed(error.kind())), 0);
+                    half.buffer.clear();
+                    drop(half);
                     end.writing = Bytes::new();
-                    end.line.tell(&end.pipe);
+                    end.wake_queue.notify(&end.pipe);
                 }
                 Poll::Pending => {}
             }
         }
         // The connection is gone, and has either flushed its last bytes or abandoned them.
-        if end.pipe.is_left.load(Ordering::Acquire) {
+        if end.pipe.is_proxy_dropped.load(Ordering::Acquire) {
             return Poll::Ready(());
         }
         // While output is blocked, postpone the recall and keep reading: the client may not read
@@ -192,7 +192,7 @@ impl Future for Pump {
             if end.is_unread() {
                 return Poll::Pending;
             }
-            if pump.give_back() {
+            if pump.return_socket() {
                 return Poll::Ready(());
             }
         }
@@ -206,14 +206,14 @@ impl Future for Pump {
 impl Drop for Pump {
     /// Ends both directions, so that the connection never waits for a task that is gone.
     fn drop(&mut self) {
-        let PipeEnd { pipe, line, .. } = &self.end;
-        let aborted = Some(End::Failed(io::ErrorKind::ConnectionAborted));
-        let mut way = lock(&pipe.inward);
-        way.end = way.end.or(aborted);
-        drop(way);
-        let mut way = lock(&pipe.outward);
-        way.end = way.end.filter(|end| *end != End::Said).or(aborted);
-        drop(way);
-        line.tell(pipe);
+        let PipeEnd { pipe, wake_queue, .. } = &self.end;
+        let aborted = Some(Closure::Failed(io::ErrorKind::ConnectionAborted));
+        let mut half = lock(&pipe.inbound);
+        half.end = half.end.or(aborted);
+        drop(half);
+        let mut half = lock(&pipe.outbound);
+        half.end = half.end.filter(|end| *end != Closure::ShutdownRequested).or(aborted);
+        drop(half);
+        wake_queue.notify(pipe);
     }
 }

@@ -18,38 +18,45 @@ pub(super) fn pack(
     stream: SecureStream<TcpStream>,
 ) -> Result<(SocketInTransit<Socket>, Option<Permit>), SecureStream<TcpStream>> {
     match stream {
-        SecureStream::Plain(socket, seat) => {
+        SecureStream::Plain(socket, permit) => {
             let socket = socket.into_std();
-            Ok((Box::new(move || Ok(SecureStream::Plain(TcpStream::from_std(socket?)?, None))), seat))
+            Ok((Box::new(move || Ok(SecureStream::Plain(TcpStream::from_std(socket?)?, None))), permit))
         }
         SecureStream::Accepted(accepted) => {
-            let Ok(spare) = spare() else { return Err(SecureStream::Accepted(accepted)) };
-            let Accepted { mut stream, user, peer_certificate, seat } = *accepted;
+            let Ok(placeholder_socket) = placeholder_socket() else {
+                return Err(SecureStream::Accepted(accepted));
+            };
+            let Accepted { mut stream, user, peer_certificate, permit } = *accepted;
             // A TLS stream must always contain a socket, so it travels with a placeholder.
-            let socket = std::mem::replace(stream.get_mut().0, spare).into_std();
+            let socket = std::mem::replace(stream.get_mut().0, placeholder_socket).into_std();
             let unpack = move || {
                 *stream.get_mut().0 = TcpStream::from_std(socket?)?;
-                Ok(SecureStream::Accepted(Box::new(Accepted { stream, user, peer_certificate, seat: None })))
+                Ok(SecureStream::Accepted(Box::new(Accepted {
+                    stream,
+                    user,
+                    peer_certificate,
+                    permit: None,
+                })))
             };
-            Ok((Box::new(unpack), seat))
+            Ok((Box::new(unpack), permit))
         }
         SecureStream::Web(_) | SecureStream::Dialled(_) | SecureStream::Distant(..) => Err(stream),
     }
 }
 
-/// Packs `stream` for transfer and replaces it with the proxy `distant`. Returns `None` and leaves
+/// Packs `stream` for transfer and replaces it with the proxy `proxy`. Returns `None` and leaves
 /// `stream` unchanged if it cannot migrate.
 pub(super) fn replace_with_proxy(
     stream: &mut SecureStream<TcpStream>,
-    distant: OffloadedSocket,
+    proxy: OffloadedSocket,
 ) -> Option<SocketInTransit<Socket>> {
-    let before = std::mem::replace(stream, SecureStream::Distant(distant, None));
+    let before = std::mem::replace(stream, SecureStream::Distant(proxy, None));
     match pack(before) {
-        Ok((parcel, seat)) => {
-            if let SecureStream::Distant(_, place) = stream {
-                *place = seat;
+        Ok((in_transit, permit)) => {
+            if let SecureStream::Distant(_, slot) = stream {
+                *slot = permit;
             }
-            Some(parcel)
+            Some(in_transit)
         }
         Err(before) => {
             *stream = before;
@@ -59,21 +66,21 @@ pub(super) fn replace_with_proxy(
 }
 
 /// Replaces the proxy stream with the real socket, if that has been returned.
-pub(crate) fn settle(stream: &mut SecureStream<TcpStream>) {
-    let SecureStream::Distant(distant, seat) = stream else { return };
-    let Some(mut home) = distant.take_returned_socket() else { return };
-    match &mut home {
-        SecureStream::Plain(_, place) => *place = seat.take(),
-        SecureStream::Accepted(accepted) => accepted.seat = seat.take(),
+pub(crate) fn restore_returned_socket(stream: &mut SecureStream<TcpStream>) {
+    let SecureStream::Distant(proxy, permit) = stream else { return };
+    let Some(mut returned_socket) = proxy.take_returned_socket() else { return };
+    match &mut returned_socket {
+        SecureStream::Plain(_, slot) => *slot = permit.take(),
+        SecureStream::Accepted(accepted) => accepted.permit = permit.take(),
         SecureStream::Web(_) | SecureStream::Dialled(_) | SecureStream::Distant(..) => {
-            unreachable!("they do not move")
+            unreachable!("only TCP and accepted TLS sockets are offloaded")
         }
     }
-    *stream = home;
+    *stream = returned_socket;
 }
 
 /// An unconnected placeholder socket.
-fn spare() -> io::Result<TcpStream> {
+fn placeholder_socket() -> io::Result<TcpStream> {
     let socket = socket2::Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     TcpStream::from_std(socket.into())

@@ -34,36 +34,36 @@ impl Side {
 /// The state shared by an offloaded socket and its connection.
 pub(crate) struct Pipe<S> {
     /// Bytes from the client.
-    pub(crate) inward: Mutex<Way>,
+    pub(crate) inbound: Mutex<HalfPipe>,
     /// Bytes to the client.
-    pub(crate) outward: Mutex<Way>,
+    pub(crate) outbound: Mutex<HalfPipe>,
     /// Set when the connection has dropped its end of the pipe.
-    pub(crate) is_left: AtomicBool,
+    pub(crate) is_proxy_dropped: AtomicBool,
     /// Set when the node's thread has requested the socket back.
     pub(crate) is_recalled: AtomicBool,
     /// The socket, while it is being returned to the node's thread.
     pub(crate) returned: Mutex<Option<SocketInTransit<S>>>,
-    bells: [WakeSlot; 2],
+    wake_slots: [WakeSlot; 2],
 }
 
 /// One direction of a pipe.
 #[derive(Debug, Default)]
-pub(crate) struct Way {
+pub(crate) struct HalfPipe {
     pub(crate) buffer: BytesMut,
     /// Number of bytes taken from `buffer` but not yet written to the socket.
     pub(crate) taken: usize,
     /// Whether the writing side is waiting for free capacity.
-    pub(crate) is_awaited: bool,
-    pub(crate) end: Option<End>,
+    pub(crate) is_writer_blocked: bool,
+    pub(crate) end: Option<Closure>,
 }
 
 /// How one direction of a pipe has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum Closure {
     /// The writer has shut down. No bytes follow those in the buffer.
-    Said,
+    ShutdownRequested,
     /// The writer has shut down, and all bytes have been written to the socket.
-    Arrived,
+    ShutdownComplete,
     /// All bytes have been delivered, and the socket is being returned to the node's thread.
     Returned,
     /// The socket has failed.
@@ -74,49 +74,59 @@ pub(crate) enum End {
 #[derive(Debug)]
 struct WakeSlot {
     /// Whether a wake-up is queued but not yet delivered.
-    is_rung: AtomicBool,
+    is_pending: AtomicBool,
     waker: Mutex<Waker>,
 }
 
 impl<S> Pipe<S> {
     pub(crate) fn new() -> Arc<Self> {
-        let bell = || WakeSlot { is_rung: AtomicBool::new(false), waker: Mutex::new(Waker::noop().clone()) };
-        let (inward, outward, is_left, is_recalled, returned) = Default::default();
-        Arc::new(Pipe { inward, outward, is_left, is_recalled, returned, bells: [bell(), bell()] })
+        let slot =
+            || WakeSlot { is_pending: AtomicBool::new(false), waker: Mutex::new(Waker::noop().clone()) };
+        let (inbound, outbound, is_proxy_dropped, is_recalled, returned) = Default::default();
+        Arc::new(Pipe {
+            inbound,
+            outbound,
+            is_proxy_dropped,
+            is_recalled,
+            returned,
+            wake_slots: [slot(), slot()],
+        })
     }
 
     /// Registers the waker of the task on `side`.
-    pub(crate) fn listen(&self, side: Side, context: &Context<'_>) {
-        let mut waker = lock(&self.bells[side as usize].waker);
+    pub(crate) fn register_waker(&self, side: Side, context: &Context<'_>) {
+        let mut waker = lock(&self.wake_slots[side as usize].waker);
         if !waker.will_wake(context.waker()) {
             waker.clone_from(context.waker());
         }
     }
 
     /// Marks a wake-up as pending for `side`. Returns false if one was already pending.
-    pub(crate) fn ring(&self, side: Side) -> bool {
-        !self.bells[side as usize].is_rung.swap(true, Ordering::AcqRel)
+    pub(crate) fn mark_pending(&self, side: Side) -> bool {
+        !self.wake_slots[side as usize].is_pending.swap(true, Ordering::AcqRel)
     }
 
     /// Wakes the task on `side` and clears the pending flag, so that later events queue a new
     /// wake-up.
-    pub(crate) fn answer(&self, side: Side) {
-        let bell = &self.bells[side as usize];
-        bell.is_rung.swap(false, Ordering::AcqRel);
-        lock(&bell.waker).wake_by_ref();
+    pub(crate) fn wake(&self, side: Side) {
+        let slot = &self.wake_slots[side as usize];
+        slot.is_pending.swap(false, Ordering::AcqRel);
+        lock(&slot.waker).wake_by_ref();
     }
 }
 
-impl Way {
+impl HalfPipe {
     /// The free capacity in bytes.
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn free_capacity(&self) -> usize {
         PIPE_BYTES_MAX.saturating_sub(self.buffer.len() + self.taken)
     }
 
     /// Whether a blocked writer should be woken, because half the capacity is free. If so, clears
     /// the waiting flag.
     pub(crate) fn should_wake_writer(&mut self) -> bool {
-        self.is_awaited && self.room() >= PIPE_BYTES_MAX / 2 && std::mem::take(&mut self.is_awaited)
+        self.is_writer_blocked
+            && self.free_capacity() >= PIPE_BYTES_MAX / 2
+            && std::mem::take(&mut self.is_writer_blocked)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The proxy stream that stands in for an offloaded socket on the node's thread.
 
-use super::pipe::{End, Pipe, Side, lock};
-use super::wake_queue::Line;
+use super::pipe::{Closure, Pipe, Side, lock};
+use super::wake_queue::WakeQueue;
 use bytes::{Buf as _, BytesMut};
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};
@@ -19,45 +19,45 @@ const KEPT_BYTES_MAX: usize = 4 << 10;
 /// returned, I/O is delegated to it directly.
 pub struct SocketProxy<S> {
     pipe: Arc<Pipe<S>>,
-    line: Rc<Line<S>>,
-    home: Option<Box<S>>,
+    wake_queue: Rc<WakeQueue<S>>,
+    returned_socket: Option<Box<S>>,
 }
 
 impl<S: Unpin> SocketProxy<S> {
-    pub(crate) fn new(pipe: Arc<Pipe<S>>, line: Rc<Line<S>>) -> Self {
-        SocketProxy { pipe, line, home: None }
+    pub(crate) fn new(pipe: Arc<Pipe<S>>, wake_queue: Rc<WakeQueue<S>>) -> Self {
+        SocketProxy { pipe, wake_queue, returned_socket: None }
     }
 
-    /// Whether the socket is on the thread that `line` leads to, and has not been recalled.
-    pub(crate) fn is_at(&self, line: &Rc<Line<S>>) -> bool {
-        Rc::ptr_eq(&self.line, line) && !self.pipe.is_recalled.load(Ordering::Relaxed)
+    /// Whether the socket is on the thread that `wake_queue` leads to, and has not been recalled.
+    pub(crate) fn is_served_by(&self, wake_queue: &Rc<WakeQueue<S>>) -> bool {
+        Rc::ptr_eq(&self.wake_queue, wake_queue) && !self.pipe.is_recalled.load(Ordering::Relaxed)
     }
 
     /// Requests the socket back. It is returned once the pipe is empty in both directions.
     pub(crate) fn recall(&self) {
         if !self.pipe.is_recalled.swap(true, Ordering::AcqRel) {
-            self.line.tell(&self.pipe);
+            self.wake_queue.notify(&self.pipe);
         }
     }
 
     /// Takes the returned socket. `None` until an I/O call on this proxy has noticed the return.
     pub(crate) fn take_returned_socket(&mut self) -> Option<S> {
-        self.home.take().map(|home| *home)
+        self.returned_socket.take().map(|returned_socket| *returned_socket)
     }
 
     /// The returned socket, which is registered with this thread's runtime on first use.
     fn returned_socket(&mut self) -> io::Result<Pin<&mut S>> {
-        if self.home.is_none() {
-            let parcel = lock(&self.pipe.returned).take().ok_or(ErrorKind::NotConnected)?;
-            self.home = Some(Box::new(parcel()?));
+        if self.returned_socket.is_none() {
+            let in_transit = lock(&self.pipe.returned).take().ok_or(ErrorKind::NotConnected)?;
+            self.returned_socket = Some(Box::new(in_transit()?));
         }
-        self.home.as_deref_mut().map(Pin::new).ok_or_else(|| ErrorKind::NotConnected.into())
+        self.returned_socket.as_deref_mut().map(Pin::new).ok_or_else(|| ErrorKind::NotConnected.into())
     }
 
     /// Number of bytes not yet written to the socket.
     #[cfg(test)]
     pub(crate) fn waiting_bytes(&self) -> usize {
-        super::pipe::PIPE_BYTES_MAX - lock(&self.pipe.outward).room()
+        super::pipe::PIPE_BYTES_MAX - lock(&self.pipe.outbound).free_capacity()
     }
 }
 
@@ -67,29 +67,29 @@ impl<S: AsyncRead + Unpin> AsyncRead for SocketProxy<S> {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.pipe.listen(Side::Core, context);
-        let mut way = lock(&self.pipe.inward);
-        if way.buffer.is_empty() {
-            return match way.end {
-                Some(End::Returned) => {
-                    drop(way);
+        self.pipe.register_waker(Side::Core, context);
+        let mut half = lock(&self.pipe.inbound);
+        if half.buffer.is_empty() {
+            return match half.end {
+                Some(Closure::Returned) => {
+                    drop(half);
                     self.returned_socket()?.poll_read(context, into)
                 }
                 None => Poll::Pending,
-                Some(End::Said | End::Arrived) => Poll::Ready(Ok(())),
-                Some(End::Failed(kind)) => Poll::Ready(Err(kind.into())),
+                Some(Closure::ShutdownRequested | Closure::ShutdownComplete) => Poll::Ready(Ok(())),
+                Some(Closure::Failed(kind)) => Poll::Ready(Err(kind.into())),
             };
         }
-        let count = way.buffer.len().min(into.remaining());
-        into.put_slice(&way.buffer[..count]);
-        way.buffer.advance(count);
-        if way.buffer.is_empty() && way.buffer.capacity() > KEPT_BYTES_MAX {
-            way.buffer = BytesMut::new();
+        let count = half.buffer.len().min(into.remaining());
+        into.put_slice(&half.buffer[..count]);
+        half.buffer.advance(count);
+        if half.buffer.is_empty() && half.buffer.capacity() > KEPT_BYTES_MAX {
+            half.buffer = BytesMut::new();
         }
-        let has_to_tell = way.should_wake_writer();
-        drop(way);
-        if has_to_tell {
-            self.line.tell(&self.pipe);
+        let should_notify = half.should_wake_writer();
+        drop(half);
+        if should_notify {
+            self.wake_queue.notify(&self.pipe);
         }
         Poll::Ready(Ok(()))
     }
@@ -105,30 +105,32 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for SocketProxy<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.pipe.listen(Side::Core, context);
-        let mut way = lock(&self.pipe.outward);
-        match way.end {
+        self.pipe.register_waker(Side::Core, context);
+        let mut half = lock(&self.pipe.outbound);
+        match half.end {
             None => {}
-            Some(End::Returned) => {
-                drop(way);
+            Some(Closure::Returned) => {
+                drop(half);
                 return self.returned_socket()?.poll_write_vectored(context, slices);
             }
-            Some(End::Failed(kind)) => return Poll::Ready(Err(kind.into())),
-            Some(End::Said | End::Arrived) => return Poll::Ready(Err(ErrorKind::BrokenPipe.into())),
+            Some(Closure::Failed(kind)) => return Poll::Ready(Err(kind.into())),
+            Some(Closure::ShutdownRequested | Closure::ShutdownComplete) => {
+                return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
+            }
         }
-        let room = way.room();
-        if room == 0 {
-            way.is_awaited = true;
+        let capacity = half.free_capacity();
+        if capacity == 0 {
+            half.is_writer_blocked = true;
             return Poll::Pending;
         }
-        let before = way.buffer.len();
+        let before = half.buffer.len();
         for slice in slices {
-            let left = room - (way.buffer.len() - before);
-            way.buffer.extend_from_slice(&slice[..slice.len().min(left)]);
+            let left = capacity - (half.buffer.len() - before);
+            half.buffer.extend_from_slice(&slice[..slice.len().min(left)]);
         }
-        let count = way.buffer.len() - before;
-        drop(way);
-        self.line.tell(&self.pipe);
+        let count = half.buffer.len() - before;
+        drop(half);
+        self.wake_queue.notify(&self.pipe);
         Poll::Ready(Ok(count))
     }
 
@@ -137,28 +139,28 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for SocketProxy<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.home {
-            Some(home) => Pin::new(&mut **home).poll_flush(context),
+        match &mut self.returned_socket {
+            Some(returned_socket) => Pin::new(&mut **returned_socket).poll_flush(context),
             None => Poll::Ready(Ok(())),
         }
     }
 
     /// Ready once all bytes are written and the socket's write side is shut down.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.pipe.listen(Side::Core, context);
-        let mut way = lock(&self.pipe.outward);
-        match way.end {
-            Some(End::Returned) => {
-                drop(way);
+        self.pipe.register_waker(Side::Core, context);
+        let mut half = lock(&self.pipe.outbound);
+        match half.end {
+            Some(Closure::Returned) => {
+                drop(half);
                 self.returned_socket()?.poll_shutdown(context)
             }
-            Some(End::Arrived) => Poll::Ready(Ok(())),
-            Some(End::Failed(kind)) => Poll::Ready(Err(kind.into())),
-            Some(End::Said) => Poll::Pending,
+            Some(Closure::ShutdownComplete) => Poll::Ready(Ok(())),
+            Some(Closure::Failed(kind)) => Poll::Ready(Err(kind.into())),
+            Some(Closure::ShutdownRequested) => Poll::Pending,
             None => {
-                way.end = Some(End::Said);
-                drop(way);
-                self.line.tell(&self.pipe);
+                half.end = Some(Closure::ShutdownRequested);
+                drop(half);
+                self.wake_queue.notify(&self.pipe);
                 Poll::Pending
             }
         }
@@ -167,19 +169,19 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for SocketProxy<S> {
 
 impl<S> Drop for SocketProxy<S> {
     fn drop(&mut self) {
-        self.pipe.is_left.store(true, Ordering::Release);
-        self.line.tell(&self.pipe);
+        self.pipe.is_proxy_dropped.store(true, Ordering::Release);
+        self.wake_queue.notify(&self.pipe);
     }
 }
 
 impl<S: fmt::Debug> fmt::Debug for SocketProxy<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let SocketProxy { pipe, home, .. } = self;
-        let (inward, outward) = (lock(&pipe.inward), lock(&pipe.outward));
+        let SocketProxy { pipe, returned_socket, .. } = self;
+        let (inbound, outbound) = (lock(&pipe.inbound), lock(&pipe.outbound));
         f.debug_struct("SocketProxy")
-            .field("inward", &*inward)
-            .field("outward", &*outward)
-            .field("home", home)
+            .field("inbound", &*inbound)
+            .field("outbound", &*outbound)
+            .field("returned_socket", returned_socket)
             .finish_non_exhaustive()
     }
 }

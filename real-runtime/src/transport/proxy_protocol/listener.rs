@@ -1,9 +1,9 @@
 //! A listener that may be behind load balancers. It strips the PROXY protocol header and reports
 //! the real client's address.
 
-use super::client_of;
+use super::{ProxyHeaderError, read_client_address};
 use crate::config::Network;
-use crate::transport::handshake_pool::{HandshakeLimits, Upgrades};
+use crate::transport::handshake_pool::{HandshakeLimits, HandshakePool};
 use crate::transport::{Listener, Stream};
 use std::fmt;
 use std::io;
@@ -28,7 +28,7 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    upgrades: Upgrades<L, Option<L::Stream>>,
+    pool: HandshakePool<L, Option<L::Stream>>,
     proxies: Rc<[Network]>,
 }
 
@@ -38,11 +38,11 @@ where
     L::Stream: Stream,
 {
     /// Wraps `listener`, expecting a PROXY protocol header on connections from `proxies`.
-    pub(in crate::transport) fn new(listener: L, bounds: HandshakeLimits, proxies: &Rc<[Network]>) -> Self {
+    pub(in crate::transport) fn new(listener: L, limits: HandshakeLimits, proxies: &Rc<[Network]>) -> Self {
         match proxies.is_empty() {
             true => ProxyListener::Direct(listener),
             false => ProxyListener::Behind(Box::new(Proxied {
-                upgrades: Upgrades::new(listener, bounds),
+                pool: HandshakePool::new(listener, limits),
                 proxies: proxies.clone(),
             })),
         }
@@ -59,12 +59,12 @@ where
     fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             ProxyListener::Direct(listener) => listener.local_addr(),
-            ProxyListener::Behind(proxied) => proxied.upgrades.local_addr(),
+            ProxyListener::Behind(proxied) => proxied.pool.local_addr(),
         }
     }
 
     async fn accept(&mut self) -> io::Result<(L::Stream, SocketAddr)> {
-        let Proxied { upgrades, proxies } = match self {
+        let Proxied { pool, proxies } = match self {
             ProxyListener::Direct(listener) => return listener.accept().await,
             ProxyListener::Behind(proxied) => &mut **proxied,
         };
@@ -72,9 +72,9 @@ where
             let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
             Ok(async move {
                 if !is_proxy {
-                    return Ok((Some(stream), peer));
+                    return Ok::<_, ProxyHeaderError>((Some(stream), peer));
                 }
-                match client_of(&mut stream).await? {
+                match read_client_address(&mut stream).await? {
                     Some(client) => Ok((Some(stream), client)),
                     None if L::speaks(&stream).await => Ok((Some(stream), peer)),
                     // The proxy closed without sending data: a health check.
@@ -83,7 +83,7 @@ where
             })
         };
         loop {
-            if let (Some(stream), peer) = upgrades.next(&begin).await? {
+            if let (Some(stream), peer) = pool.next(&begin).await? {
                 return Ok((stream, peer));
             }
         }

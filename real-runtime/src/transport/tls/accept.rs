@@ -1,11 +1,13 @@
 //! The server side of a TLS handshake, and the connection that results from it.
 
+use super::error::InvalidCertificate;
 use super::keys::Keys;
 use super::peer_certificates::PeerCertificate;
 use super::{PeerKind, certificate, handshake_errors};
 use crate::transport::Stream;
 use crate::transport::admission::Permit;
 use std::fmt;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio_rustls::server;
@@ -17,7 +19,21 @@ pub struct Accepted<S> {
     pub(crate) user: Option<Box<str>>,
     /// Set if the peer has presented a certificate.
     pub(crate) peer_certificate: Option<Arc<PeerCertificate>>,
-    pub(crate) seat: Option<Permit>,
+    pub(crate) permit: Option<Permit>,
+}
+
+/// The reason why an inbound TLS connection was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AcceptError {
+    /// The handshake failed.
+    #[error("{}", handshake_errors::describe_inbound(*.0, .1))]
+    Handshake(PeerKind, io::Error),
+    /// The current CAs and CRLs reject the certificate of a completed handshake.
+    #[error("{}", handshake_errors::describe_tls_error(*.0, .1))]
+    Rejected(PeerKind, rustls::Error),
+    /// The client's certificate yields no user name.
+    #[error(transparent)]
+    Certificate(#[from] InvalidCertificate),
 }
 
 /// Performs the server side of the handshake, and verifies the peer's certificate if there is one.
@@ -25,23 +41,25 @@ pub(crate) async fn accept<S: Stream>(
     stream: S,
     peer: SocketAddr,
     keys: &Keys,
-    whose: PeerKind,
-) -> Result<Accepted<S>, String> {
-    let acceptor = keys.acceptor(whose);
-    let stream =
-        acceptor.accept(stream).await.map_err(|error| handshake_errors::not_accepted(whose, &error))?;
+    peer_kind: PeerKind,
+) -> Result<Accepted<S>, AcceptError> {
+    let acceptor = keys.acceptor(peer_kind);
+    let stream = acceptor.accept(stream).await.map_err(|error| AcceptError::Handshake(peer_kind, error))?;
     let connection = stream.get_ref().1;
     let peer_certificate = keys
-        .admit(whose, peer, connection, acceptor.config())
-        .map_err(|error| handshake_errors::refused(whose, &error))?;
-    let chain = connection.peer_certificates().filter(|_| whose == PeerKind::Clients);
+        .admit(peer_kind, peer, connection, acceptor.config())
+        .map_err(|error| AcceptError::Rejected(peer_kind, error))?;
+    let chain = connection.peer_certificates().filter(|_| peer_kind == PeerKind::Clients);
     let user = chain.and_then(|chain| chain.first()).map(certificate::user).transpose()?;
-    Ok(Accepted { stream, user, peer_certificate, seat: None })
+    Ok(Accepted { stream, user, peer_certificate, permit: None })
 }
 
 impl<S> fmt::Debug for Accepted<S> {
     /// Omits the TLS session state.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Accepted").field("user", &self.user).field("seat", &self.seat).finish_non_exhaustive()
+        f.debug_struct("Accepted")
+            .field("user", &self.user)
+            .field("permit", &self.permit)
+            .finish_non_exhaustive()
     }
 }

@@ -1,5 +1,6 @@
 //! Extracts fields from X.509 certificates.
 
+use super::error::InvalidCertificate;
 use crate::auth::check_name;
 use rustls::pki_types::CertificateDer;
 use std::time::{Duration, SystemTime};
@@ -11,34 +12,25 @@ use x509_parser::prelude::{FromDer as _, X509Version};
 /// # Errors
 /// If the certificate has no valid user name. Several different common names are ambiguous: CAs
 /// order them either way, and one may be a group, as in `CN=Users,CN=carol`.
-pub(super) fn user(certificate: &CertificateDer<'_>) -> Result<Box<str>, String> {
+pub(super) fn user(certificate: &CertificateDer<'_>) -> Result<Box<str>, InvalidCertificate> {
     let parsed = parse(certificate)?;
     let mut names = parsed.subject().iter_common_name().map(|name| name.as_str().ok());
     let name = names.next().flatten();
     if names.any(|other| other != name) {
-        return Err(format!(
-            "its certificate has several common names (CN) in the subject {:?}, so its user name is ambiguous; issue a \
-             certificate with one common name",
-            parsed.subject().to_string()
-        ));
+        return Err(InvalidCertificate::AmbiguousCommonName(parsed.subject().to_string()));
     }
-    let name = name.ok_or("its certificate has no common name (CN) to be its user name")?;
-    check_name(name).map_err(|_| {
-        format!(
-            "the common name {name:?} in its certificate cannot be a user name, which has no ':' and no control \
-             character, and does not begin with '#'"
-        )
-    })?;
+    let name = name.ok_or(InvalidCertificate::MissingCommonName)?;
+    check_name(name).map_err(|_| InvalidCertificate::InvalidCommonName(name.to_owned()))?;
     Ok(name.into())
 }
 
 /// Whether the certificate is X.509 version 1, which has no subject alternative names.
-pub(super) fn is_old(certificate: &CertificateDer<'_>) -> Result<bool, String> {
+pub(super) fn is_version_1(certificate: &CertificateDer<'_>) -> Result<bool, InvalidCertificate> {
     Ok(parse(certificate)?.version() == X509Version::V1)
 }
 
 /// Whether the certificate can be a CA's. Version 1 has no CA flag, so it is always accepted.
-pub(super) fn may_be_ca(certificate: &CertificateDer<'_>) -> Result<bool, String> {
+pub(super) fn may_be_ca(certificate: &CertificateDer<'_>) -> Result<bool, InvalidCertificate> {
     let parsed = parse(certificate)?;
     Ok(parsed.is_ca() || parsed.version() == X509Version::V1)
 }
@@ -47,7 +39,7 @@ pub(super) fn may_be_ca(certificate: &CertificateDer<'_>) -> Result<bool, String
 pub(super) fn time_left(
     certificate: &CertificateDer<'_>,
     now: SystemTime,
-) -> Result<Option<Duration>, String> {
+) -> Result<Option<Duration>, InvalidCertificate> {
     let now = now.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |now| now.as_secs());
     let (from, until) = {
         let parsed = parse(certificate)?;
@@ -59,9 +51,11 @@ pub(super) fn time_left(
 }
 
 /// Decodes a certificate.
-pub(super) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
+pub(super) fn parse<'a>(
+    certificate: &'a CertificateDer<'_>,
+) -> Result<X509Certificate<'a>, InvalidCertificate> {
     match X509Certificate::from_der(certificate) {
         Ok((_, parsed)) => Ok(parsed),
-        Err(error) => Err(format!("its certificate cannot be read: {error}")),
+        Err(error) => Err(InvalidCertificate::Malformed(error.to_string())),
     }
 }

@@ -18,7 +18,7 @@ pub(crate) async fn connect<S: Stream>(
     let encrypted = connector.connect(server_name(address)?, stream).await;
     encrypted
         .and_then(|stream| keys.check_dialled(stream.get_ref().1).map(|()| stream))
-        .map_err(|error| io::Error::new(error.kind(), handshake_errors::not_connected(&error)))
+        .map_err(|error| io::Error::new(error.kind(), handshake_errors::describe_outbound(&error)))
 }
 
 /// The server name against which the certificate of `address` is verified.

@@ -8,6 +8,7 @@
 //! `openssl ca -gencrl`, and consults only the first CRL of each issuer.
 
 use super::certificate;
+use super::error::TlsConfigError;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use sha2::{Digest as _, Sha256};
@@ -44,7 +45,7 @@ impl Crl {
     ///
     /// # Errors
     /// If a CRL is damaged.
-    pub(crate) fn all_in(text: &str, path: &Path) -> Result<Vec<Self>, String> {
+    pub(crate) fn all_in(text: &str, path: &Path) -> Result<Vec<Self>, TlsConfigError> {
         // The PEM parser skips sections with other labels, and sections that do not start a line.
         let labels = text.split("-----BEGIN ").skip(1).filter_map(|rest| rest.split("-----").next());
         let expected = labels.filter(|label| label.ends_with("CRL")).count();
@@ -57,11 +58,7 @@ impl Crl {
             Ok(found) if found.len() == expected => {
                 Ok(found.into_iter().map(|der| Crl { der, path: path.to_owned() }).collect())
             }
-            _ => Err(format!(
-                "a revocation list (CRL) in {} is damaged; copy it again, with -----BEGIN X509 CRL----- on a line of \
-                 its own",
-                path.display()
-            )),
+            _ => Err(TlsConfigError::DamagedCrlPem(path.to_owned())),
         }
     }
 
@@ -69,19 +66,16 @@ impl Crl {
     ///
     /// # Errors
     /// If that file exists and cannot be read.
-    pub(crate) fn all_beside(path: &Path) -> Result<Vec<Self>, String> {
+    pub(crate) fn all_beside(path: &Path) -> Result<Vec<Self>, TlsConfigError> {
         let path = path.with_extension("crl");
         let mut bytes = Vec::new();
-        let unreadable = |why: &dyn std::fmt::Display| {
-            format!(
-                "cannot read the revocation list {}: {why}; correct the file, or remove it",
-                path.display()
-            )
-        };
+        let unreadable = |error| TlsConfigError::UnreadableCrl(path.clone(), error);
         match File::open(&path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
             Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => return Ok(Vec::new()),
-            Err(error) => return Err(unreadable(&error)),
-            Ok(count) if count as u64 > FILE_BYTES_MAX => return Err(unreadable(&ErrorKind::FileTooLarge)),
+            Err(error) => return Err(unreadable(error)),
+            Ok(count) if count as u64 > FILE_BYTES_MAX => {
+                return Err(unreadable(ErrorKind::FileTooLarge.into()));
+            }
             Ok(_) => {}
         }
         let text = String::from_utf8_lossy(&bytes);
@@ -93,13 +87,10 @@ impl Crl {
     ///
     /// # Errors
     /// If it is damaged.
-    pub(crate) fn parse(&self) -> Result<CertificateRevocationList<'_>, String> {
+    pub(crate) fn parse(&self) -> Result<CertificateRevocationList<'_>, TlsConfigError> {
         match CertificateRevocationList::from_der(&self.der) {
             Ok(([], parsed)) => Ok(parsed),
-            _ => Err(format!(
-                "a revocation list (CRL) in {} is damaged; copy it again, in PEM or as a single list in DER",
-                self.path.display()
-            )),
+            _ => Err(TlsConfigError::DamagedCrlDer(self.path.clone())),
         }
     }
 
@@ -109,21 +100,18 @@ impl Crl {
         &self,
         parsed: &CertificateRevocationList<'_>,
         cas: &[X509Certificate<'_>],
-    ) -> Result<(), String> {
+    ) -> Result<(), TlsConfigError> {
         let (file, issuer) = (self.path.display(), parsed.issuer().to_string());
         let named = cas.iter().filter(|ca| ca.subject().as_raw() == parsed.issuer().as_raw());
         let results: Vec<_> = named.map(|ca| parsed.verify_signature(ca.public_key())).collect();
         if !results.iter().any(Result::is_ok) {
             if results.contains(&Err(X509Error::SignatureVerificationError)) {
-                return Err(format!(
-                    "the revocation list (CRL) in {file} is not signed by the configured authority {issuer:?}; get the \
-                     list from that authority again"
-                ));
+                return Err(TlsConfigError::CrlSignature(self.path.clone(), issuer));
             }
             tracing::warn!(
                 name: "crl_not_verified", target: "tls",
                 %file, issuer,
-                "no configured authority verifies the signature of this revocation list (CRL); it applies to \
+                "no configured CA verifies the signature of this revocation list (CRL); it applies to \
                  certificates of the named issuer only"
             );
         }
@@ -141,8 +129,8 @@ impl Revocations {
     /// Merges `lists`, after checking their signatures against `cas`.
     ///
     /// # Errors
-    /// Names the file of a CRL that is damaged, wrongly signed or indirect.
-    pub(crate) fn of(lists: &[Crl], cas: &[CertificateDer<'_>]) -> Result<Self, String> {
+    /// If a CRL is damaged, wrongly signed or indirect.
+    pub(crate) fn of(lists: &[Crl], cas: &[CertificateDer<'_>]) -> Result<Self, TlsConfigError> {
         // A certificate that cannot be parsed verifies no list.
         let cas: Vec<_> = cas.iter().filter_map(|ca| certificate::parse(ca).ok()).collect();
         let mut revocations = Revocations::default();
@@ -152,10 +140,7 @@ impl Revocations {
             let serials = revocations.0.entry(parsed.issuer().as_raw().to_vec()).or_default();
             for entry in parsed.iter_revoked_certificates() {
                 if entry.find_extension(&OID_X509_EXT_ISSUER).is_some() {
-                    return Err(format!(
-                        "the revocation list (CRL) in {file} is indirect, which is not supported; give one list for \
-                         each authority"
-                    ));
+                    return Err(TlsConfigError::IndirectCrl(list.path.clone()));
                 }
                 if entry.reason_code().is_none_or(|(_, reason)| reason != ReasonCode::RemoveFromCRL) {
                     serials.insert(entry.serial().to_bytes_be());
@@ -253,7 +238,7 @@ JXLz0dvZZgAPHAs=
             OPENSSL.replace("X509 CRL", "CRL"),
             OPENSSL.replace("-----END X509 CRL-----", ""),
         ] {
-            let why = Crl::all_in(&text, Path::new("ca.crt")).expect_err(&text);
+            let why = Crl::all_in(&text, Path::new("ca.crt")).expect_err(&text).to_string();
             assert!(why.contains("in ca.crt is damaged"), "{why}");
         }
     }

@@ -1,36 +1,37 @@
 //! Translates TLS handshake errors into actionable log messages.
 
 use super::PeerKind;
+use super::error::VERSION_1;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 use std::io;
 
 const ALL_OR_NONE: &str = "set `cluster.ca` on all members or on none";
 
 /// Describes a failed inbound handshake with a client or member.
-pub(super) fn not_accepted(whose: PeerKind, error: &io::Error) -> String {
+pub(super) fn describe_inbound(peer_kind: PeerKind, error: &io::Error) -> String {
     match tls_error(error) {
-        Some(error) => refused(whose, error),
+        Some(error) => describe_tls_error(peer_kind, error),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
-            "it hung up before the TLS handshake was done".to_owned()
+            "the peer closed the connection during the TLS handshake".to_owned()
         }
-        None => format!("the connection broke in the TLS handshake: {error}"),
+        None => format!("the connection failed during the TLS handshake: {error}"),
     }
 }
 
 /// Describes a failed outbound handshake with another member.
-pub(super) fn not_connected(error: &io::Error) -> String {
+pub(super) fn describe_outbound(error: &io::Error) -> String {
     match tls_error(error) {
         Some(Error::InvalidCertificate(CertificateError::Revoked)) => {
-            "its certificate is revoked; give that member a new key and certificate".to_owned()
+            "the member's certificate is revoked; give that member a new key and certificate".to_owned()
         }
         Some(Error::InvalidCertificate(why)) => format!(
-            "its certificate is not accepted: {}; it has to be of the authority in `cluster.ca`, and for the address that is \
-             dialled",
-            of_certificate(why)
+            "the member's certificate was rejected: {}; it must be issued by the CA in `cluster.ca` for the \
+             dialled address",
+            describe_certificate_error(why)
         ),
         Some(Error::AlertReceived(alert)) => format!(
-            "it does not accept this node's certificate ({alert:?}); that has to be of the authority in its `cluster.ca`, and \
-             for both servers and clients"
+            "the member rejected this node's certificate ({alert:?}); it must be issued by the CA in that \
+             member's `cluster.ca`, for both server and client authentication"
         ),
         _ => format!("the TLS handshake failed: {error}; {ALL_OR_NONE}"),
     }
@@ -41,21 +42,24 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
 }
 
 /// Describes a TLS error on an inbound connection from a client or member.
-pub(super) fn refused(whose: PeerKind, error: &Error) -> String {
+pub(super) fn describe_tls_error(peer_kind: PeerKind, error: &Error) -> String {
     match error {
         Error::InvalidMessage(
             InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
-        ) => match whose {
+        ) => match peer_kind {
             PeerKind::Clients => {
-                "it does not speak TLS, and this port does: it is to connect with TLS, or to another port".to_owned()
+                "the client sent plaintext to a TLS port; enable TLS in the client, or use another port"
+                    .to_owned()
             }
-            PeerKind::Members => format!("it does not encrypt, and this member does; {ALL_OR_NONE}"),
+            PeerKind::Members => format!("the peer does not use TLS, but this member does; {ALL_OR_NONE}"),
         },
         Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            "it says that this node's certificate has expired: make a new one, and send SIGHUP".to_owned()
+            "the peer reports that this node's certificate has expired; issue a new one, and send SIGHUP"
+                .to_owned()
         }
         Error::AlertReceived(AlertDescription::CertificateRevoked) => {
-            "it says that this node's certificate is revoked: make a new one, and send SIGHUP".to_owned()
+            "the peer reports that this node's certificate is revoked; issue a new one, and send SIGHUP"
+                .to_owned()
         }
         // TLS libraries use different alerts for a rejected certificate, some even `InternalError`.
         Error::AlertReceived(
@@ -66,29 +70,32 @@ pub(super) fn refused(whose: PeerKind, error: &Error) -> String {
             | AlertDescription::DecryptError
             | AlertDescription::InternalError),
         ) => format!(
-            "it does not accept this node's certificate ({alert:?}): give it the certificate of the authority, and have it \
-             connect to a name or address that the node's certificate has"
+            "the peer rejected this node's certificate ({alert:?}); configure the CA certificate on the peer, \
+             and connect to a name or address that this node's certificate lists"
         ),
         Error::NoCertificatesPresented => {
-            "it has no certificate, and without one nobody is let in here: give it one, or set `password_file`"
+            "the peer sent no certificate, but this listener requires one; issue one, or set `password_file`"
                 .to_owned()
         }
-        Error::InvalidCertificate(why) => format!("its certificate is not accepted: {}", of_certificate(why)),
-        Error::PeerIncompatible(_) => {
-            "it has no version or cipher of TLS that this node has: it needs TLS 1.2 or 1.3".to_owned()
+        Error::InvalidCertificate(why) => {
+            format!("the peer's certificate was rejected: {}", describe_certificate_error(why))
         }
-        other => format!("its TLS handshake failed: {other}"),
+        Error::PeerIncompatible(_) => {
+            "the peer has no TLS version or cipher suite in common with this node; use TLS 1.2 or 1.3"
+                .to_owned()
+        }
+        other => format!("the TLS handshake failed: {other}"),
     }
 }
 
-fn of_certificate(error: &CertificateError) -> String {
+fn describe_certificate_error(error: &CertificateError) -> String {
     let text = match error {
-        CertificateError::UnknownIssuer => "it is not signed by the authority that is configured",
+        CertificateError::UnknownIssuer => "it is not signed by the configured CA",
         CertificateError::Revoked => "it is revoked",
         CertificateError::Other(other) => match format!("{other:?}") {
-            other if other.contains("UnsupportedCertVersion") => OLD_VERSION,
+            other if other.contains("UnsupportedCertVersion") => VERSION_1,
             other if other.contains("CaUsedAsEndEntity") => {
-                "it is that of an authority; have the authority sign one for this name"
+                "it is a CA certificate; issue an end-entity certificate for this name"
             }
             other => return other,
         },
@@ -96,6 +103,3 @@ fn of_certificate(error: &CertificateError) -> String {
     };
     text.to_owned()
 }
-
-/// The message for an X.509 version 1 certificate, which openssl creates when given no extensions.
-pub(super) const OLD_VERSION: &str = "it has version 1 of X.509; make one of version 3, with the names as subjectAltName, as `quorate certs` does";

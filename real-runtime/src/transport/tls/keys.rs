@@ -1,9 +1,10 @@
 //! The node's certificate and private key, and the CAs that it trusts for clients and members.
 
 use super::crl::{Crl, FILE_BYTES_MAX, Revocations};
+use super::error::{InvalidCertificate, TlsConfigError};
 use super::peer_certificates::{PeerCertificate, Registry};
 use super::verifier::Verifier;
-use super::{PeerKind, certificate, handshake_errors, provider};
+use super::{PeerKind, certificate, provider};
 use crate::config::Config;
 use crate::util::text_file;
 use rustls::client::{ClientConfig, ClientConnection, Resumption};
@@ -34,7 +35,7 @@ const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 #[derive(Clone)]
 pub struct Keys {
     files: Rc<RefCell<KeyFiles>>,
-    certified: Rc<RefCell<Registry>>,
+    peer_certificates: Rc<RefCell<Registry>>,
 }
 
 /// The TLS configurations built from one load of the certificate and key files.
@@ -58,10 +59,10 @@ impl Keys {
     /// Loads the certificates that `config` names. Empty if there is no `[tls]` section.
     ///
     /// # Errors
-    /// As [`KeyFiles::read`].
-    pub fn of(config: &Config) -> Result<Self, String> {
-        KeyFiles::read(config)
-            .map(|files| Keys { files: Rc::new(RefCell::new(files)), certified: Rc::default() })
+    /// As [`KeyFiles::load`].
+    pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
+        KeyFiles::load(config)
+            .map(|files| Keys { files: Rc::new(RefCell::new(files)), peer_certificates: Rc::default() })
     }
 
     /// Uses `files` for new handshakes. Existing connections stay open.
@@ -84,25 +85,28 @@ impl Keys {
     /// # Errors
     /// If the verification, which runs on another thread, has panicked.
     pub(crate) async fn disconnect_rejected(&self) -> Result<(), JoinError> {
-        let (files, open) = (self.files.borrow().clone(), self.certified.borrow().open());
+        let (files, open) = (self.files.borrow().clone(), self.peer_certificates.borrow().open());
         let verify_all = move || {
             let rejection = |peer: Arc<PeerCertificate>| {
-                let verified = files.verifier(peer.whose).and_then(|verifier| peer.verify_again(verifier));
+                let verified =
+                    files.verifier(peer.peer_kind).and_then(|verifier| peer.verify_again(verifier));
                 Some((peer.id(), verified.err()?))
             };
             open.into_iter().filter_map(rejection).collect::<Vec<_>>()
         };
         for (id, error) in spawn_blocking(verify_all).await? {
-            let entry = self.certified.borrow_mut().remove(id);
+            let entry = self.peer_certificates.borrow_mut().remove(id);
             entry.into_iter().for_each(|entry| entry.reject(&error));
         }
         Ok(())
     }
 
-    pub(super) fn acceptor(&self, whose: PeerKind) -> TlsAcceptor {
+    pub(super) fn acceptor(&self, peer_kind: PeerKind) -> TlsAcceptor {
         let files = self.files.borrow();
         // A reload uses the same options as the original load, so the server configuration exists.
-        TlsAcceptor::from(files.server(whose).expect("who listens with TLS has certificates").config.clone())
+        TlsAcceptor::from(
+            files.server(peer_kind).expect("a TLS listener has a server configuration").config.clone(),
+        )
     }
 
     /// Registers the certificate of a peer whose handshake with the configuration `used` is complete.
@@ -111,7 +115,7 @@ impl Keys {
     /// may have overtaken a slow handshake. In both cases the certificate is verified here.
     pub(super) fn admit(
         &self,
-        whose: PeerKind,
+        peer_kind: PeerKind,
         address: SocketAddr,
         connection: &ServerConnection,
         used: &Arc<ServerConfig>,
@@ -120,17 +124,17 @@ impl Keys {
             return Ok(None);
         };
         let files = self.files.borrow();
-        let verifier = files.verifier(whose)?;
-        let is_current = files.server(whose).is_some_and(|server| Arc::ptr_eq(&server.config, used));
+        let verifier = files.verifier(peer_kind)?;
+        let is_current = files.server(peer_kind).is_some_and(|server| Arc::ptr_eq(&server.config, used));
         if !is_current || connection.handshake_kind() == Some(HandshakeKind::Resumed) {
             verifier.verify(chain, UnixTime::now())?;
         }
-        Ok(Some(self.certified.borrow_mut().add(whose, address, chain, verifier)))
+        Ok(Some(self.peer_certificates.borrow_mut().add(peer_kind, address, chain, verifier)))
     }
 
     /// Registers `disconnect` to be called if a reload rejects `certificate`.
     pub(crate) fn on_rejection(&self, certificate: &PeerCertificate, disconnect: Box<dyn FnOnce()>) {
-        self.certified.borrow_mut().on_rejection(certificate, disconnect);
+        self.peer_certificates.borrow_mut().on_rejection(certificate, disconnect);
     }
 
     /// Fails if the member that this node has dialled has a revoked certificate.
@@ -141,7 +145,7 @@ impl Keys {
     }
 
     /// The connector for dialling other members. `None` if the cluster does not use TLS.
-    pub(crate) fn to_members(&self) -> Option<TlsConnector> {
+    pub(crate) fn member_connector(&self) -> Option<TlsConnector> {
         self.files.borrow().members.as_ref().map(|(_, dial)| TlsConnector::from(dial.clone()))
     }
 }
@@ -150,131 +154,125 @@ impl KeyFiles {
     /// Reads the files that `config` names. Warns of a certificate that expires soon.
     ///
     /// # Errors
-    /// A message that names the unusable file and the remedy.
-    pub fn read(config: &Config) -> Result<Self, String> {
+    /// If a certificate, key or CRL file is unusable.
+    pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
         let Some(tls) = &config.tls else { return Ok(KeyFiles::default()) };
-        let pair = Pair::read(&tls.certificate, &tls.key)?;
-        let of_clients = tls.client_ca.as_deref();
-        let of_members = config.cluster.as_ref().and_then(|cluster| cluster.ca.as_deref());
-        let revocations = Arc::new(revocations(&pair, &of_clients.into_iter().chain(of_members).collect())?);
+        let pair = CertifiedKeyFiles::read(&tls.certificate, &tls.key)?;
+        let client_ca = tls.client_ca.as_deref();
+        let member_ca = config.cluster.as_ref().and_then(|cluster| cluster.ca.as_deref());
+        let revocations = Arc::new(revocations(&pair, &client_ca.into_iter().chain(member_ca).collect())?);
         if revocations.has_any(&pair.chain) {
             tracing::warn!(
                 name: "certificate_revoked", target: "tls",
                 file = %tls.certificate.display(),
-                "this node's certificate is revoked, so other members refuse it; make a new one, and send SIGHUP"
+                "this node's certificate is revoked, so other members refuse it; issue a new certificate, and send SIGHUP"
             );
         }
         let verifier = |path, is_required| {
-            Verifier::new(authority(path, &revocations)?, revocations.clone(), is_required)
+            Verifier::new(trust_anchors(path, &revocations)?, revocations.clone(), is_required)
         };
-        let of_clients = of_clients.map(|path| verifier(path, config.needs_certificates())).transpose()?;
-        let clients = Some(pair.accept(of_clients)?);
-        let members = match of_members.map(|path| verifier(path, true)).transpose()? {
-            Some(verifier) => {
-                Some((pair.accept(Some(verifier.clone()))?, pair.dial(verifier.roots.clone())?))
-            }
+        let client_verifier =
+            client_ca.map(|path| verifier(path, config.needs_certificates())).transpose()?;
+        let clients = Some(pair.server_config(client_verifier)?);
+        let members = match member_ca.map(|path| verifier(path, true)).transpose()? {
+            Some(verifier) => Some((
+                pair.server_config(Some(verifier.clone()))?,
+                pair.client_config(verifier.roots.clone())?,
+            )),
             None => None,
         };
         let now = SystemTime::now();
-        let left = certificate::time_left(&pair.chain[0], now)?;
+        let left = certificate::time_left(&pair.chain[0], now)
+            .map_err(|error| TlsConfigError::Certificate(tls.certificate.clone(), error))?;
         Ok(KeyFiles { clients, members, valid_until: Some(now + left.unwrap_or_default()) })
     }
 
-    fn server(&self, whose: PeerKind) -> Option<&Server> {
-        match whose {
+    fn server(&self, peer_kind: PeerKind) -> Option<&Server> {
+        match peer_kind {
             PeerKind::Clients => self.clients.as_ref(),
             PeerKind::Members => self.members.as_ref().map(|(server, _)| server),
         }
     }
 
-    /// Fails if no authority is configured, because every certificate then has an unknown issuer.
-    fn verifier(&self, whose: PeerKind) -> Result<&Verifier, Error> {
-        let verifier = self.server(whose).and_then(|server| server.verifier.as_deref());
+    /// Fails if no CA is configured, because every certificate then has an unknown issuer.
+    fn verifier(&self, peer_kind: PeerKind) -> Result<&Verifier, Error> {
+        let verifier = self.server(peer_kind).and_then(|server| server.verifier.as_deref());
         verifier.ok_or(CertificateError::UnknownIssuer.into())
     }
 }
 
 /// A certificate chain and its private key.
-struct Pair<'a> {
+struct CertifiedKeyFiles<'a> {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     /// The paths of the certificate file and the key file.
-    from: (&'a Path, &'a Path),
+    paths: (&'a Path, &'a Path),
 }
 
-impl<'a> Pair<'a> {
-    fn read(certificate: &'a Path, key: &'a Path) -> Result<Self, String> {
+impl<'a> CertifiedKeyFiles<'a> {
+    fn read(certificate: &'a Path, key: &'a Path) -> Result<Self, TlsConfigError> {
         let chain = certificates(certificate)?;
         check(&chain[0], certificate)?;
-        Ok(Pair { chain, key: private_key(key)?, from: (certificate, key) })
+        Ok(CertifiedKeyFiles { chain, key: private_key(key)?, paths: (certificate, key) })
     }
 
     /// Builds the server configuration. With a verifier, peers can authenticate with a client
     /// certificate.
-    fn accept(&self, verifier: Option<Arc<Verifier>>) -> Result<Server, String> {
+    fn server_config(&self, verifier: Option<Arc<Verifier>>) -> Result<Server, TlsConfigError> {
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?;
+            .map_err(TlsConfigError::setup)?;
         let builder = match &verifier {
             None => builder.with_no_client_auth(),
             Some(verifier) => builder.with_client_cert_verifier(verifier.clone()),
         };
         let config = builder.with_single_cert(self.chain.clone(), self.key.clone_key());
-        let mut config = config.map_err(|error| self.unusable(&error))?;
+        let mut config = config.map_err(|error| self.unusable(error))?;
         // Session tickets let a reconnecting client skip the full handshake. Without them, only the
         // last 256 sessions could be resumed.
-        config.ticketer = ring::Ticketer::new().map_err(|error| error.to_string())?;
+        config.ticketer = ring::Ticketer::new().map_err(TlsConfigError::setup)?;
         Ok(Server { config: Arc::new(config), verifier })
     }
 
     /// Builds the client configuration for dialling members whose certificates chain to
-    /// `authority`.
-    fn dial(&self, authority: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, String> {
+    /// `trust_anchors`.
+    fn client_config(&self, trust_anchors: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsConfigError> {
         let config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(authority)
+            .map_err(TlsConfigError::setup)?
+            .with_root_certificates(trust_anchors)
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key());
-        let mut config = config.map_err(|error| self.unusable(&error))?;
+        let mut config = config.map_err(|error| self.unusable(error))?;
         // A resumed session would skip the verification of the member's certificate.
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     }
 
-    fn unusable(&self, error: &Error) -> String {
-        let (certificate, key) = (self.from.0.display(), self.from.1.display());
+    fn unusable(&self, error: Error) -> TlsConfigError {
+        let (certificate, key) = (self.paths.0.to_owned(), self.paths.1.to_owned());
         match error {
-            Error::InconsistentKeys(_) if self.chain.len() > 1 => format!(
-                "the key in {key} does not belong to the first certificate in {certificate}; that has to be the node's own, \
-                 and those of authorities come after it"
-            ),
-            Error::InconsistentKeys(_) => format!(
-                "the key in {key} does not belong to the certificate in {certificate}; give the two files that were made \
-                 together"
-            ),
-            other => format!(
-                "cannot use {certificate} with {key}: {other}; keys can be of RSA with 2048 bits or more, ECDSA with P-256 or \
-                 P-384, or Ed25519"
-            ),
+            Error::InconsistentKeys(_) if self.chain.len() > 1 => {
+                TlsConfigError::ChainMismatch { certificate, key }
+            }
+            Error::InconsistentKeys(_) => TlsConfigError::KeyMismatch { certificate, key },
+            other => TlsConfigError::UnsupportedKey { certificate, key, error: other.into() },
         }
     }
 }
 
 /// Loads the CAs in the file at `path`, except those that are revoked or were issued under a
 /// revoked CA.
-pub(super) fn authority(path: &Path, revocations: &Revocations) -> Result<Arc<RootCertStore>, String> {
-    let unusable = |why: &dyn fmt::Display| {
-        format!(
-            "{} has a certificate that is not of an authority{why}; give that of the authority",
-            path.display()
-        )
-    };
+pub(super) fn trust_anchors(
+    path: &Path,
+    revocations: &Revocations,
+) -> Result<Arc<RootCertStore>, TlsConfigError> {
     let certificates = certificates(path)?;
     let mut trusted = Vec::new();
     for der in &certificates {
-        let unreadable = |why| unusable(&format_args!(": {why}"));
+        let unreadable =
+            |error: InvalidCertificate| TlsConfigError::UnusableCa(path.to_owned(), error.into());
         if !certificate::may_be_ca(der).map_err(unreadable)? {
-            return Err(unusable(&""));
+            return Err(TlsConfigError::NotCa(path.to_owned()));
         }
         trusted.push((der, certificate::parse(der).map_err(unreadable)?));
     }
@@ -288,19 +286,22 @@ pub(super) fn authority(path: &Path, revocations: &Revocations) -> Result<Arc<Ro
         revoked.extend(trusted.extract_if(.., |(_, ca)| is_below(ca)));
     }
     if trusted.is_empty() {
-        return Err(format!("every authority in {} is revoked; give a valid authority", path.display()));
+        return Err(TlsConfigError::AllCasRevoked(path.to_owned()));
     }
     let mut roots = RootCertStore::empty();
     for (der, _) in trusted {
-        roots.add(der.clone()).map_err(|error| unusable(&format_args!(": {error}")))?;
+        roots.add(der.clone()).map_err(|error| TlsConfigError::UnusableCa(path.to_owned(), error.into()))?;
     }
     Ok(Arc::new(roots))
 }
 
 /// Reads the CRLs in all configured PEM files and in the `.crl` files next to the CA files.
-fn revocations(pair: &Pair<'_>, ca_files: &BTreeSet<&Path>) -> Result<Revocations, String> {
+fn revocations(
+    pair: &CertifiedKeyFiles<'_>,
+    ca_files: &BTreeSet<&Path>,
+) -> Result<Revocations, TlsConfigError> {
     let (mut lists, mut cas) = (Vec::new(), pair.chain[1..].to_vec());
-    for path in ca_files.union(&BTreeSet::from([pair.from.0, pair.from.1])) {
+    for path in ca_files.union(&BTreeSet::from([pair.paths.0, pair.paths.1])) {
         lists.extend(Crl::all_in(&pem(path)?, path)?);
     }
     for path in ca_files {
@@ -310,74 +311,61 @@ fn revocations(pair: &Pair<'_>, ca_files: &BTreeSet<&Path>) -> Result<Revocation
     Revocations::of(&lists, &cas)
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
     let text = pem(path)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
-        Ok(_) => Err(format!(
-            "{} has no certificate; give a file in PEM, with the line -----BEGIN CERTIFICATE-----",
-            path.display()
-        )),
-        Err(_) => Err(format!("the certificate in {} is damaged; copy the file again", path.display())),
+        Ok(_) => Err(TlsConfigError::NoCertificate(path.to_owned())),
+        Err(_) => Err(TlsConfigError::DamagedCertificate(path.to_owned())),
     }
 }
 
-fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
+fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsConfigError> {
     let text = pem(path)?;
     if fs::metadata(path).is_ok_and(|file| file.mode() & 0o004 != 0) {
         let file = path.display();
         tracing::warn!(
             name: "key_readable_by_all", target: "tls",
-            %file, "everybody on this machine can read the key; take that right away with chmod"
+            %file, "the private key file is world-readable; restrict it with `chmod 600`"
         );
     }
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
-        let path = path.display();
         if text.contains("ENCRYPTED") {
-            format!(
-                "the key in {path} is protected by a passphrase, which nobody can type at a start; write it without: \
-                 openssl pkey -in {path} -out NEW"
-            )
+            TlsConfigError::EncryptedKey(path.to_owned())
         } else {
-            format!("{path} has no private key; give a file in PEM, with a line like -----BEGIN PRIVATE KEY-----")
+            TlsConfigError::NoKey(path.to_owned())
         }
     })
 }
 
-fn pem(path: &Path) -> Result<String, String> {
-    text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
-        let path = path.display();
-        match error.kind() {
-            io::ErrorKind::InvalidData => format!(
-                "{path} is not in PEM; write it anew: openssl x509 -inform der -in {path} -out NEW for a certificate in DER, \
-                 openssl pkcs12 -nodes -in {path} -out NEW for PKCS#12"
-            ),
-            _ => format!("cannot read {path}: {error}; the user of this process has to be able to"),
-        }
+fn pem(path: &Path) -> Result<String, TlsConfigError> {
+    text_file::read(path, FILE_BYTES_MAX).map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => TlsConfigError::NotPem(path.to_owned()),
+        _ => TlsConfigError::Unreadable(path.to_owned(), error),
     })
 }
 
 /// Rejects an X.509 version 1 certificate, and warns if the certificate is not valid now or expires
 /// soon.
-fn check(certificate: &CertificateDer<'_>, path: &Path) -> Result<(), String> {
+fn check(certificate: &CertificateDer<'_>, path: &Path) -> Result<(), TlsConfigError> {
     let file = path.display();
-    let unusable = |why: String| format!("cannot use the certificate in {file}: {why}");
-    if certificate::is_old(certificate).map_err(unusable)? {
-        return Err(unusable(handshake_errors::OLD_VERSION.to_owned()));
+    let unusable = |error| TlsConfigError::Certificate(path.to_owned(), error);
+    if certificate::is_version_1(certificate).map_err(unusable)? {
+        return Err(unusable(InvalidCertificate::Version1));
     }
     match certificate::time_left(certificate, SystemTime::now()).map_err(unusable)? {
         None => {
             tracing::warn!(
                 name: "certificate_not_valid", target: "tls",
-                %file, "the certificate is not valid now, so clients will refuse it; make a new one"
+                %file, "the certificate has expired or is not valid yet, so clients will refuse it; issue a new certificate, or correct the clock"
             );
         }
         Some(left) if left < EXPIRES_SOON => {
             let days = left.as_secs() / (24 * 60 * 60);
             tracing::warn!(
                 name: "certificate_expires_soon", target: "tls",
-                %file, days, "the certificate expires soon; make a new one, and send SIGHUP"
+                %file, days, "the certificate expires soon; issue a new certificate, and send SIGHUP"
             );
         }
         Some(_) => {}

@@ -7,6 +7,7 @@ mod accept;
 mod certificate;
 mod connect;
 pub(crate) mod crl;
+mod error;
 mod handshake_errors;
 mod keys;
 mod peer_certificates;
@@ -14,8 +15,9 @@ pub(crate) mod trust;
 mod verifier;
 
 pub use accept::Accepted;
-pub(super) use accept::accept;
+pub(super) use accept::{AcceptError, accept};
 pub(super) use connect::connect;
+pub use error::{InvalidCertificate, TlsConfigError};
 pub use keys::{KeyFiles, Keys};
 pub(super) use peer_certificates::PeerCertificate;
 
@@ -32,7 +34,7 @@ pub(crate) enum PeerKind {
 /// The crypto provider for all TLS connections.
 #[expect(
     deprecated,
-    reason = "it has no key exchange that withstands quantum computers; the provider that has one takes minutes to build"
+    reason = "ring has no post-quantum key exchange, but the provider that has one takes minutes to build"
 )]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())

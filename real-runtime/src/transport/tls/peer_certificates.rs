@@ -1,5 +1,5 @@
 //! Tracks accepted connections whose peer presented a certificate, so that a reload can end those
-//! whose certificate is revoked or has lost its certificate authority.
+//! whose certificate is revoked or whose CA is no longer trusted.
 //!
 //! An MQTT client is disconnected by the core, which sends the reason and discards the will. On any
 //! other connection all further reads and writes fail. A link between members needs a connection in
@@ -23,7 +23,7 @@ const PRUNE_AT_MIN: usize = 64;
 /// The verified certificate chain of one connection. It moves between threads with its stream.
 pub(crate) struct PeerCertificate {
     id: u64,
-    pub(super) whose: PeerKind,
+    pub(super) peer_kind: PeerKind,
     address: SocketAddr,
     chain: Vec<CertificateDer<'static>>,
     /// The trust anchors and the time of the verification.
@@ -70,9 +70,10 @@ impl PeerCertificate {
     /// Fails once the certificate is rejected.
     pub(crate) fn check(&self) -> io::Result<()> {
         match self.is_rejected.load(Ordering::Acquire) {
-            true => {
-                Err(io::Error::new(io::ErrorKind::PermissionDenied, "its certificate is no longer accepted"))
-            }
+            true => Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                "the peer's certificate is no longer accepted",
+            )),
             false => Ok(()),
         }
     }
@@ -83,7 +84,7 @@ impl Registry {
     /// the returned value lives.
     pub(super) fn add(
         &mut self,
-        whose: PeerKind,
+        peer_kind: PeerKind,
         address: SocketAddr,
         chain: &[CertificateDer<'static>],
         verifier: &Verifier,
@@ -95,7 +96,7 @@ impl Registry {
         self.last_id += 1;
         let certificate = Arc::new(PeerCertificate {
             id: self.last_id,
-            whose,
+            peer_kind,
             address,
             chain: chain.to_vec(),
             roots: verifier.roots.clone(),
@@ -136,7 +137,7 @@ impl Entry {
             peer.chain.first().and_then(|own| Some(certificate::parse(own).ok()?.subject().to_string()));
         tracing::warn!(
             name: "certificate_rejected", target: "tls",
-            peer = %peer.address, subject, why = handshake_errors::refused(peer.whose, error),
+            peer = %peer.address, subject, why = handshake_errors::describe_tls_error(peer.peer_kind, error),
             "closing a connection whose certificate is no longer accepted"
         );
         match self.disconnect {

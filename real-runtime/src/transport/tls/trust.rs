@@ -1,10 +1,11 @@
 //! TLS client configurations that verify the server and present no client certificate.
 
 use super::crl::Revocations;
+use super::error::TlsConfigError;
 use super::{keys, provider};
+use rustls::RootCertStore;
 use rustls::client::{ClientConfig, Resumption};
 use rustls::pki_types::CertificateDer;
-use rustls::{Error, RootCertStore};
 use std::path::Path;
 use std::sync::Arc;
 use tokio_rustls::TlsConnector;
@@ -13,7 +14,7 @@ use tokio_rustls::TlsConnector;
 ///
 /// # Errors
 /// If the system has no usable root certificates.
-pub(crate) fn with_system_roots() -> Result<TlsConnector, String> {
+pub(crate) fn with_system_roots() -> Result<TlsConnector, TlsConfigError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(system_roots()?);
     config(Arc::new(roots)).map(|config| TlsConnector::from(Arc::new(config)))
@@ -23,11 +24,10 @@ pub(crate) fn with_system_roots() -> Result<TlsConnector, String> {
 ///
 /// # Errors
 /// If the system has no usable root certificates.
-pub(crate) fn system_roots() -> Result<Vec<CertificateDer<'static>>, String> {
+pub(crate) fn system_roots() -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
     let found = rustls_native_certs::load_native_certs().certs;
     if RootCertStore::empty().add_parsable_certificates(found.iter().cloned()).0 == 0 {
-        return Err("this machine has no certificates of authorities; install the package `ca-certificates`"
-            .to_owned());
+        return Err(TlsConfigError::NoSystemRoots);
     }
     Ok(found)
 }
@@ -36,17 +36,17 @@ pub(crate) fn system_roots() -> Result<Vec<CertificateDer<'static>>, String> {
 /// every connection makes a full handshake.
 ///
 /// # Errors
-/// A message that names the unusable file and the remedy.
-pub(crate) fn only(path: &Path) -> Result<TlsConnector, String> {
-    let mut config = config(keys::authority(path, &Revocations::default())?)?;
+/// If the file is unusable.
+pub(crate) fn with_ca_file(path: &Path) -> Result<TlsConnector, TlsConfigError> {
+    let mut config = config(keys::trust_anchors(path, &Revocations::default())?)?;
     config.resumption = Resumption::disabled();
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-fn config(roots: Arc<RootCertStore>) -> Result<ClientConfig, String> {
+fn config(roots: Arc<RootCertStore>) -> Result<ClientConfig, TlsConfigError> {
     Ok(ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(|error: Error| error.to_string())?
+        .map_err(TlsConfigError::setup)?
         .with_root_certificates(roots)
         .with_no_client_auth())
 }

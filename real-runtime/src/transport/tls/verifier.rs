@@ -2,6 +2,7 @@
 //! by the revocation check.
 
 use super::crl::Revocations;
+use super::error::TlsConfigError;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -25,10 +26,10 @@ impl Verifier {
         roots: Arc<RootCertStore>,
         revocations: Arc<Revocations>,
         is_required: bool,
-    ) -> Result<Arc<Self>, String> {
+    ) -> Result<Arc<Self>, TlsConfigError> {
         let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), super::provider());
         let builder = if is_required { builder } else { builder.allow_unauthenticated() };
-        let paths = builder.build().map_err(|error| error.to_string())?;
+        let paths = builder.build().map_err(TlsConfigError::setup)?;
         Ok(Arc::new(Verifier { paths, roots, revocations }))
     }
 

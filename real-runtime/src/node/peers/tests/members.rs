@@ -1,7 +1,7 @@
 //! Tests members that join, leave and change their address.
 
-use super::memory::{Line, Memory};
-use super::{LONG, Member, Told, addresses, count, identity, port, run};
+use super::memory::{Memory, MemoryStream};
+use super::{LONG, Member, Notification, addresses, count, identity, port, run};
 use crate::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode};
 use crate::peer::frames::read_frame;
 use crate::peer::handshake::{OPERATOR, dial};
@@ -16,11 +16,11 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 /// Makes the core of `member` report a member list, given as (node ID, port) pairs.
-fn name(member: &Member<Line>, version: u64, members: &[(u32, u16)]) {
+fn name(member: &Member<MemoryStream>, version: u64, members: &[(u32, u16)]) {
     let address = |(node, port): &(u32, u16)| (NodeId(*node), format!("127.0.0.1:{port}"));
     let members: BTreeMap<NodeId, String> = members.iter().map(address).collect();
     member.core.outputs.borrow_mut().push(Output::Members { version, members });
-    member.node.borrow_mut().mark();
+    member.node.borrow_mut().schedule_turn();
 }
 
 #[test]
@@ -37,15 +37,19 @@ fn added_member_is_dialled_and_removed_member_is_disconnected() {
         two.until_up(1, 1).await;
         name(&one, 2, &[(1, port(1))]);
         one.say(2, &[Bytes::from_static(b"you have left")]);
-        two.until("down", |told| told.contains(&Told::Down(1))).await;
-        let expected = [Told::Up(1), Told::Frame(1, Bytes::from_static(b"you have left")), Told::Down(1)];
-        assert_eq!(two.told(), expected, "what it is told last it hears");
-        one.until("down", |told| told.contains(&Told::Down(2))).await;
+        two.until("down", |notifications| notifications.contains(&Notification::Down(1))).await;
+        let expected = [
+            Notification::Up(1),
+            Notification::Frame(1, Bytes::from_static(b"you have left")),
+            Notification::Down(1),
+        ];
+        assert_eq!(two.notifications(), expected, "what it is told last it hears");
+        one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
         one.say(2, &[Bytes::from_static(b"late")]);
-        let mut line = net.connect(addresses(1)[&NodeId(1)]).await.expect("it listens");
+        let mut line = net.connect(addresses(1)[&NodeId(1)]).await.expect("the listener accepts");
         let refused = dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await;
         assert!(format!("{refused:?}").contains("NotMember"), "{refused:?}");
-        assert_eq!(one.told(), [Told::Up(2), Told::Down(2)]);
+        assert_eq!(one.notifications(), [Notification::Up(2), Notification::Down(2)]);
     });
 }
 
@@ -55,8 +59,8 @@ fn removed_node_closes_all_links() {
         let net = Memory::default();
         let (one, two) = super::pair(&net).await;
         name(&one, 3, &[(2, port(2))]);
-        one.until("down", |told| told.contains(&Told::Down(2))).await;
-        two.until("down", |told| told.contains(&Told::Down(1))).await;
+        one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
+        two.until("down", |notifications| notifications.contains(&Notification::Down(1))).await;
         assert!(one.node.borrow().peers.has_left && one.node.borrow().peers.members.is_empty());
     });
 }
@@ -75,11 +79,11 @@ fn latest_address_is_dialled_unless_overridden_by_configuration() {
         // Member 2 has another address for member 1 in its own configuration.
         name(&two, 2, &[(1, port(9)), (2, port(9))]);
         name(&one, 3, &[(1, port(1)), (2, port(9))]);
-        one.until("down", |told| told.contains(&Told::Down(2))).await;
+        one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
         name(&one, 4, &[(1, port(1)), (2, 7_100)]);
         one.until_up(2, 2).await;
         two.until_up(1, 2).await;
-        assert_eq!(count(&two.told(), &Told::Up(1)), 2);
+        assert_eq!(count(&two.notifications(), &Notification::Up(1)), 2);
     });
 }
 
@@ -88,23 +92,27 @@ fn admin_connection_is_served_until_a_malformed_request() {
     run(async {
         let net = Memory::default();
         let one = Member::start(&net, 1, 1, &addresses(1)).await;
-        let mut line = net.connect(addresses(1)[&NodeId(1)]).await.expect("it listens");
-        dial(&mut line, &identity(OPERATOR.0, 0), NodeId(1), [0; 32], 0).await.expect("it may ask");
-        line.write_all(&encode(&AdminRequest::Change(Change::Drain(NodeId(7))))).await.expect("room");
-        one.until("the change", |told| told.contains(&Told::Asked(1))).await;
+        let mut line = net.connect(addresses(1)[&NodeId(1)]).await.expect("the listener accepts");
+        dial(&mut line, &identity(OPERATOR.0, 0), NodeId(1), [0; 32], 0)
+            .await
+            .expect("the admin client is accepted");
+        line.write_all(&encode(&AdminRequest::Change(Change::Drain(NodeId(7)))))
+            .await
+            .expect("the buffer has space");
+        one.until("the change", |notifications| notifications.contains(&Notification::Asked(1))).await;
         let decided = Output::MembersChanged { request: 1, result: Ok(5) };
         one.core.outputs.borrow_mut().push(decided);
-        one.node.borrow_mut().mark();
+        one.node.borrow_mut().schedule_turn();
         let frame = read_frame(&mut line).await.expect("a frame").expect("an answer");
         assert_eq!(decode(&frame), Some(AdminResponse::Changed(Ok(5))));
         // This core has no directory, and the second frame is malformed.
         for question in [&encode(&AdminRequest::Members)[..], b"\x01\0\0\0x"] {
-            line.write_all(question).await.expect("room");
+            line.write_all(question).await.expect("the buffer has space");
             let frame = read_frame(&mut line).await.expect("a frame").expect("an answer");
             assert_eq!(decode(&frame), Some(AdminResponse::NotUnderstood));
         }
-        let end = timeout(LONG, read_frame(&mut line)).await.expect("in time");
+        let end = timeout(LONG, read_frame(&mut line)).await.expect("no timeout");
         assert!(matches!(end, Ok(None)), "{end:?}");
-        assert_eq!(one.told(), [Told::Asked(1)], "an operator is no member");
+        assert_eq!(one.notifications(), [Notification::Asked(1)], "an admin client is not a member");
     });
 }

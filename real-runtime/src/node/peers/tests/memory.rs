@@ -32,13 +32,13 @@ impl Way {
 }
 
 /// One end of a connection, and the path that it was dialled over.
-pub(super) struct Line {
+pub(super) struct MemoryStream {
     inner: DuplexStream,
     way: Way,
     is_dialler: bool,
 }
 
-impl AsyncRead for Line {
+impl AsyncRead for MemoryStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -52,7 +52,7 @@ impl AsyncRead for Line {
     }
 }
 
-impl AsyncWrite for Line {
+impl AsyncWrite for MemoryStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -80,7 +80,7 @@ impl AsyncWrite for Line {
 /// Connections that were dialled and not accepted yet.
 #[derive(Default)]
 struct Backlog {
-    lines: VecDeque<Line>,
+    lines: VecDeque<MemoryStream>,
     waker: Option<Waker>,
 }
 
@@ -101,7 +101,7 @@ impl Memory {
 pub(super) struct MemoryListener(Rc<RefCell<Backlog>>);
 
 impl Net for Memory {
-    type Stream = Line;
+    type Stream = MemoryStream;
     type Listener = MemoryListener;
 
     async fn bind(&self, address: SocketAddr) -> io::Result<MemoryListener> {
@@ -111,7 +111,7 @@ impl Net for Memory {
         Ok(MemoryListener(backlog))
     }
 
-    async fn connect(&self, address: SocketAddr) -> io::Result<Line> {
+    async fn connect(&self, address: SocketAddr) -> io::Result<MemoryStream> {
         let way = self.ways.borrow_mut().entry(address.port()).or_default().clone();
         if way.cut.get() {
             return Err(io::ErrorKind::ConnectionRefused.into());
@@ -120,20 +120,20 @@ impl Net for Memory {
         let backlog = backlogs.get(&address.port()).ok_or(io::ErrorKind::ConnectionRefused)?;
         let (near, far) = duplex(64 << 10);
         let mut backlog = backlog.borrow_mut();
-        backlog.lines.push_back(Line { inner: far, way: way.clone(), is_dialler: false });
+        backlog.lines.push_back(MemoryStream { inner: far, way: way.clone(), is_dialler: false });
         backlog.waker.take().into_iter().for_each(Waker::wake);
-        Ok(Line { inner: near, way, is_dialler: true })
+        Ok(MemoryStream { inner: near, way, is_dialler: true })
     }
 }
 
 impl Listener for MemoryListener {
-    type Stream = Line;
+    type Stream = MemoryStream;
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    async fn accept(&mut self) -> io::Result<(Line, SocketAddr)> {
+    async fn accept(&mut self) -> io::Result<(MemoryStream, SocketAddr)> {
         poll_fn(|context| {
             let mut backlog = self.0.borrow_mut();
             match backlog.lines.pop_front() {

@@ -10,8 +10,8 @@ use crate::auth::Anonymous;
 use crate::node::{Authenticator, EventLoopLimits, NodeParts, TurnTask};
 use crate::peer::Secret;
 use crate::peer::frames::{FRAME_BYTES_MAX, read_frame};
-use crate::peer::handshake::{Identity, answer, dial};
-use crate::peer::links::SILENCE_MAX;
+use crate::peer::handshake::{Identity, accept, dial};
+use crate::peer::links::KEEP_ALIVE_TIMEOUT;
 use crate::storage::{Completions, Storage, StorageError};
 use crate::transport::{Listener, Net, Stream, TokioNet};
 use crate::util::clock::Clock;
@@ -22,7 +22,7 @@ use broker_core::time::Instant;
 use broker_core::wal::{Record, Snapshot};
 use broker_core::{Broker, Input, Output, TimerKind};
 use bytes::Bytes;
-use memory::{Line, Memory};
+use memory::{Memory, MemoryStream};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -41,7 +41,7 @@ const QUEUE_BYTES_MAX: usize = 100_000;
 
 /// An input that a member's core received.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Told {
+enum Notification {
     Up(u32),
     Frame(u32, Bytes),
     Down(u32),
@@ -52,7 +52,7 @@ enum Told {
 /// A mock core that records its inputs and emits the outputs that the test queues.
 #[derive(Clone, Default)]
 struct Core {
-    told: Rc<RefCell<Vec<Told>>>,
+    notifications: Rc<RefCell<Vec<Notification>>>,
     outputs: Rc<RefCell<Vec<Output>>>,
     /// Whether to echo every frame to its sender.
     echoes: Rc<Cell<bool>>,
@@ -60,16 +60,16 @@ struct Core {
 
 impl Broker for Core {
     fn handle(&mut self, _: Instant, input: Input) {
-        self.told.borrow_mut().push(match input {
-            Input::PeerUp { peer } => Told::Up(peer.0),
+        self.notifications.borrow_mut().push(match input {
+            Input::PeerUp { peer } => Notification::Up(peer.0),
             Input::PeerFrame { peer, frame } => {
                 if self.echoes.get() {
                     self.outputs.borrow_mut().push(Output::SendPeer { peer, frame: frame.clone() });
                 }
-                Told::Frame(peer.0, frame)
+                Notification::Frame(peer.0, frame)
             }
-            Input::PeerDown { peer } => Told::Down(peer.0),
-            Input::ChangeMembers { request, .. } => Told::Asked(request),
+            Input::PeerDown { peer } => Notification::Down(peer.0),
+            Input::ChangeMembers { request, .. } => Notification::Asked(request),
             _ => return,
         });
     }
@@ -115,19 +115,19 @@ struct Member<S> {
 }
 
 impl<S: Stream> Member<S> {
-    async fn start<N>(net: &N, number: u32, life: u64, addresses: &BTreeMap<NodeId, SocketAddr>) -> Self
+    async fn start<N>(net: &N, number: u32, boot_epoch: u64, addresses: &BTreeMap<NodeId, SocketAddr>) -> Self
     where
         N: Net<Stream = S> + Clone + 'static,
     {
         let listener = net.bind(addresses[&NodeId(number)]).await.expect("a free address");
-        Self::start_on(net, listener, number, life, addresses)
+        Self::start_on(net, listener, number, boot_epoch, addresses)
     }
 
     fn start_on<N>(
         net: &N,
         listener: N::Listener,
         number: u32,
-        life: u64,
+        boot_epoch: u64,
         addresses: &BTreeMap<NodeId, SocketAddr>,
     ) -> Self
     where
@@ -148,7 +148,7 @@ impl<S: Stream> Member<S> {
         });
         let turns = spawn_local(TurnTask::new(node.clone()));
         let membership = Membership {
-            identity: identity(number, life),
+            identity: identity(number, boot_epoch),
             addresses: addresses.clone(),
             shards: 2,
             queue_bytes_max: QUEUE_BYTES_MAX as u64,
@@ -162,36 +162,36 @@ impl<S: Stream> Member<S> {
     fn say(&self, to: u32, frames: &[Bytes]) {
         let outputs = frames.iter().map(|frame| Output::SendPeer { peer: NodeId(to), frame: frame.clone() });
         self.core.outputs.borrow_mut().extend(outputs);
-        self.node.borrow_mut().mark();
+        self.node.borrow_mut().schedule_turn();
     }
 
-    fn told(&self) -> Vec<Told> {
-        self.core.told.borrow().clone()
+    fn notifications(&self) -> Vec<Notification> {
+        self.core.notifications.borrow().clone()
     }
 
     /// Runs all members until the inputs of this member's core satisfy `reached`.
-    async fn until(&self, what: &str, reached: impl Fn(&[Told]) -> bool) {
+    async fn until(&self, what: &str, reached: impl Fn(&[Notification]) -> bool) {
         let wait = async {
-            while !reached(&self.core.told.borrow()) {
+            while !reached(&self.core.notifications.borrow()) {
                 sleep(Duration::from_millis(1)).await;
             }
         };
         if timeout(LONG, wait).await.is_err() {
-            panic!("not reached: {what}; member {} was told {:?}", self.number, self.told());
+            panic!("not reached: {what}; member {} received {:?}", self.number, self.notifications());
         }
     }
 
     async fn until_up(&self, with: u32, times: usize) {
-        self.until("up", |told| count(told, &Told::Up(with)) >= times).await;
+        self.until("up", |notifications| count(notifications, &Notification::Up(with)) >= times).await;
     }
 }
 
-fn count(told: &[Told], what: &Told) -> usize {
-    told.iter().filter(|other| *other == what).count()
+fn count(notifications: &[Notification], what: &Notification) -> usize {
+    notifications.iter().filter(|other| *other == what).count()
 }
 
-fn identity(number: u32, life: u64) -> Identity {
-    Identity { cluster: "lab".to_owned(), node: NodeId(number), life, secret: Secret::none() }
+fn identity(number: u32, boot_epoch: u64) -> Identity {
+    Identity { cluster: "lab".to_owned(), node: NodeId(number), life: boot_epoch, secret: Secret::none() }
 }
 
 fn port(number: u32) -> u16 {
@@ -203,7 +203,7 @@ fn addresses(members: u32) -> BTreeMap<NodeId, SocketAddr> {
 }
 
 /// Two members that are linked with each other.
-async fn pair(net: &Memory) -> (Member<Line>, Member<Line>) {
+async fn pair(net: &Memory) -> (Member<MemoryStream>, Member<MemoryStream>) {
     let one = Member::start(net, 1, 1, &addresses(2)).await;
     let two = Member::start(net, 2, 1, &addresses(2)).await;
     one.until_up(2, 1).await;
@@ -225,10 +225,11 @@ fn frames_are_delivered_in_order_in_both_directions() {
         one.say(2, &frames());
         two.say(1, &frames());
         for (hearer, speaker) in [(&one, 2), (&two, 1)] {
-            hearer.until("all frames", |told| told.len() > frames().len()).await;
-            let expected = [Told::Up(speaker)].into_iter();
-            let expected = expected.chain(frames().into_iter().map(|frame| Told::Frame(speaker, frame)));
-            assert_eq!(hearer.told(), expected.collect::<Vec<_>>());
+            hearer.until("all frames", |notifications| notifications.len() > frames().len()).await;
+            let expected = [Notification::Up(speaker)].into_iter();
+            let expected =
+                expected.chain(frames().into_iter().map(|frame| Notification::Frame(speaker, frame)));
+            assert_eq!(hearer.notifications(), expected.collect::<Vec<_>>());
         }
     });
 }
@@ -245,8 +246,8 @@ fn members_link_over_loopback_sockets() {
         one.until_up(2, 1).await;
         // The link may come up on this side first. Frames sent in that interval are buffered.
         one.say(2, &frames());
-        two.until("all frames", |told| told.len() > frames().len()).await;
-        assert_eq!(two.told()[0], Told::Up(1), "never a frame before");
+        two.until("all frames", |notifications| notifications.len() > frames().len()).await;
+        assert_eq!(two.notifications()[0], Notification::Up(1), "never a frame before");
     });
 }
 
@@ -257,16 +258,21 @@ fn broken_connection_takes_the_link_down_and_members_reconnect() {
         let (one, two) = pair(&net).await;
         let way = net.way_to(2);
         way.set(&way.cut, true);
-        one.until("down", |told| told.contains(&Told::Down(2))).await;
-        two.until("down", |told| told.contains(&Told::Down(1))).await;
+        one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
+        two.until("down", |notifications| notifications.contains(&Notification::Down(1))).await;
         one.say(2, &frames());
         way.set(&way.cut, false);
         one.until_up(2, 2).await;
         two.until_up(1, 2).await;
         one.say(2, &[Bytes::from_static(b"new")]);
-        two.until("the new frame", |told| told.len() > 3).await;
-        let expected = [Told::Up(1), Told::Down(1), Told::Up(1), Told::Frame(1, Bytes::from_static(b"new"))];
-        assert_eq!(two.told(), expected, "what was said without a link is lost");
+        two.until("the new frame", |notifications| notifications.len() > 3).await;
+        let expected = [
+            Notification::Up(1),
+            Notification::Down(1),
+            Notification::Up(1),
+            Notification::Frame(1, Bytes::from_static(b"new")),
+        ];
+        assert_eq!(two.notifications(), expected, "what was said without a link is lost");
     });
 }
 
@@ -275,13 +281,13 @@ fn unresponsive_member_times_out_but_idle_member_does_not() {
     run(async {
         let net = Memory::default();
         let (one, two) = pair(&net).await;
-        sleep(SILENCE_MAX + Duration::from_millis(500)).await;
-        assert_eq!(one.told(), [Told::Up(2)], "keep-alives are enough");
+        sleep(KEEP_ALIVE_TIMEOUT + Duration::from_millis(500)).await;
+        assert_eq!(one.notifications(), [Notification::Up(2)], "keep-alives are enough");
         let way = net.way_to(1);
         way.set(&way.muted, true);
         // No connection was closed, so only the timeout can detect the failure.
-        one.until("down", |told| told.contains(&Told::Down(2))).await;
-        two.until("down", |told| told.contains(&Told::Down(1))).await;
+        one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
+        two.until("down", |notifications| notifications.contains(&Notification::Down(1))).await;
     });
 }
 
@@ -295,9 +301,9 @@ fn full_send_queue_closes_the_link() {
         let frame = Bytes::from(vec![1; QUEUE_BYTES_MAX / 4]);
         one.say(2, &vec![frame.clone(); 3]);
         sleep(Duration::from_millis(20)).await;
-        assert_eq!(one.told(), [Told::Up(2)], "so much may wait");
+        assert_eq!(one.notifications(), [Notification::Up(2)], "the queue holds this much");
         one.say(2, &vec![frame; 2]);
-        one.until("down", |told| told.contains(&Told::Down(2))).await;
+        one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
         way.set(&way.clogged, false);
         one.until_up(2, 2).await;
     });
@@ -309,7 +315,10 @@ fn frame_larger_than_the_queue_is_sent_if_the_queue_is_empty() {
         let (one, two) = pair(&Memory::default()).await;
         let frame = Bytes::from(vec![1; 3 * QUEUE_BYTES_MAX]);
         one.say(2, std::slice::from_ref(&frame));
-        two.until("the frame", |told| told.contains(&Told::Frame(1, frame.clone()))).await;
+        two.until("the frame", |notifications| {
+            notifications.contains(&Notification::Frame(1, frame.clone()))
+        })
+        .await;
     });
 }
 
@@ -319,12 +328,12 @@ fn storage_backpressure_pauses_peer_reads_without_timeout() {
         let (one, two) = pair(&Memory::default()).await;
         two.disk.full.set(true);
         one.say(2, &[Bytes::from_static(b"x")]);
-        sleep(SILENCE_MAX + Duration::from_millis(500)).await;
-        assert_eq!(two.told(), [Told::Up(1)]);
+        sleep(KEEP_ALIVE_TIMEOUT + Duration::from_millis(500)).await;
+        assert_eq!(two.notifications(), [Notification::Up(1)]);
         two.disk.full.set(false);
         two.disk.waker.borrow().as_ref().expect("it is polled").wake_by_ref();
-        two.until("the frame", |told| told.len() > 1).await;
-        assert_eq!(two.told()[1], Told::Frame(1, Bytes::from_static(b"x")));
+        two.until("the frame", |notifications| notifications.len() > 1).await;
+        assert_eq!(two.notifications()[1], Notification::Frame(1, Bytes::from_static(b"x")));
     });
 }
 
@@ -340,7 +349,11 @@ fn closed_link_is_detected_during_storage_backpressure() {
             for way in [1, 2].map(|to| net.way_to(to)) {
                 way.set(&way.cut, true);
             }
-            behind.until("down", |told| told.iter().any(|told| matches!(told, Told::Down(_)))).await;
+            behind
+                .until("down", |notifications| {
+                    notifications.iter().any(|notifications| matches!(notifications, Notification::Down(_)))
+                })
+                .await;
             // Detection through a failed keep-alive write would take a second.
             assert!(begun.elapsed() < Duration::from_millis(100), "after {:?}", begun.elapsed());
         });
@@ -355,17 +368,17 @@ fn newer_boot_epoch_replaces_older_but_not_vice_versa() {
         let later = Member::start(&net, 2, 2, &addresses(2)).await;
         later.until_up(1, 1).await;
         one.until_up(2, 2).await;
-        assert_eq!(one.told(), [Told::Up(2), Told::Down(2), Told::Up(2)]);
+        assert_eq!(one.notifications(), [Notification::Up(2), Notification::Down(2), Notification::Up(2)]);
         // A dial with the older boot epoch is refused.
-        let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("it listens");
+        let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("the listener accepts");
         let refused = dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await;
         assert!(format!("{refused:?}").contains("OlderLife"), "{refused:?}");
-        assert_eq!(one.told().len(), 3);
+        assert_eq!(one.notifications().len(), 3);
     });
 }
 
 /// A handshake nonce that advertises support for frames in both directions on one connection.
-const TALKBACK: [u8; 32] = *b"as random as any other. talkback";
+const DUPLEX_NONCE: [u8; 32] = *b"as random as any other. talkback";
 
 #[test]
 fn both_directions_share_the_lower_nodes_connection_if_supported() {
@@ -373,51 +386,59 @@ fn both_directions_share_the_lower_nodes_connection_if_supported() {
         run(async {
             let net = Memory::default();
             let one = Member::start(&net, tested, 1, &addresses(2)).await;
-            let mut listener = net.bind(addresses(2)[&NodeId(other)]).await.expect("it is free");
-            let (mut theirs, _) = listener.accept().await.expect("it dials");
-            answer(&mut theirs, &identity(other, 1), TALKBACK, |_| Some(0)).await.expect("a member");
+            let mut listener = net.bind(addresses(2)[&NodeId(other)]).await.expect("the address is free");
+            let (mut theirs, _) = listener.accept().await.expect("the node dials");
+            accept(&mut theirs, &identity(other, 1), DUPLEX_NONCE, |_| Some(0)).await.expect("a member");
             if tested < other {
                 // This frame arrives before the link is up.
-                theirs.write_all(b"\x05\0\0\0early").await.expect("room");
+                theirs.write_all(b"\x05\0\0\0early").await.expect("the buffer has space");
                 sleep(Duration::from_millis(5)).await;
-                assert_eq!(one.told(), []);
+                assert_eq!(one.notifications(), []);
             }
-            let mut ours = net.connect(addresses(2)[&NodeId(tested)]).await.expect("it listens");
-            dial(&mut ours, &identity(other, 1), NodeId(tested), TALKBACK, 0).await.expect("a member");
+            let mut ours = net.connect(addresses(2)[&NodeId(tested)]).await.expect("the listener accepts");
+            dial(&mut ours, &identity(other, 1), NodeId(tested), DUPLEX_NONCE, 0).await.expect("a member");
             one.until_up(other, 1).await;
-            let carrier = if tested < other { &mut theirs } else { &mut ours };
-            carrier.write_all(b"\x04\0\0\0next").await.expect("room");
-            one.until("the next frame", |told| told.ends_with(&[Told::Frame(other, "next".into())])).await;
-            assert_eq!(one.told().contains(&Told::Frame(other, "early".into())), tested < other);
+            let send_connection = if tested < other { &mut theirs } else { &mut ours };
+            send_connection.write_all(b"\x04\0\0\0next").await.expect("the buffer has space");
+            one.until("the next frame", |notifications| {
+                notifications.ends_with(&[Notification::Frame(other, "next".into())])
+            })
+            .await;
+            assert_eq!(
+                one.notifications().contains(&Notification::Frame(other, "early".into())),
+                tested < other
+            );
             one.say(other, &["back".into()]);
-            let heard = timeout(LONG, read_frame(carrier)).await.expect("in time").expect("it is open");
-            assert_eq!(heard.as_deref(), Some(b"back".as_slice()));
+            let received =
+                timeout(LONG, read_frame(send_connection)).await.expect("no timeout").expect("it is open");
+            assert_eq!(received.as_deref(), Some(b"back".as_slice()));
         });
     }
 }
 
 /// A protocol violation by a member. Takes the connection that the member dialled and the one that
 /// the node under test dialled.
-type ProtocolViolation = fn(Line, Line) -> Pin<Box<dyn Future<Output = (Line, Option<Line>)>>>;
+type ProtocolViolation =
+    fn(MemoryStream, MemoryStream) -> Pin<Box<dyn Future<Output = (MemoryStream, Option<MemoryStream>)>>>;
 
 #[test]
 fn protocol_violation_closes_the_link() {
     let too_long: ProtocolViolation = |mut dialled, other| {
         Box::pin(async {
             let claim = u32::try_from(FRAME_BYTES_MAX + 1).expect("32 bits").to_le_bytes();
-            dialled.write_all(&claim).await.expect("room");
+            dialled.write_all(&claim).await.expect("the buffer has space");
             (other, Some(dialled))
         })
     };
     let speaks: ProtocolViolation = |dialled, mut other| {
         Box::pin(async {
-            other.write_all(b"x").await.expect("room");
+            other.write_all(b"x").await.expect("the buffer has space");
             (other, Some(dialled))
         })
     };
     let half_a_frame: ProtocolViolation = |mut dialled, other| {
         Box::pin(async {
-            dialled.write_all(b"\x09\0\0\0half").await.expect("room");
+            dialled.write_all(b"\x09\0\0\0half").await.expect("the buffer has space");
             drop(dialled);
             (other, None)
         })
@@ -426,15 +447,15 @@ fn protocol_violation_closes_the_link() {
         run(async {
             let net = Memory::default();
             let one = Member::start(&net, 1, 1, &addresses(2)).await;
-            let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
-            let (mut other, _) = listener.accept().await.expect("it dials");
-            answer(&mut other, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");
-            let mut dialled = net.connect(addresses(2)[&NodeId(1)]).await.expect("it listens");
+            let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
+            let (mut other, _) = listener.accept().await.expect("the node dials");
+            accept(&mut other, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");
+            let mut dialled = net.connect(addresses(2)[&NodeId(1)]).await.expect("the listener accepts");
             dial(&mut dialled, &identity(2, 1), NodeId(1), [0; 32], 0).await.expect("a member");
             one.until_up(2, 1).await;
             let kept_open = misdeed(dialled, other).await;
-            one.until("down", |told| told.contains(&Told::Down(2))).await;
-            assert_eq!(one.told(), [Told::Up(2), Told::Down(2)]);
+            one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
+            assert_eq!(one.notifications(), [Notification::Up(2), Notification::Down(2)]);
             drop(kept_open);
         });
     }
@@ -451,10 +472,10 @@ fn a_member_is_ready_when_it_knows_all_leaders() {
         for shards in [[0, 0], [0, 1]] {
             assert!(!ready.is_finished());
             one.core.outputs.borrow_mut().extend(shards.map(known));
-            one.node.borrow_mut().mark();
+            one.node.borrow_mut().schedule_turn();
             sleep(Duration::from_millis(5)).await;
         }
-        timeout(LONG, ready).await.expect("in time").expect("no panic");
+        timeout(LONG, ready).await.expect("no timeout").expect("no panic");
     });
 }
 
@@ -464,9 +485,9 @@ fn shutdown_completes_despite_continuous_peer_traffic() {
         let (one, two) = pair(&Memory::default()).await;
         [&one, &two].iter().for_each(|member| member.core.echoes.set(true));
         one.say(2, &[Bytes::from_static(b"ball")]);
-        one.until("a rally", |told| told.len() > 100).await;
+        one.until("a rally", |notifications| notifications.len() > 100).await;
         one.node.borrow_mut().shut_down();
-        let ended = timeout(LONG, one.turns).await.expect("in time").expect("no panic");
+        let ended = timeout(LONG, one.turns).await.expect("no timeout").expect("no panic");
         assert_eq!(ended, Ok(()));
     });
 }

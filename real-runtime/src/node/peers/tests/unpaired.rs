@@ -1,9 +1,9 @@
 //! Tests connections whose counterpart in the other direction is missing. The test plays member 2.
 
-use super::memory::{Line, Memory};
-use super::{LONG, Member, Told, addresses, identity, run_in_virtual_time};
+use super::memory::{Memory, MemoryStream};
+use super::{LONG, Member, Notification, addresses, identity, run_in_virtual_time};
 use crate::peer::frames::read_frame;
-use crate::peer::handshake::{answer, dial};
+use crate::peer::handshake::{accept, dial};
 use crate::transport::{Listener, Net as _};
 use broker_core::ids::NodeId;
 use std::time::Duration;
@@ -11,21 +11,21 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, timeout};
 
 /// Dials member 1.
-async fn dial_one(net: &Memory) -> Line {
-    let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("it listens");
+async fn dial_one(net: &Memory) -> MemoryStream {
+    let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("the listener accepts");
     dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await.expect("a member");
     line
 }
 
 /// Accepts the next connection from member 1 and completes its handshake.
-async fn answer_one(listener: &mut impl Listener<Stream = Line>) -> Line {
-    let (mut line, _) = timeout(LONG, listener.accept()).await.expect("in time").expect("it dials");
-    answer(&mut line, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");
+async fn answer_one(listener: &mut impl Listener<Stream = MemoryStream>) -> MemoryStream {
+    let (mut line, _) = timeout(LONG, listener.accept()).await.expect("no timeout").expect("the node dials");
+    accept(&mut line, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");
     line
 }
 
 /// Waits until member 1 closes `line`.
-async fn until_closed(line: &mut Line) {
+async fn until_closed(line: &mut MemoryStream) {
     let end = timeout(LONG, read_frame(line)).await;
     assert!(matches!(end, Ok(Ok(None))), "{end:?}");
 }
@@ -37,15 +37,15 @@ fn an_inbound_connection_that_has_ended_is_not_paired() {
             let net = Memory::default();
             let one = Member::start(&net, 1, 1, &addresses(2)).await;
             let mut stale = dial_one(&net).await;
-            stale.write_all(last_bytes).await.expect("room");
+            stale.write_all(last_bytes).await.expect("the buffer has space");
             stale.shutdown().await.expect("it is open");
             until_closed(&mut stale).await;
-            let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
+            let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
             let _outbound = answer_one(&mut listener).await;
             let mut inbound = dial_one(&net).await;
-            inbound.write_all(b"\x05\0\0\0fresh").await.expect("room");
-            one.until("the frame", |told| told.len() > 1).await;
-            assert_eq!(one.told(), [Told::Up(2), Told::Frame(2, "fresh".into())]);
+            inbound.write_all(b"\x05\0\0\0fresh").await.expect("the buffer has space");
+            one.until("the frame", |notifications| notifications.len() > 1).await;
+            assert_eq!(one.notifications(), [Notification::Up(2), Notification::Frame(2, "fresh".into())]);
         });
     }
 }
@@ -60,14 +60,14 @@ fn early_frames_are_held_up_to_a_bound_and_delivered_after_peer_up() {
         let frames = frame.repeat(1_000);
         let mut writing = Box::pin(inbound.write_all(&frames));
         assert!(timeout(Duration::from_millis(100), &mut writing).await.is_err(), "it stops reading");
-        assert_eq!(one.told(), []);
-        let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
+        assert_eq!(one.notifications(), []);
+        let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
         let _outbound = answer_one(&mut listener).await;
         timeout(LONG, writing).await.expect("it reads again").expect("it is open");
-        one.until("all frames", |told| told.len() > 1_000).await;
-        let mut expected = vec![Told::Frame(2, vec![7; 1_000].into()); 1_001];
-        expected[0] = Told::Up(2);
-        assert_eq!(one.told(), expected);
+        one.until("all frames", |notifications| notifications.len() > 1_000).await;
+        let mut expected = vec![Notification::Frame(2, vec![7; 1_000].into()); 1_001];
+        expected[0] = Notification::Up(2);
+        assert_eq!(one.notifications(), expected);
     });
 }
 
@@ -77,10 +77,10 @@ fn unpaired_connections_time_out() {
         let net = Memory::default();
         let one = Member::start(&net, 1, 1, &addresses(2)).await;
         until_closed(&mut dial_one(&net).await).await;
-        let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
+        let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
         until_closed(&mut answer_one(&mut listener).await).await;
         answer_one(&mut listener).await;
-        assert_eq!(one.told(), []);
+        assert_eq!(one.notifications(), []);
     });
 }
 
@@ -88,7 +88,7 @@ fn unpaired_connections_time_out() {
 fn a_member_whose_links_fail_at_once_is_dialled_with_backoff() {
     run_in_virtual_time(async {
         let net = Memory::default();
-        let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("it is free");
+        let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
         let one = Member::start(&net, 1, 1, &addresses(2)).await;
         let begun = Instant::now();
         for links in 1..=20 {

@@ -75,7 +75,8 @@ fn send(
 ) -> Result<Response<Body>, String> {
     let needs_tls =
         url.is_encrypted() || proxy.as_ref().is_some_and(|proxy| proxy.uri().scheme_str() == Some("https"));
-    let roots = if needs_tls { trust::system_roots()? } else { Vec::new() };
+    let roots =
+        if needs_tls { trust::system_roots().map_err(|error| error.to_string())? } else { Vec::new() };
     let roots = roots.iter().map(|root| Certificate::from_der(root).to_owned());
     let tls = TlsConfig::builder().root_certs(roots.into()).unversioned_rustls_crypto_provider(provider());
     let route = if proxy.is_some() { " through the proxy" } else { "" };

@@ -93,14 +93,14 @@ impl Checker {
         self.dials.retain(|link, _| link.0 != node);
     }
 
-    /// Records that `link` came up. `sockets` are its outbound and inbound socket, and `lives` are
+    /// Records that `link` came up. `sockets` are its outbound and inbound socket, and `boot_epochs` are
     /// the boot epochs at their remote ends.
     pub(super) fn on_up(
         &mut self,
         now: Instant,
         link: Link,
         sockets: [SocketId; 2],
-        lives: [u64; 2],
+        boot_epochs: [u64; 2],
     ) -> Verdict {
         self.changed_at = now;
         self.last_period += 1;
@@ -109,7 +109,9 @@ impl Checker {
         Invariant::Alternation.require(was_down, || format!("{link:?} is up twice"))?;
         let are_new = sockets.into_iter().all(|socket| self.paired.insert(socket));
         Invariant::Pairing.require(are_new, || format!("{link:?} reuses one of {sockets:?}"))?;
-        Invariant::Pairing.require(lives[0] == lives[1], || format!("{link:?} pairs the lives {lives:?}"))
+        Invariant::Pairing.require(boot_epochs[0] == boot_epochs[1], || {
+            format!("{link:?} pairs the boot epochs {boot_epochs:?}")
+        })
     }
 
     /// Records that `link` went down, and returns its inbound socket.

@@ -4,7 +4,7 @@ use super::released::Released;
 use crate::peer::Secret;
 use crate::peer::handshake::{Identity, Nonce};
 use crate::peer::links::member::Outbound;
-use crate::peer::links::{Action, ConnectionId, Ending, Interest, Links};
+use crate::peer::links::{Action, CloseReason, ConnectionId, Interest, Links};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use bytes::Bytes;
@@ -20,12 +20,23 @@ pub(super) enum Program {
 }
 
 impl Program {
-    pub(super) fn start(self, node: NodeId, life: u64, peers: &[NodeId], seed: u64) -> Box<dyn Endpoint> {
-        let us = Identity { cluster: "lab".to_owned(), node, life, secret: Secret::from_bytes("secret") };
+    pub(super) fn start(
+        self,
+        node: NodeId,
+        boot_epoch: u64,
+        peers: &[NodeId],
+        seed: u64,
+    ) -> Box<dyn Endpoint> {
+        let identity = Identity {
+            cluster: "lab".to_owned(),
+            node,
+            life: boot_epoch,
+            secret: Secret::from_bytes("secret"),
+        };
         if self != Program::Current {
-            return Box::new(Released::new(us, peers, seed));
+            return Box::new(Released::new(identity, peers, seed));
         }
-        let mut links = Links::new(us, seed);
+        let mut links = Links::new(identity, seed);
         peers.iter().for_each(|peer| links.add_member(*peer));
         Box::new(links)
     }
@@ -51,8 +62,8 @@ pub(super) trait Endpoint {
     fn on_accepted(&mut self, now: Instant, nonce: Nonce) -> ConnectionId;
     fn interest(&self, id: ConnectionId) -> Interest;
     fn on_bytes(&mut self, now: Instant, id: ConnectionId, bytes: Bytes);
-    fn on_closed(&mut self, now: Instant, id: ConnectionId, why: Ending);
-    fn carrier(&self, peer: NodeId) -> Option<ConnectionId>;
+    fn on_closed(&mut self, now: Instant, id: ConnectionId, why: CloseReason);
+    fn send_connection(&self, peer: NodeId) -> Option<ConnectionId>;
     /// The outbound and the inbound connection of a link that is up.
     fn connections(&self, peer: NodeId) -> Option<[ConnectionId; 2]>;
     /// The real state machine. `None` for a model, which does not support membership changes.
@@ -95,12 +106,12 @@ impl Endpoint for Links {
         Links::on_bytes(self, now, id, bytes);
     }
 
-    fn on_closed(&mut self, now: Instant, id: ConnectionId, why: Ending) {
+    fn on_closed(&mut self, now: Instant, id: ConnectionId, why: CloseReason) {
         Links::on_closed(self, now, id, why);
     }
 
-    fn carrier(&self, peer: NodeId) -> Option<ConnectionId> {
-        Links::carrier(self, peer)
+    fn send_connection(&self, peer: NodeId) -> Option<ConnectionId> {
+        Links::send_connection(self, peer)
     }
 
     fn connections(&self, peer: NodeId) -> Option<[ConnectionId; 2]> {

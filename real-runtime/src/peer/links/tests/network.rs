@@ -27,7 +27,7 @@ pub(super) struct Socket {
     /// The index of its node.
     pub(super) node: usize,
     /// The boot epoch of the process that owns or owned the socket.
-    pub(super) life: u64,
+    pub(super) boot_epoch: u64,
     pub(super) state: SocketState,
     /// A reset has arrived, so the next write fails.
     pub(super) is_reset: bool,

@@ -7,7 +7,7 @@
 use super::endpoint::Endpoint;
 use crate::peer::frames::Splitter;
 use crate::peer::handshake::{Exchange, HandshakeOutcome, Identity, Nonce, Step};
-use crate::peer::links::{Action, ConnectionId, Ending, Interest, Links, Release};
+use crate::peer::links::{Action, CloseReason, ConnectionId, Interest, Links, Release};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
@@ -20,7 +20,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct Released {
-    us: Identity,
+    identity: Identity,
     rng: Rng,
     members: BTreeMap<NodeId, Member>,
     connections: BTreeMap<ConnectionId, Connection>,
@@ -30,7 +30,7 @@ pub(super) struct Released {
 
 #[derive(Default)]
 struct Member {
-    life: u64,
+    boot_epoch: u64,
     outbound: Option<ConnectionId>,
     inbound: Option<ConnectionId>,
     /// When to dial next. `None` while a dial is in progress or its connection is open.
@@ -45,7 +45,7 @@ struct Connection {
     /// The member that this node has dialled.
     dialled: Option<NodeId>,
     exchange: Option<Exchange>,
-    met: Option<HandshakeOutcome>,
+    outcome: Option<HandshakeOutcome>,
     is_paired: bool,
     splitter: Splitter,
     deadline: Option<Instant>,
@@ -58,10 +58,10 @@ impl Member {
 }
 
 impl Released {
-    pub(super) fn new(us: Identity, peers: &[NodeId], seed: u64) -> Self {
+    pub(super) fn new(identity: Identity, peers: &[NodeId], seed: u64) -> Self {
         let member = || Member { dial_at: Some(Instant::ZERO), wait_ms: WAIT_MIN_MS, ..Member::default() };
         Released {
-            us,
+            identity,
             rng: Rng::from_seed(seed),
             members: peers.iter().map(|peer| (*peer, member())).collect(),
             connections: BTreeMap::new(),
@@ -88,7 +88,7 @@ impl Released {
         let connection = self.connections.remove(&id).expect("an open connection");
         self.actions.push_back(Action::Release { id, how: Release::Abort });
         let Some(member) = connection.dialled.and_then(|peer| self.members.get_mut(&peer)) else { return };
-        if connection.met.is_some() && now.saturating_since(member.dialled_at) >= SECOND {
+        if connection.outcome.is_some() && now.saturating_since(member.dialled_at) >= SECOND {
             member.wait_ms = WAIT_MIN_MS;
         }
         let wait_us = self.rng.between(500 * member.wait_ms, 1_000 * member.wait_ms);
@@ -101,19 +101,19 @@ impl Released {
         let both = [member.outbound.take(), member.inbound.take()];
         both.into_iter().flatten().for_each(|id| self.close(now, id));
         if !both.contains(&None) {
-            self.actions.push_back(Action::Down { peer, why: Ending::Closed });
+            self.actions.push_back(Action::Down { peer, why: CloseReason::Closed });
         }
     }
 
-    fn on_authenticated(&mut self, now: Instant, id: ConnectionId, met: HandshakeOutcome) {
-        let peer = met.peer.node;
+    fn on_authenticated(&mut self, now: Instant, id: ConnectionId, outcome: HandshakeOutcome) {
+        let peer = outcome.peer.node;
         let is_outbound = self.connection(id).dialled.is_some();
         let member = self.member(peer);
-        if met.peer.life < member.life {
+        if outcome.peer.life < member.boot_epoch {
             return self.close(now, id);
         }
-        if met.peer.life > member.life || (!is_outbound && member.inbound.is_some()) {
-            member.life = met.peer.life;
+        if outcome.peer.life > member.boot_epoch || (!is_outbound && member.inbound.is_some()) {
+            member.boot_epoch = outcome.peer.life;
             self.disconnect(now, peer);
         }
         let member = self.member(peer);
@@ -124,7 +124,7 @@ impl Released {
         }
         member.has_dialled_us = member.outbound.is_none();
         let connection = self.connection(id);
-        (connection.exchange, connection.met) = (None, Some(met));
+        (connection.exchange, connection.outcome) = (None, Some(outcome));
         connection.deadline = is_outbound.then_some(now + SECOND);
         if let Some([outbound, inbound]) = self.connections(peer) {
             self.actions.push_back(Action::Up { peer });
@@ -150,11 +150,11 @@ impl Endpoint for Released {
     fn on_timers(&mut self, now: Instant) {
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         while let Some((&id, connection)) = self.connections.iter_mut().find(|(_, it)| is_due(it.deadline)) {
-            if connection.met.is_some() && connection.dialled.is_some() {
+            if connection.outcome.is_some() && connection.dialled.is_some() {
                 connection.deadline = Some(now + SECOND);
                 self.actions.push_back(Action::KeepAlive { id });
             } else {
-                self.on_closed(now, id, Ending::Silent);
+                self.on_closed(now, id, CloseReason::KeepAliveTimeout);
             }
         }
         while let Some((&peer, member)) = self.members.iter_mut().find(|(_, it)| is_due(it.dial_due())) {
@@ -170,13 +170,13 @@ impl Endpoint for Released {
 
     fn on_connected(&mut self, id: ConnectionId, nonce: Nonce) {
         let peer = self.connection(id).dialled.expect("it was dialled");
-        let (exchange, message) = Exchange::dial(&self.us, peer, nonce);
+        let (exchange, message) = Exchange::dial(&self.identity, peer, nonce);
         self.connection(id).exchange = Some(exchange);
         self.actions.push_back(Action::Send { id, message });
     }
 
     fn on_accepted(&mut self, now: Instant, nonce: Nonce) -> ConnectionId {
-        let exchange = Some(Exchange::answer(nonce, 0));
+        let exchange = Some(Exchange::accept(nonce, 0));
         self.insert(Connection { exchange, deadline: Some(now + TIMEOUT), ..Connection::default() })
     }
 
@@ -194,12 +194,14 @@ impl Endpoint for Released {
         let connection = self.connections.get_mut(&id).expect("an open connection");
         if let Some(exchange) = &mut connection.exchange {
             let send = |message| Action::Send { id, message };
-            match exchange.receive(&mut bytes, &self.us, |peer| Some(self.members.get(&peer)?.life)) {
+            match exchange
+                .receive(&mut bytes, &self.identity, |peer| Some(self.members.get(&peer)?.boot_epoch))
+            {
                 Step::Incomplete => {}
                 Step::Reply(message) => self.actions.push_back(send(message)),
-                Step::Done { met, reply } => {
+                Step::Done { outcome, reply } => {
                     self.actions.extend(reply.map(send));
-                    self.on_authenticated(now, id, met);
+                    self.on_authenticated(now, id, outcome);
                 }
                 Step::Failed { reply, .. } => {
                     self.actions.extend(reply.map(send));
@@ -208,27 +210,30 @@ impl Endpoint for Released {
             }
             return;
         }
-        let HandshakeOutcome { peer, talks_back } = connection.met.expect("the handshake is done");
+        let HandshakeOutcome { peer, is_duplex } = connection.outcome.expect("the handshake is done");
         if connection.dialled.is_none() {
             connection.deadline = Some(now + TIMEOUT);
         } else {
-            assert!(talks_back && self.us.node < peer.node, "bytes came on a connection that only sends");
+            assert!(
+                is_duplex && self.identity.node < peer.node,
+                "bytes came on a connection that only sends"
+            );
         }
         let deliver = |frame| self.actions.push_back(Action::Frame { peer: peer.node, frame });
         connection.splitter.push(bytes, deliver).expect("the frames are short");
     }
 
-    fn on_closed(&mut self, now: Instant, id: ConnectionId, _: Ending) {
-        match self.connections.get(&id).map(|connection| connection.met) {
-            Some(Some(met)) => self.disconnect(now, met.peer.node),
+    fn on_closed(&mut self, now: Instant, id: ConnectionId, _: CloseReason) {
+        match self.connections.get(&id).map(|connection| connection.outcome) {
+            Some(Some(outcome)) => self.disconnect(now, outcome.peer.node),
             Some(None) => self.close(now, id),
             None => {}
         }
     }
 
-    fn carrier(&self, peer: NodeId) -> Option<ConnectionId> {
+    fn send_connection(&self, peer: NodeId) -> Option<ConnectionId> {
         let [outbound, inbound] = self.connections(peer)?;
-        Some(if self.connections[&inbound].met?.talks_back && self.us.node > peer {
+        Some(if self.connections[&inbound].outcome?.is_duplex && self.identity.node > peer {
             inbound
         } else {
             outbound

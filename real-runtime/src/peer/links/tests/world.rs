@@ -6,7 +6,7 @@ use super::faults::{Fault, FaultPlan, FaultSet};
 use super::network::{Network, SocketId, SocketState};
 use crate::peer::frames::{KEEP_ALIVE, put_header};
 use crate::peer::links::established::EARLY_BYTES_MAX;
-use crate::peer::links::{Action, ConnectionId, Ending, Interest};
+use crate::peer::links::{Action, CloseReason, ConnectionId, Interest};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant as NodeTime;
 use bytes::{Bytes, BytesMut};
@@ -48,7 +48,7 @@ pub(super) enum Event {
 
 #[derive(Default)]
 struct Host {
-    life: u64,
+    boot_epoch: u64,
     is_powered_off: bool,
     process: Option<Process>,
 }
@@ -154,7 +154,7 @@ impl World {
                 self.process(node).endpoint.on_closed(
                     now,
                     id,
-                    Ending::Failed(io::ErrorKind::BrokenPipe.into()),
+                    CloseReason::Failed(io::ErrorKind::BrokenPipe.into()),
                 );
                 self.run_actions(node)
             }
@@ -175,10 +175,11 @@ impl World {
     fn start(&mut self, node: usize) -> Verdict {
         self.note(|| format!("node {node} starts"));
         let peers: Vec<NodeId> = (0..self.hosts.len()).filter(|peer| *peer != node).map(node_id).collect();
-        let life = self.hosts[node].life + 1;
-        let endpoint = self.scenario.programs[node].start(node_id(node), life, &peers, self.rng.next_u64());
+        let boot_epoch = self.hosts[node].boot_epoch + 1;
+        let endpoint =
+            self.scenario.programs[node].start(node_id(node), boot_epoch, &peers, self.rng.next_u64());
         let process = Some(Process { endpoint, sockets: BTreeMap::new(), timer_at: None });
-        self.hosts[node] = Host { life, is_powered_off: false, process };
+        self.hosts[node] = Host { boot_epoch, is_powered_off: false, process };
         self.run_actions(node)
     }
 
@@ -250,7 +251,7 @@ impl World {
                     self.process(node).endpoint.on_bytes(now, id, bytes);
                 }
                 (SocketState::Open(id) | SocketState::Connecting(id), _) => {
-                    self.process(node).endpoint.on_closed(now, id, Ending::Closed);
+                    self.process(node).endpoint.on_closed(now, id, CloseReason::Closed);
                 }
                 (SocketState::Closed, Piece::Open | Piece::Data(_)) if !self.hosts[node].is_powered_off => {
                     self.network.reset(socket.remote());
@@ -275,7 +276,7 @@ impl World {
         let id = process.endpoint.on_accepted(now, self.scenario.programs[node].nonce(self.rng.next_u64()));
         process.sockets.insert(id, socket);
         let accepted = self.network.socket(socket);
-        (accepted.state, accepted.life) = (SocketState::Open(id), host.life);
+        (accepted.state, accepted.boot_epoch) = (SocketState::Open(id), host.boot_epoch);
         self.network.send(socket, Piece::Open);
     }
 
@@ -318,15 +319,15 @@ impl World {
                 let process = self.process(node);
                 let ids = process.endpoint.connections(peer).expect("a link has two connections");
                 let sockets = ids.map(|id| process.sockets[&id]);
-                let lives = sockets.map(|socket| self.network.socket(socket.remote()).life);
-                self.checker.on_up(at, (node, index(peer)), sockets, lives)?;
+                let boot_epochs = sockets.map(|socket| self.network.socket(socket.remote()).boot_epoch);
+                self.checker.on_up(at, (node, index(peer)), sockets, boot_epochs)?;
                 (0..self.rng.below(4)).for_each(|_| self.send_frame((node, index(peer))));
             }
             Action::Frame { peer, frame } => return self.checker.on_frame((node, index(peer)), frame),
             Action::Down { peer, why } => {
                 let inbound = self.checker.on_down(at, (node, index(peer)))?;
                 let is_in_use = self.network.socket(inbound.remote()).state != SocketState::Closed;
-                let holds = !(matches!(why, Ending::Replaced) && is_in_use);
+                let holds = !(matches!(why, CloseReason::Replaced) && is_in_use);
                 return Invariant::NoStaleReplacement
                     .require(holds, || format!("node {node} drops {inbound:?}"));
             }
@@ -340,7 +341,7 @@ impl World {
         let socket = self.network.create(node, peer, programs != [Program::Current; 2]);
         self.process(node).sockets.insert(id, socket);
         let dialled = self.network.socket(socket);
-        (dialled.state, dialled.life) = (SocketState::Connecting(id), self.hosts[node].life);
+        (dialled.state, dialled.boot_epoch) = (SocketState::Connecting(id), self.hosts[node].boot_epoch);
         let lookup = self.scenario.lookup + self.network.delay(2_000);
         self.network.agenda.after(lookup, Event::Resolved(socket));
         // A released version redials whenever its peer dials. Against the current version, its dial
@@ -348,13 +349,17 @@ impl World {
         if programs[0] != Program::Current && programs[1] == Program::Current {
             return Ok(());
         }
-        self.checker.on_dial(self.network.agenda.now, (node, peer), self.hosts[peer].life.saturating_sub(1))
+        self.checker.on_dial(
+            self.network.agenda.now,
+            (node, peer),
+            self.hosts[peer].boot_epoch.saturating_sub(1),
+        )
     }
 
     fn send_frame(&mut self, link: Link) {
         let bytes = if self.rng.chance(1, 10) { EARLY_BYTES_MAX + 100 } else { 0 };
         let Some(frame) = self.checker.next_frame(link, bytes) else { return };
-        let Some(id) = self.process(link.0).endpoint.carrier(node_id(link.1)) else { return };
+        let Some(id) = self.process(link.0).endpoint.send_connection(node_id(link.1)) else { return };
         let mut framed = BytesMut::new();
         put_header(frame.len(), &mut framed).expect("the frame is short");
         framed.extend_from_slice(&frame);

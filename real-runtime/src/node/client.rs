@@ -5,8 +5,8 @@
 //!   Open ───────────────────► Closing ──────────────────► Draining ──► (task ends)
 //!     │ │                        │                            end of stream, or timeout
 //!     │                          │ error or timeout
-//!     ├─ write error ──────────► Deaf: read until end of stream
-//!     ├─ end of stream ────────► HungUp: the core is notified and closes the connection
+//!     ├─ write error ──────────► WriteFailed: read until end of stream
+//!     ├─ end of stream ────────► HalfClosed: the core is notified and closes the connection
 //!     └─ read error ───────────► (core is notified, task ends)
 //! ```
 //! A client sends nothing after DISCONNECT, so its task skips `Draining` and ends once the outbox
@@ -36,18 +36,18 @@ pub(super) const USES_BEFORE_OFFLOAD: u8 = 8;
 
 /// A connection's activity since the last idle check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Seen {
+pub(super) enum Activity {
     /// The connection has not been checked yet.
     New,
     /// Bytes were received or sent.
-    Something,
+    Active,
     /// No activity.
-    Nothing,
+    Idle,
 }
 
 /// A client connection, shared by its own task and by the turn task, which writes to it.
 #[derive(Debug)]
-pub(super) struct Link<S> {
+pub(super) struct ClientConnection<S> {
     conn: ConnId,
     io: RefCell<Io<S>>,
 }
@@ -57,21 +57,21 @@ struct Io<S> {
     stream: S,
     outbox: Outbox,
     phase: Phase,
-    portion: ReadBudget,
+    read_budget: ReadBudget,
     /// Whether the core allows reading (flow control).
     reading: bool,
     /// Whether this connection is already on the current turn's flush list.
-    touched: bool,
+    is_to_flush: bool,
     /// Whether reads are paused by storage backpressure.
     stalled: bool,
     /// Whether the client has sent DISCONNECT, so that no more bytes are expected.
-    farewell: bool,
+    has_sent_disconnect: bool,
     /// Activity since the last idle check.
-    seen: Seen,
+    activity: Activity,
     /// Number of reads and writes, saturating at [`USES_BEFORE_OFFLOAD`].
     uses: u8,
     /// Whether the task should park the socket at its next poll.
-    is_to_go: bool,
+    should_park: bool,
     /// Wakes the connection's task. Also registered for write readiness when a turn finds the
     /// socket's send buffer full.
     waker: Waker,
@@ -82,7 +82,7 @@ enum Phase {
     /// The core knows the connection.
     Open,
     /// The client has closed its sending side.
-    HungUp,
+    HalfClosed,
     /// The core has closed the connection. The rest of the outbox is being flushed.
     Closing,
     /// The write side is shut down, and incoming bytes are discarded. Closing a socket with unread
@@ -90,14 +90,14 @@ enum Phase {
     Draining,
     /// A write has failed. The socket is still read to the end, because the client may have sent
     /// its last packets and then closed the connection.
-    Deaf,
+    WriteFailed,
 }
 
 impl<S> Io<S> {
     /// Records activity for the idle check.
-    fn note(&mut self) {
-        if self.seen == Seen::Nothing {
-            self.seen = Seen::Something;
+    fn record_activity(&mut self) {
+        if self.activity == Activity::Idle {
+            self.activity = Activity::Active;
         }
     }
 
@@ -112,23 +112,23 @@ impl<S> Io<S> {
     }
 }
 
-impl<S: Stream> Link<S> {
+impl<S: Stream> ClientConnection<S> {
     pub(super) fn new(conn: ConnId, stream: S) -> Self {
         let io = Io {
             stream,
             outbox: Outbox::default(),
             phase: Phase::Open,
-            portion: ReadBudget::FULL,
+            read_budget: ReadBudget::FULL,
             reading: true,
-            touched: false,
+            is_to_flush: false,
             stalled: false,
-            farewell: false,
-            seen: Seen::New,
+            has_sent_disconnect: false,
+            activity: Activity::New,
             uses: 0,
-            is_to_go: false,
+            should_park: false,
             waker: Waker::noop().clone(),
         };
-        Link { conn, io: RefCell::new(io) }
+        ClientConnection { conn, io: RefCell::new(io) }
     }
 
     pub(super) fn conn(&self) -> ConnId {
@@ -143,27 +143,27 @@ impl<S: Stream> Link<S> {
     pub(super) fn push(&self, bytes: Bytes) -> bool {
         let mut io = self.io.borrow_mut();
         io.outbox.push(bytes);
-        io.note();
-        !std::mem::replace(&mut io.touched, true)
+        io.record_activity();
+        !std::mem::replace(&mut io.is_to_flush, true)
     }
 
     /// Returns and resets the activity since the last idle check. If there was none, asks the task
     /// to park the socket.
-    pub(super) fn look(&self) -> Seen {
+    pub(super) fn take_activity(&self) -> Activity {
         let mut io = self.io.borrow_mut();
-        let seen = std::mem::replace(&mut io.seen, Seen::Nothing);
-        if seen == Seen::Nothing {
-            io.is_to_go = true;
+        let activity = std::mem::replace(&mut io.activity, Activity::Idle);
+        if activity == Activity::Idle {
+            io.should_park = true;
             io.waker.wake_by_ref();
         }
-        seen
+        activity
     }
 
     /// Whether the connection has been idle since the last idle check and has no pending work.
-    pub(super) fn is_silent(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         let io = self.io.borrow();
-        let waits = !io.reading || io.touched || io.stalled || !io.outbox.is_empty();
-        io.seen == Seen::Nothing && io.phase == Phase::Open && !waits
+        let has_work = !io.reading || io.is_to_flush || io.stalled || !io.outbox.is_empty();
+        io.activity == Activity::Idle && io.phase == Phase::Open && !has_work
     }
 
     /// Consumes the connection and returns its socket.
@@ -189,7 +189,7 @@ impl<S: Stream> Link<S> {
 
     /// Records that the client has sent DISCONNECT.
     pub(super) fn mark_disconnect_received(&self) {
-        self.io.borrow_mut().farewell = true;
+        self.io.borrow_mut().has_sent_disconnect = true;
     }
 
     /// Starts closing the connection at the core's request.
@@ -204,16 +204,16 @@ impl<S: Stream> Link<S> {
     pub(super) fn flush(&self, threads: &mut Option<Box<dyn OffloadPool<S>>>) -> usize {
         let mut io = self.io.borrow_mut();
         let io = &mut *io;
-        io.touched = false;
+        io.is_to_flush = false;
         // Use the connection task's waker: if the send buffer is full, that task is woken when the
         // socket becomes writable, and sends the rest.
         let mut context = Context::from_waker(&io.waker);
         let mut sent = 0;
-        if io.phase != Phase::Deaf
+        if io.phase != Phase::WriteFailed
             && let Poll::Ready(Err(_)) = io.outbox.poll_send(&mut io.stream, &mut context, &mut sent)
         {
             if io.phase == Phase::Open {
-                io.phase = Phase::Deaf;
+                io.phase = Phase::WriteFailed;
             }
             // In `Closing`, the task hits the same error itself.
             io.waker.wake_by_ref();
@@ -225,71 +225,71 @@ impl<S: Stream> Link<S> {
         }
         match io.phase {
             Phase::Open => sent,
-            Phase::Deaf => sent + io.outbox.discard(),
-            Phase::HungUp | Phase::Closing | Phase::Draining => 0,
+            Phase::WriteFailed => sent + io.outbox.discard(),
+            Phase::HalfClosed | Phase::Closing | Phase::Draining => 0,
         }
     }
 }
 
 /// The task of one client connection. Kept small, because idle clients have one too until they are
 /// parked.
-pub(super) struct LinkTask<S: Stream> {
+pub(super) struct ClientTask<S: Stream> {
     /// `None` once the socket is parked.
-    link: Option<Rc<Link<S>>>,
+    client: Option<Rc<ClientConnection<S>>>,
     node: SharedNode<S>,
     /// The close timeout, set when closing starts.
-    time_left: Option<Pin<Box<Sleep>>>,
+    close_timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S: Stream> LinkTask<S> {
-    pub(super) fn new(link: Rc<Link<S>>, node: SharedNode<S>) -> Self {
-        LinkTask { link: Some(link), node, time_left: None }
+impl<S: Stream> ClientTask<S> {
+    pub(super) fn new(client: Rc<ClientConnection<S>>, node: SharedNode<S>) -> Self {
+        ClientTask { client: Some(client), node, close_timer: None }
     }
 
     fn poll_open(
         io: &mut Io<S>,
-        link: &Rc<Link<S>>,
+        client: &Rc<ClientConnection<S>>,
         node: &SharedNode<S>,
         context: &mut Context<'_>,
     ) -> Poll<()> {
-        let conn = link.conn;
+        let conn = client.conn;
         if !io.outbox.is_empty() {
             let mut sent = 0;
             let sending = io.outbox.poll_send(&mut io.stream, context, &mut sent);
             let mut node = node.borrow_mut();
             if sent > 0 {
-                node.sent(conn, sent);
+                node.on_sent(conn, sent);
             }
             if let Poll::Ready(Err(_)) = sending {
-                io.phase = Phase::Deaf;
-                node.sent(conn, io.outbox.discard());
+                io.phase = Phase::WriteFailed;
+                node.on_sent(conn, io.outbox.discard());
             }
         }
         for _ in 0..READS_PER_POLL {
             let mut node = node.borrow_mut();
-            if !Self::may_read(io, link, &mut node) {
+            if !Self::may_read(io, client, &mut node) {
                 return Poll::Pending;
             }
-            match ready!(node.scratch.poll_read(&mut io.stream, io.portion, context)) {
+            match ready!(node.read_buffer.poll_read(&mut io.stream, io.read_budget, context)) {
                 Ok(read) if !read.bytes.is_empty() => {
-                    io.note();
+                    io.record_activity();
                     let (began, length) = (node.clock.now(), read.bytes.len());
-                    node.received(conn, read.bytes);
+                    node.on_received(conn, read.bytes);
                     let work = node.clock.now().saturating_since(began);
-                    let has_moved = io.offer(&mut node.spread);
-                    if io.portion.learn(length, work) || read.filled || has_moved {
+                    let is_offloaded = io.offer(&mut node.offload_pool);
+                    if io.read_budget.adapt(length, work) || read.filled || is_offloaded {
                         break;
                     }
                 }
                 // The client may have half-closed the connection and still expect responses. The
                 // core closes the connection once it has produced them.
                 Ok(_) => {
-                    io.phase = Phase::HungUp;
-                    node.hung_up(conn);
+                    io.phase = Phase::HalfClosed;
+                    node.on_eof(conn);
                     return Poll::Pending;
                 }
                 Err(_) => {
-                    node.closed(conn);
+                    node.on_read_error(conn);
                     return Poll::Ready(());
                 }
             }
@@ -303,13 +303,13 @@ impl<S: Stream> LinkTask<S> {
 
     /// Whether reading is allowed now. If not, the task is woken when the core resumes reading, the
     /// socket becomes writable, or storage catches up.
-    fn may_read(io: &mut Io<S>, link: &Rc<Link<S>>, node: &mut Node<S>) -> bool {
+    fn may_read(io: &mut Io<S>, client: &Rc<ClientConnection<S>>, node: &mut Node<S>) -> bool {
         if !io.reading || io.outbox.len() > node.outbox_bytes_max {
             return false;
         }
         if node.storage.is_full() {
             if !std::mem::replace(&mut io.stalled, true) {
-                node.stalled.push(link.clone());
+                node.stalled.push(client.clone());
             }
             return false;
         }
@@ -325,13 +325,13 @@ impl<S: Stream> LinkTask<S> {
             if ready!(Pin::new(&mut io.stream).poll_shutdown(context)).is_err() {
                 return Poll::Ready(());
             }
-            if io.farewell {
+            if io.has_sent_disconnect {
                 return Poll::Ready(());
             }
             io.phase = Phase::Draining;
         }
         for _ in 0..READS_PER_POLL {
-            match ready!(node.borrow_mut().scratch.poll_read(&mut io.stream, ReadBudget::FULL, context)) {
+            match ready!(node.borrow_mut().read_buffer.poll_read(&mut io.stream, ReadBudget::FULL, context)) {
                 Ok(read) if !read.bytes.is_empty() => {}
                 Ok(_) | Err(_) => return Poll::Ready(()),
             }
@@ -341,24 +341,25 @@ impl<S: Stream> LinkTask<S> {
     }
 }
 
-impl<S: Stream> Future for LinkTask<S> {
+impl<S: Stream> Future for ClientTask<S> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let task = &mut *self;
-        if task.link.as_ref().is_some_and(|link| std::mem::take(&mut link.io.borrow_mut().is_to_go)) {
+        if task.client.as_ref().is_some_and(|client| std::mem::take(&mut client.io.borrow_mut().should_park))
+        {
             let mut node = task.node.borrow_mut();
-            task.link = task.link.take().and_then(|link| node.park(link));
+            task.client = task.client.take().and_then(|client| node.park(client));
         }
-        let Some(link) = &task.link else { return Poll::Ready(()) };
-        let mut io = link.io.borrow_mut();
+        let Some(client) = &task.client else { return Poll::Ready(()) };
+        let mut io = client.io.borrow_mut();
         let io = &mut *io;
         if !io.waker.will_wake(context.waker()) {
             io.waker.clone_from(context.waker());
         }
         match io.phase {
-            Phase::Open | Phase::Deaf => Self::poll_open(io, link, &task.node, context),
-            Phase::HungUp => {
+            Phase::Open | Phase::WriteFailed => Self::poll_open(io, client, &task.node, context),
+            Phase::HalfClosed => {
                 // Send the bytes that a turn could not write. A write error is ignored here.
                 let _ = io.outbox.poll_send(&mut io.stream, context, &mut 0);
                 Poll::Pending
@@ -367,37 +368,41 @@ impl<S: Stream> Future for LinkTask<S> {
                 if Self::poll_closing(io, &task.node, context).is_ready() {
                     return Poll::Ready(());
                 }
-                let time_left = task.time_left.get_or_insert_with(|| {
+                let close_timer = task.close_timer.get_or_insert_with(|| {
                     let timeout: Duration = task.node.borrow().close_timeout;
                     Box::pin(tokio::time::sleep(timeout))
                 });
-                time_left.as_mut().poll(context)
+                close_timer.as_mut().poll(context)
             }
         }
     }
 }
 
-impl<S: Stream> Drop for LinkTask<S> {
+impl<S: Stream> Drop for ClientTask<S> {
     fn drop(&mut self) {
         // The node is already borrowed only while the whole runtime is being dropped, when the
         // connection count no longer matters.
-        if self.link.is_some()
+        if self.client.is_some()
             && let Ok(mut node) = self.node.try_borrow_mut()
         {
-            node.ended();
+            node.on_socket_closed();
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Link, LinkTask};
+    use super::{ClientConnection, ClientTask};
     use tokio::net::TcpStream;
 
     #[test]
     #[cfg_attr(madsim, ignore = "simulated streams are larger")]
     fn idle_connection_state_is_small() {
-        assert!(size_of::<Link<TcpStream>>() <= 192, "{}", size_of::<Link<TcpStream>>());
-        assert!(size_of::<LinkTask<TcpStream>>() <= 32, "{}", size_of::<LinkTask<TcpStream>>());
+        assert!(
+            size_of::<ClientConnection<TcpStream>>() <= 192,
+            "{}",
+            size_of::<ClientConnection<TcpStream>>()
+        );
+        assert!(size_of::<ClientTask<TcpStream>>() <= 32, "{}", size_of::<ClientTask<TcpStream>>());
     }
 }
