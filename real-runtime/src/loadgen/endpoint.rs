@@ -98,7 +98,7 @@ impl Endpoint {
     }
 
     /// Opens a TCP connection, and performs the TLS handshake if configured.
-    pub(super) async fn enter(&self) -> io::Result<SecureStream<TcpStream>> {
+    pub(crate) async fn enter(&self) -> io::Result<SecureStream<TcpStream>> {
         let stream = TcpStream::connect(self.address).await?;
         stream.set_nodelay(true)?;
         match &self.tls {
@@ -111,7 +111,7 @@ impl Endpoint {
     }
 
     /// Builds the CONNECT packet for the client identifier `id`.
-    pub(super) fn greeting(&self, id: String, clean: bool) -> Connect {
+    pub(crate) fn greeting(&self, id: String, clean: bool) -> Connect {
         let mut connect = Connect::new(Version::V3, id);
         connect.clean_start = clean;
         connect.keep_alive_s = self.login.keep_alive_s;

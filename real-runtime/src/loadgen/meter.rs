@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// Tracks the resource usage of a set of processes from `start` to `stop`.
 #[derive(Debug)]
-pub(super) struct Meter<'a> {
+pub(crate) struct Meter<'a> {
     processes: &'a [u32],
     begun: Instant,
     cpu: Duration,
@@ -18,12 +18,12 @@ pub(super) struct Meter<'a> {
 
 /// The combined resource usage of a broker's processes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(super) struct Used {
+pub(crate) struct Used {
     /// CPU usage, where 100 is one core.
-    pub(super) cpu_percent: f64,
-    pub(super) cpu_us_per_message: Option<f64>,
+    pub(crate) cpu_percent: f64,
+    pub(crate) cpu_us_per_message: Option<f64>,
     /// The highest sampled resident memory.
-    pub(super) memory_bytes: u64,
+    pub(crate) memory_bytes: u64,
 }
 
 impl<'a> Meter<'a> {
@@ -31,7 +31,7 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes does not exist.
-    pub(super) fn start(processes: &'a [u32]) -> Result<Self, Failure> {
+    pub(crate) fn start(processes: &'a [u32]) -> Result<Self, Failure> {
         let mut meter =
             Meter { processes, begun: Instant::now(), cpu: sum(processes)?, own: own(), memory_bytes: 0 };
         meter.look()?;
@@ -42,7 +42,7 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes has exited.
-    pub(super) fn look(&mut self) -> Result<(), Failure> {
+    pub(crate) fn look(&mut self) -> Result<(), Failure> {
         let now = self.processes.iter().map(|process| resident(*process)).sum::<Result<u64, Failure>>()?;
         self.memory_bytes = self.memory_bytes.max(now);
         Ok(())
@@ -53,7 +53,7 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes has exited.
-    pub(super) fn stop(mut self, messages: u64) -> Result<(Option<Used>, f64), Failure> {
+    pub(crate) fn stop(mut self, messages: u64) -> Result<(Option<Used>, f64), Failure> {
         self.look()?;
         let time = self.begun.elapsed().as_secs_f64().max(f64::MIN_POSITIVE);
         let percent = |cpu: Duration| cpu.as_secs_f64() / time * 100.0;

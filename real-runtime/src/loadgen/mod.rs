@@ -1,34 +1,25 @@
 //! `quorate bench`: measures the throughput and latency of an MQTT broker.
 //!
 //! All clients run on one thread of this process, so no clock synchronization is needed. A [plan]
-//! defines the workload. Each [round] runs it against one [target] with a set of clients, the
-//! [`client_tasks`]. [publisher]s send as their credit ([`send_credit`]) allows: on a fixed
-//! [schedule], or as fast as messages are delivered. [subscriber]s read the [stamp] in each
-//! payload, and count lost, duplicate and reordered messages.
+//! defines the workload. Each [round] runs it against one [target] with a set of [clients].
+//! Publishers send as their credit allows: on a fixed [schedule], or as fast as messages are
+//! delivered. Subscribers read the [stamp] in each payload, and count lost, duplicate and reordered
+//! messages. The [results] go into a [report].
 
-mod arrivals;
-mod chart;
 mod client;
-mod client_tasks;
-mod connect_storm;
+mod clients;
 mod endpoint;
-mod html_report;
-mod json;
 mod meter;
 mod plan;
 mod proc_stats;
 mod progress;
-mod publisher;
+mod report;
 mod results;
 mod round;
 mod run;
-mod run_stats;
 mod schedule;
 mod schedule_timer;
-mod send_credit;
 mod stamp;
-mod subscriber;
-mod table;
 mod target;
 
 pub use client::BenchClient;
@@ -43,7 +34,8 @@ use crate::error::Failure;
 use crate::os::limits::raise_open_files;
 use meter::Meter;
 use progress::Watcher;
-use results::RunResults;
+use report::{html, json, table};
+use results::Comparison;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -68,13 +60,6 @@ pub(crate) struct Order {
     pub(crate) html: Option<PathBuf>,
 }
 
-/// The results of one workload, per broker and round.
-#[derive(Debug)]
-struct Comparison {
-    plan: Plan,
-    brokers: Vec<(String, Vec<RunResults>)>,
-}
-
 /// Runs the benchmark and prints the results.
 ///
 /// # Errors
@@ -93,8 +78,7 @@ pub(crate) fn run(order: &Order) -> Result<(), Failure> {
         .map_err(|error| Failure::run(format!("cannot start: {error}")))?;
     let comparisons = runtime.block_on(measure(order))?;
     if let (Some(path), Some(file)) = (&order.html, &mut file) {
-        file.write_all(html_report::html(&comparisons).as_bytes())
-            .map_err(|error| cannot_write(path, &error))?;
+        file.write_all(html::html(&comparisons).as_bytes()).map_err(|error| cannot_write(path, &error))?;
     }
     let text = match order.json {
         true => {
@@ -164,7 +148,7 @@ async fn measure(order: &Order) -> Result<Vec<Comparison>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::results::tests::figures;
-    use super::{Comparison, LoadOptions, Plan, Speed, Workload, check_files, html_report, json, table};
+    use super::{Comparison, LoadOptions, Plan, Speed, Workload, check_files, html, json, table};
     use broker_core::codec::QoS;
     use std::time::Duration;
 
@@ -212,7 +196,7 @@ mod tests {
         assert!(text.contains("\nother: the benchmark itself was busy (95 %"), "{text}");
         assert!(text.contains("does not manage 5 a second") && !text.contains("\n<ours>: "), "{text}");
 
-        let html = html_report::html(&comparisons);
+        let html = html::html(&comparisons);
         assert!(html.contains("&lt;ours&gt;") && !html.contains("<ours>"), "{html}");
         assert!(!html.contains("<script") && !html.contains("http"), "{html}");
         // One line per broker in the latency chart, and one per round in the throughput chart.

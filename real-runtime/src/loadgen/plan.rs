@@ -180,7 +180,7 @@ impl Plan {
     }
 
     /// The send schedule for a fixed rate. `None` in a closed loop, where the broker sets the pace.
-    pub(super) fn schedule(&self) -> Option<Schedule> {
+    pub(crate) fn schedule(&self) -> Option<Schedule> {
         match self.speed {
             Speed::Rate(rate) => Some(Schedule { rate, publishers: self.publishers }),
             Speed::Window(_) => None,

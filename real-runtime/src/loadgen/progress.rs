@@ -16,7 +16,7 @@ const EVERY: Duration = Duration::from_millis(500);
 const EMPTY: &str = "\r\x1b[K";
 
 #[derive(Debug)]
-pub(super) struct Watcher {
+pub(crate) struct Watcher {
     signals: StopSignals,
     has_stopped: bool,
     is_terminal: bool,
@@ -30,28 +30,28 @@ impl Watcher {
     ///
     /// # Errors
     /// If the handlers cannot be installed.
-    pub(super) fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         let is_terminal = io::stderr().is_terminal();
         let signals = StopSignals::install()?;
         Ok(Watcher { signals, has_stopped: false, is_terminal, title: String::new(), last: None })
     }
 
     /// Starts a new progress line with the label `title`.
-    pub(super) fn begin(&mut self, title: String) {
+    pub(crate) fn begin(&mut self, title: String) {
         self.title = title;
         self.last = None;
         self.write("");
     }
 
     /// Whether a stop signal has arrived since the previous call.
-    pub(super) async fn is_stopped(&mut self) -> bool {
+    pub(crate) async fn is_stopped(&mut self) -> bool {
         let asked = poll_fn(|context| Poll::Ready(self.signals.poll_next(context).is_ready())).await;
         self.has_stopped |= asked;
         asked
     }
 
     /// Runs `work` to completion, or cancels it and returns `None` if a stop signal arrives first.
-    pub(super) async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let stopped = poll_fn(|context| self.signals.poll_next(context));
         match select(pin!(stopped), pin!(work)).await {
             Either::Left(_) => {
@@ -63,12 +63,12 @@ impl Watcher {
     }
 
     /// Whether any stop signal has been received so far.
-    pub(super) fn has_stopped(&self) -> bool {
+    pub(crate) fn has_stopped(&self) -> bool {
         self.has_stopped
     }
 
     /// Updates the progress line for `run`.
-    pub(super) fn show(&mut self, run: &Run) {
+    pub(crate) fn show(&mut self, run: &Run) {
         let arrived = run.tally.borrow().arrived;
         let Some((at, before)) = self.last else {
             self.last = Some((Instant::now(), arrived));
@@ -85,7 +85,7 @@ impl Watcher {
     }
 
     /// Clears the progress line.
-    pub(super) fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         if self.is_terminal {
             // Ignore write errors: the progress line is cosmetic.
             let _ = write!(io::stderr(), "{EMPTY}");

@@ -3,57 +3,64 @@
 use super::meter::Used;
 use super::plan::{Plan, Workload};
 use super::run::Run;
-use super::run_stats::Slice;
+use super::run::stats::Slice;
 use broker_core::codec::QoS;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
+/// The results of one workload, per broker and round.
+#[derive(Debug)]
+pub(crate) struct Comparison {
+    pub(crate) plan: Plan,
+    pub(crate) brokers: Vec<(String, Vec<RunResults>)>,
+}
+
 /// The results of one run.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct RunResults {
+pub(crate) struct RunResults {
     /// The length of the measurement window.
-    pub(super) seconds: f64,
+    pub(crate) seconds: f64,
     /// Deliveries per second, counted per subscriber. For the `connect` workload, connections per
     /// second.
-    pub(super) per_second: f64,
+    pub(crate) per_second: f64,
     /// The time from a message's scheduled send time to its delivery.
-    pub(super) latency: Spread,
+    pub(crate) latency: Spread,
     /// The time from a message's scheduled send time to the broker's acknowledgement.
-    pub(super) acknowledged: Option<Spread>,
+    pub(crate) acknowledged: Option<Spread>,
     /// The number of published messages, including the warm-up.
-    pub(super) sent: u64,
-    pub(super) lost: u64,
-    pub(super) doubled: u64,
-    pub(super) reordered: u64,
+    pub(crate) sent: u64,
+    pub(crate) lost: u64,
+    pub(crate) doubled: u64,
+    pub(crate) reordered: u64,
     /// The number of scheduled messages that could not be sent in time.
-    pub(super) unsent: u64,
+    pub(crate) unsent: u64,
     /// The number of subscriber reconnections.
-    pub(super) returns: u64,
+    pub(crate) returns: u64,
     /// The number of failed connections. `failure` holds the first error.
-    pub(super) failed: u64,
-    pub(super) failure: Option<String>,
-    pub(super) broker: Option<Used>,
+    pub(crate) failed: u64,
+    pub(crate) failure: Option<String>,
+    pub(crate) broker: Option<Used>,
     /// The CPU usage of the benchmark itself. 100 is one core, which is its maximum.
-    pub(super) own_cpu_percent: f64,
+    pub(crate) own_cpu_percent: f64,
     /// Throughput and latency over time.
-    pub(super) slices: Vec<Slice>,
+    pub(crate) slices: Vec<Slice>,
     /// The histogram of delivery latencies, in microseconds.
     #[serde(skip)]
-    pub(super) latencies: Histogram<u64>,
+    pub(crate) latencies: Histogram<u64>,
 }
 
 /// Latency percentiles, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Spread {
-    pub(super) p50_us: u64,
-    pub(super) p90_us: u64,
-    pub(super) p99_us: u64,
-    pub(super) p999_us: u64,
-    pub(super) max_us: u64,
+pub(crate) struct Spread {
+    pub(crate) p50_us: u64,
+    pub(crate) p90_us: u64,
+    pub(crate) p99_us: u64,
+    pub(crate) p999_us: u64,
+    pub(crate) max_us: u64,
 }
 
 impl Spread {
-    pub(super) fn of(times: &Histogram<u64>) -> Self {
+    pub(crate) fn of(times: &Histogram<u64>) -> Self {
         // The histogram returns the upper bound of a bucket, which may exceed the maximum.
         let at = |quantile| times.value_at_quantile(quantile).min(times.max());
         Spread { p50_us: at(0.5), p90_us: at(0.9), p99_us: at(0.99), p999_us: at(0.999), max_us: times.max() }
@@ -62,7 +69,7 @@ impl Spread {
 
 impl RunResults {
     /// Collects the results of a finished run.
-    pub(super) fn of(run: &Run, broker: Option<Used>, own_cpu_percent: f64) -> Self {
+    pub(crate) fn of(run: &Run, broker: Option<Used>, own_cpu_percent: f64) -> Self {
         let Plan { workload, qos, .. } = run.plan;
         let tally = run.tally.borrow();
         let seconds = (tally.window.end - tally.window.start) as f64 / 1e9;
@@ -89,12 +96,12 @@ impl RunResults {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::{RunResults, Spread};
-    use crate::loadgen::run_stats::{Slice, histogram};
+    use crate::loadgen::run::stats::{Slice, histogram};
 
     /// The results of a round with the latencies `us`, in microseconds.
-    pub(in crate::loadgen) fn figures(us: &[u64]) -> RunResults {
+    pub(crate) fn figures(us: &[u64]) -> RunResults {
         let mut latencies = histogram();
         us.iter().for_each(|us| latencies.saturating_record(*us));
         RunResults {

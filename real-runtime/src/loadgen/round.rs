@@ -1,13 +1,13 @@
 //! Drives one run against one broker, from connecting the clients to disconnecting them.
 
-use super::client_tasks::{ClientTasks, delete_sessions};
+use super::clients::{ClientTasks, delete_sessions};
 use super::meter::{Meter, Used};
 use super::plan::{Plan, Speed, Workload};
 use super::progress::Watcher;
 use super::results::RunResults;
+use super::run::send_credit::SendCredit;
 use super::run::{Run, Stage};
 use super::schedule_timer::{ScheduleTimer, nanos};
-use super::send_credit::SendCredit;
 use super::target::Target;
 use crate::error::Failure;
 use broker_core::codec::QoS;
@@ -43,7 +43,7 @@ const SLICES_MAX: u32 = 600;
 /// # Errors
 /// Returns a message with a remedy if the broker refuses, disconnects or does not serve the
 /// clients.
-pub(super) async fn measure(
+pub(crate) async fn measure(
     target: &Target,
     plan: &Plan,
     prefix: &str,

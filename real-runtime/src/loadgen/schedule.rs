@@ -8,32 +8,32 @@ const SECOND: u128 = 1_000_000_000;
 
 /// A fixed total rate, shared by all publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     /// Messages per second.
-    pub(super) rate: u32,
-    pub(super) publishers: u32,
+    pub(crate) rate: u32,
+    pub(crate) publishers: u32,
 }
 
 impl Schedule {
     /// When message `sequence` of `publisher` is due, in nanoseconds since the first message.
-    pub(super) fn due(self, publisher: u32, sequence: u64) -> u64 {
+    pub(crate) fn due(self, publisher: u32, sequence: u64) -> u64 {
         self.due_of(sequence * u64::from(self.publishers) + u64::from(publisher))
     }
 
     /// How many messages of `publisher` are due after `elapsed` nanoseconds.
-    pub(super) fn count(self, publisher: u32, elapsed: u64) -> u64 {
+    pub(crate) fn count(self, publisher: u32, elapsed: u64) -> u64 {
         (self.total(elapsed) + u64::from(self.publishers - 1 - publisher)) / u64::from(self.publishers)
     }
 
     /// How many messages of all publishers are due after `elapsed` nanoseconds.
-    pub(super) fn total(self, elapsed: u64) -> u64 {
+    pub(crate) fn total(self, elapsed: u64) -> u64 {
         // All messages in the same `GRID` slot are due at the start of the slot.
         let until = u128::from(elapsed / GRID * GRID + GRID);
         clip((until * u128::from(self.rate)).div_ceil(SECOND))
     }
 
     /// When the message with the zero-based overall index `total` is due, in nanoseconds.
-    pub(super) fn due_of(self, total: u64) -> u64 {
+    pub(crate) fn due_of(self, total: u64) -> u64 {
         clip(u128::from(total) * SECOND / u128::from(self.rate)) / GRID * GRID
     }
 }

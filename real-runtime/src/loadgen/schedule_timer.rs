@@ -11,7 +11,7 @@ use tokio::net::unix::pipe::Receiver;
 
 /// Ticks whenever messages of a schedule are due.
 #[derive(Debug)]
-pub(super) struct ScheduleTimer {
+pub(crate) struct ScheduleTimer {
     ticks: Receiver,
 }
 
@@ -20,7 +20,7 @@ impl ScheduleTimer {
     ///
     /// # Errors
     /// If the pipe or the thread cannot be created.
-    pub(super) fn start(schedule: Schedule, begin: Instant) -> io::Result<Self> {
+    pub(crate) fn start(schedule: Schedule, begin: Instant) -> io::Result<Self> {
         let (reader, mut writer) = io::pipe()?;
         thread::Builder::new().name("metronome".to_owned()).spawn(move || {
             let mut total = 0;
@@ -41,7 +41,7 @@ impl ScheduleTimer {
     ///
     /// # Errors
     /// If the thread has ended.
-    pub(super) async fn tick(&mut self) -> io::Result<()> {
+    pub(crate) async fn tick(&mut self) -> io::Result<()> {
         let mut ticks = [0; 1_024];
         match self.ticks.read(&mut ticks).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -51,6 +51,6 @@ impl ScheduleTimer {
 }
 
 /// Converts `time` to nanoseconds, saturating at `u64::MAX`.
-pub(super) fn nanos(time: Duration) -> u64 {
+pub(crate) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

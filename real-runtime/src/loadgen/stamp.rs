@@ -4,7 +4,7 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 
 /// The size of the header, and thus the minimum payload size, in bytes.
-pub(super) const STAMP_BYTES: usize = 20;
+pub(crate) const STAMP_BYTES: usize = 20;
 
 /// The sequence number that marks a probe message, which only checks that subscribers are
 /// reachable.
@@ -12,25 +12,25 @@ const GREETING: u64 = u64::MAX;
 
 /// The header of a payload. Publisher indexes and sequence numbers start at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Stamp {
-    pub(super) publisher: u32,
-    pub(super) sequence: u64,
+pub(crate) struct Stamp {
+    pub(crate) publisher: u32,
+    pub(crate) sequence: u64,
     /// The scheduled send time, in nanoseconds since the start of the run.
-    pub(super) due: u64,
+    pub(crate) due: u64,
 }
 
 impl Stamp {
     /// The header of a probe message, which is not counted in the results.
-    pub(super) fn greeting(publisher: u32) -> Self {
+    pub(crate) fn greeting(publisher: u32) -> Self {
         Stamp { publisher, sequence: GREETING, due: 0 }
     }
 
-    pub(super) fn is_probe(self) -> bool {
+    pub(crate) fn is_probe(self) -> bool {
         self.sequence == GREETING
     }
 
     /// Builds a payload of `size` bytes that starts with this header.
-    pub(super) fn payload(self, size: usize) -> Bytes {
+    pub(crate) fn payload(self, size: usize) -> Bytes {
         let mut payload = BytesMut::with_capacity(size);
         payload.put_u32(self.publisher);
         payload.put_u64(self.sequence);
@@ -40,7 +40,7 @@ impl Stamp {
     }
 
     /// Parses the header of `payload`. Returns `None` if the payload is too short.
-    pub(super) fn of(payload: &[u8]) -> Option<Self> {
+    pub(crate) fn of(payload: &[u8]) -> Option<Self> {
         let (publisher, rest) = payload.split_first_chunk()?;
         let (sequence, rest) = rest.split_first_chunk()?;
         let (due, _) = rest.split_first_chunk()?;

@@ -19,10 +19,10 @@ pub(crate) struct Named {
 
 /// A broker whose nodes have all accepted a test connection.
 #[derive(Debug)]
-pub(super) struct Target {
-    pub(super) name: String,
-    pub(super) doors: Vec<Endpoint>,
-    pub(super) processes: Vec<u32>,
+pub(crate) struct Target {
+    pub(crate) name: String,
+    pub(crate) doors: Vec<Endpoint>,
+    pub(crate) processes: Vec<u32>,
 }
 
 impl Target {
@@ -30,7 +30,7 @@ impl Target {
     ///
     /// # Errors
     /// Returns a message with a remedy if a node is unreachable or refuses the client.
-    pub(super) async fn find(
+    pub(crate) async fn find(
         named: &Named,
         tls: Option<&TlsConnector>,
         login: &Login,
@@ -58,7 +58,7 @@ impl Target {
 
     /// Builds a failure message from the broker's name, the context `doing`, the error and a
     /// remedy.
-    pub(super) fn failure(&self, doing: &str, error: &io::Error) -> Failure {
+    pub(crate) fn failure(&self, doing: &str, error: &io::Error) -> Failure {
         Failure::run(format!("{}: {doing}: {}", self.name, explained(error)))
     }
 }

@@ -7,7 +7,7 @@ const GAPS_MAX: usize = 1_000;
 
 /// The sequence numbers that one subscriber, or one shared subscription group, has received.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Arrivals {
+pub(crate) struct Arrivals {
     /// The highest received sequence number plus one.
     next: u64,
     /// The missing ranges below `next`, as a map from start (inclusive) to end (exclusive).
@@ -18,7 +18,7 @@ pub(super) struct Arrivals {
 
 /// How a message relates to the messages received before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Arrival {
+pub(crate) enum Arrival {
     /// The highest sequence number so far. The value counts this message and those it skipped.
     Next(u64),
     /// Out of order: the message fills a gap.
@@ -29,7 +29,7 @@ pub(super) enum Arrival {
 
 impl Arrivals {
     /// Records a received sequence number.
-    pub(super) fn take(&mut self, sequence: u64) -> Arrival {
+    pub(crate) fn take(&mut self, sequence: u64) -> Arrival {
         if sequence >= self.next {
             let passed = sequence + 1 - self.next;
             if passed > 1 {
@@ -59,7 +59,7 @@ impl Arrivals {
     }
 
     /// How many of the first `sent` messages have not arrived.
-    pub(super) fn lost(&self, sent: u64) -> u64 {
+    pub(crate) fn lost(&self, sent: u64) -> u64 {
         let in_gaps: u64 = self.gaps.iter().map(|(begin, end)| end - begin).sum();
         self.forgotten + in_gaps + sent.saturating_sub(self.next)
     }

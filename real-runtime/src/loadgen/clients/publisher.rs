@@ -1,8 +1,8 @@
 //! The publisher task: sends messages as its credit allows, and handles the acknowledgements.
 
-use super::client::BenchClient;
-use super::run::{Run, Stage};
-use super::stamp::Stamp;
+use crate::loadgen::client::BenchClient;
+use crate::loadgen::run::{Run, Stage};
+use crate::loadgen::stamp::Stamp;
 use broker_core::codec::packet::{Ack, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
@@ -27,7 +27,7 @@ struct Publisher<'a> {
 }
 
 /// Publishes until the run ends and everything is acknowledged.
-pub(super) async fn publish(run: &Run, index: u32, client: BenchClient) -> io::Result<()> {
+pub(crate) async fn publish(run: &Run, index: u32, client: BenchClient) -> io::Result<()> {
     let topic = ByteString::from(run.topic(index));
     let mut publisher = Publisher { run, topic, client, last_id: 0, unacknowledged: HashMap::new() };
     let pace = &run.paces[index as usize];

@@ -5,7 +5,7 @@ use tokio::sync::Notify;
 
 /// The send credit of one publisher. Granting credit wakes the publisher's task.
 #[derive(Debug, Default)]
-pub(super) struct SendCredit {
+pub(crate) struct SendCredit {
     sent: Cell<u64>,
     allowed: Cell<u64>,
     /// The value of `allowed` at the previous stall check, in `grant_if_stalled`.
@@ -18,27 +18,27 @@ pub(super) struct SendCredit {
 
 impl SendCredit {
     /// The number of messages sent.
-    pub(super) fn sent(&self) -> u64 {
+    pub(crate) fn sent(&self) -> u64 {
         self.sent.get()
     }
 
     /// Whether the publisher has used all its credit.
-    pub(super) fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.sent.get() >= self.allowed.get()
     }
 
     /// Consumes one credit and returns the next sequence number, or `None` if there is no credit.
-    pub(super) fn next(&self) -> Option<u64> {
+    pub(crate) fn next(&self) -> Option<u64> {
         (self.sent.get() < self.allowed.get()).then(|| self.sent.replace(self.sent.get() + 1))
     }
 
     /// Grants credit for `more` messages.
-    pub(super) fn allow(&self, more: u64) {
+    pub(crate) fn allow(&self, more: u64) {
         self.allow_until(self.allowed.get().saturating_add(more));
     }
 
     /// Raises the cumulative credit to `total` messages. Never lowers it.
-    pub(super) fn allow_until(&self, total: u64) {
+    pub(crate) fn allow_until(&self, total: u64) {
         if total > self.allowed.get() {
             self.allowed.set(total);
             self.changed.notify_one();
@@ -46,7 +46,7 @@ impl SendCredit {
     }
 
     /// Records `copies` settled deliveries, and grants one credit for every `a_message` of them.
-    pub(super) fn settle(&self, copies: u64, a_message: u64) {
+    pub(crate) fn settle(&self, copies: u64, a_message: u64) {
         let copies = self.copies.get() + copies;
         self.copies.set(copies % a_message);
         self.allow(copies / a_message);
@@ -54,7 +54,7 @@ impl SendCredit {
 
     /// Grants `window` more credits if all credit is used and none was granted since the previous
     /// call. Otherwise messages that the broker loses would stall the publisher forever.
-    pub(super) fn grant_if_stalled(&self, window: u64) {
+    pub(crate) fn grant_if_stalled(&self, window: u64) {
         let allowed = self.allowed.get();
         if self.seen.replace(allowed) == allowed && self.sent.get() == allowed {
             self.allow(window);
@@ -62,23 +62,23 @@ impl SendCredit {
     }
 
     /// Requests a probe message (a greeting), which is not counted in the results.
-    pub(super) fn request_probe(&self) {
+    pub(crate) fn request_probe(&self) {
         self.greets.set(true);
         self.changed.notify_one();
     }
 
     /// Returns whether a probe message was requested, and clears the request.
-    pub(super) fn greets(&self) -> bool {
+    pub(crate) fn greets(&self) -> bool {
         self.greets.take()
     }
 
     /// Wakes the publisher without granting credit, for example when the stage changes.
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.changed.notify_one();
     }
 
     /// Waits for new credit, a probe request or a call of `wake`.
-    pub(super) async fn changed(&self) {
+    pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }
 }

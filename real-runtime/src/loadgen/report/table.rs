@@ -1,20 +1,20 @@
 //! Renders benchmark results as text tables.
 
-use super::Comparison;
-use super::plan::{Speed, Workload};
-use super::results::{RunResults, Spread};
+use crate::loadgen::plan::{Speed, Workload};
+use crate::loadgen::results::Comparison;
+use crate::loadgen::results::{RunResults, Spread};
 
 /// The CPU usage, in percent of a core, at which the benchmark itself may be the bottleneck.
 const BUSY_PERCENT: f64 = 80.0;
 
 /// A table row: its title, and one cell per broker.
-pub(super) struct Line {
-    pub(super) title: &'static str,
-    pub(super) cells: Vec<String>,
+pub(crate) struct Line {
+    pub(crate) title: &'static str,
+    pub(crate) cells: Vec<String>,
 }
 
 /// A table for each workload.
-pub(super) fn text(comparisons: &[Comparison]) -> String {
+pub(crate) fn text(comparisons: &[Comparison]) -> String {
     comparisons.iter().map(table).collect::<Vec<_>>().join("\n")
 }
 
@@ -44,7 +44,7 @@ fn table(comparison: &Comparison) -> String {
 }
 
 /// The table rows: a header with the broker names, then one row per metric.
-pub(super) fn lines(comparison: &Comparison) -> Vec<Line> {
+pub(crate) fn lines(comparison: &Comparison) -> Vec<Line> {
     let connects = comparison.plan.workload == Workload::Connect;
     let line = |title: &'static str, cell: &dyn Fn(&[RunResults]) -> String| Line {
         title,
@@ -111,7 +111,7 @@ pub(super) fn lines(comparison: &Comparison) -> Vec<Line> {
 }
 
 /// Caveats that affect how the results should be interpreted.
-pub(super) fn notes(comparison: &Comparison) -> Vec<String> {
+pub(crate) fn notes(comparison: &Comparison) -> Vec<String> {
     let of = |(name, rounds): &(String, Vec<RunResults>)| {
         notes_of(comparison, rounds).into_iter().map(|note| format!("{name}: {note}")).collect::<Vec<_>>()
     };
@@ -176,7 +176,7 @@ fn duration(us: f64) -> String {
 }
 
 /// Formats a number with commas as thousands separators.
-pub(super) fn grouped(number: u64) -> String {
+pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() * 4 / 3);
     for (place, digit) in digits.chars().enumerate() {

@@ -1,11 +1,15 @@
 //! The state shared by the clients of one run.
 
-use super::arrivals::Arrivals;
-use super::endpoint::Endpoint;
-use super::plan::{Plan, Speed, Workload};
-use super::run_stats::RunStats;
-use super::schedule_timer::nanos;
-use super::send_credit::SendCredit;
+pub(crate) mod arrivals;
+pub(crate) mod send_credit;
+pub(crate) mod stats;
+
+use crate::loadgen::endpoint::Endpoint;
+use crate::loadgen::plan::{Plan, Speed, Workload};
+use crate::loadgen::schedule_timer::nanos;
+use arrivals::Arrivals;
+use send_credit::SendCredit;
+use stats::RunStats;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::io;
@@ -15,7 +19,7 @@ use tokio::sync::watch;
 
 /// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// Probe messages verify that every publisher reaches its subscribers.
     Greeting,
     /// The warm-up and the measurement.
@@ -30,14 +34,14 @@ pub(super) enum Stage {
 
 /// The sequence numbers that a subscriber or shared subscription group has received, by publisher.
 /// A publisher has no entry until its first message arrives.
-pub(super) type Heard = Rc<RefCell<HashMap<u32, Arrivals>>>;
+pub(crate) type Heard = Rc<RefCell<HashMap<u32, Arrivals>>>;
 
 /// One run, on one broker or cluster.
 #[derive(Debug)]
-pub(super) struct Run {
-    pub(super) plan: Plan,
+pub(crate) struct Run {
+    pub(crate) plan: Plan,
     /// The endpoints: one per cluster node, or one for a single broker.
-    pub(super) doors: Vec<Endpoint>,
+    pub(crate) doors: Vec<Endpoint>,
     /// The prefix of this run's topics.
     topics: String,
     /// The prefix of this run's client identifiers.
@@ -46,12 +50,12 @@ pub(super) struct Run {
     /// When the `Flowing` stage began, in nanoseconds since the start of the run.
     flowing_since: Cell<u64>,
     /// The send credit of each publisher.
-    pub(super) paces: Vec<SendCredit>,
+    pub(crate) paces: Vec<SendCredit>,
     /// The received messages of each subscriber, or a single entry for a shared subscription.
-    pub(super) heard: Vec<Heard>,
+    pub(crate) heard: Vec<Heard>,
     /// The number of publisher-subscriber pairs that have not had a delivery yet.
-    pub(super) unheard: Cell<u64>,
-    pub(super) tally: RefCell<RunStats>,
+    pub(crate) unheard: Cell<u64>,
+    pub(crate) tally: RefCell<RunStats>,
     stage: watch::Sender<Stage>,
 }
 
@@ -60,7 +64,7 @@ impl Run {
     ///
     /// # Errors
     /// If the OS random number generator fails.
-    pub(super) fn new(plan: &Plan, doors: Vec<Endpoint>, prefix: &str) -> io::Result<Self> {
+    pub(crate) fn new(plan: &Plan, doors: Vec<Endpoint>, prefix: &str) -> io::Result<Self> {
         let number = getrandom::u32().map_err(io::Error::other)?;
         let groups = if plan.workload == Workload::Shared { 1 } else { plan.subscribers };
         Ok(Run {
@@ -79,12 +83,12 @@ impl Run {
     }
 
     /// The current time, in nanoseconds since the start of the run.
-    pub(super) fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         nanos(self.begun.elapsed())
     }
 
     /// Enters the `Flowing` stage, and schedules the measurement window to follow the warm-up.
-    pub(super) fn start_publishing(&self) {
+    pub(crate) fn start_publishing(&self) {
         let (now, Plan { warm_up, time, .. }) = (self.now(), &self.plan);
         self.flowing_since.set(now);
         let begin = now + nanos(*warm_up);
@@ -93,30 +97,30 @@ impl Run {
     }
 
     /// When the first message is due.
-    pub(super) fn first_due(&self) -> Instant {
+    pub(crate) fn first_due(&self) -> Instant {
         self.begun + Duration::from_nanos(self.flowing_since.get())
     }
 
     /// The scheduled send time of a message, or the current time if there is no schedule.
-    pub(super) fn due(&self, publisher: u32, sequence: u64) -> u64 {
+    pub(crate) fn due(&self, publisher: u32, sequence: u64) -> u64 {
         match self.plan.schedule() {
             Some(schedule) => self.flowing_since.get() + schedule.due(publisher, sequence),
             None => self.now(),
         }
     }
 
-    pub(super) fn stage(&self) -> Stage {
+    pub(crate) fn stage(&self) -> Stage {
         *self.stage.borrow()
     }
 
     /// Enters `stage` and wakes the tasks that wait for it.
-    pub(super) fn enter(&self, stage: Stage) {
+    pub(crate) fn enter(&self, stage: Stage) {
         self.stage.send_replace(stage);
         self.paces.iter().for_each(SendCredit::wake);
     }
 
     /// Waits until the run is in `stage`, or beyond it.
-    pub(super) async fn until(&self, stage: Stage) {
+    pub(crate) async fn until(&self, stage: Stage) {
         let mut stages = self.stage.subscribe();
         // This cannot fail, because `self` owns the sender.
         let _ = stages.wait_for(|now| *now >= stage).await;
@@ -124,12 +128,12 @@ impl Run {
 
     /// The number of messages scheduled during the run, including the warm-up. `None` without a
     /// schedule.
-    pub(super) fn all_due(&self) -> Option<u64> {
+    pub(crate) fn all_due(&self) -> Option<u64> {
         Some(self.plan.schedule()?.total(self.last_due()))
     }
 
     /// Grants every publisher credit for all its messages that were scheduled during the run.
-    pub(super) fn grant_all_due_credit(&self) {
+    pub(crate) fn grant_all_due_credit(&self) {
         let Some(schedule) = self.plan.schedule() else { return };
         for (publisher, pace) in (0..).zip(&self.paces) {
             pace.allow_until(schedule.count(publisher, self.last_due()));
@@ -142,12 +146,12 @@ impl Run {
     }
 
     /// The topic of publisher `index`.
-    pub(super) fn topic(&self, index: u32) -> String {
+    pub(crate) fn topic(&self, index: u32) -> String {
         format!("{}/{index}", self.topics)
     }
 
     /// The topic filter of subscriber `index`.
-    pub(super) fn filter(&self, index: u32) -> String {
+    pub(crate) fn filter(&self, index: u32) -> String {
         match self.plan.workload {
             Workload::Pairs | Workload::Persistent => self.topic(index),
             Workload::Shared => format!("$share/{}/{}/+", self.name, self.topics),
@@ -156,31 +160,31 @@ impl Run {
     }
 
     /// The client identifier of publisher `index`.
-    pub(super) fn publisher(&self, index: u32) -> String {
+    pub(crate) fn publisher(&self, index: u32) -> String {
         format!("{}p{index}", self.name)
     }
 
     /// The client identifier of subscriber `index`.
-    pub(super) fn subscriber(&self, index: u32) -> String {
+    pub(crate) fn subscriber(&self, index: u32) -> String {
         format!("{}s{index}", self.name)
     }
 
     /// The endpoint for connection number `time` of publisher `index`. Clients are spread over the
     /// nodes, and move to the next node each time they reconnect.
-    pub(super) fn publisher_endpoint(&self, index: u32, time: u32) -> &Endpoint {
+    pub(crate) fn publisher_endpoint(&self, index: u32, time: u32) -> &Endpoint {
         &self.doors[(index as usize + time as usize) % self.doors.len()]
     }
 
     /// The endpoint for connection number `time` of subscriber `index`. The offset puts some
     /// publisher-subscriber pairs on the same node, and most on different nodes.
-    pub(super) fn subscriber_endpoint(&self, index: u32, time: u32) -> &Endpoint {
+    pub(crate) fn subscriber_endpoint(&self, index: u32, time: u32) -> &Endpoint {
         let round = index as usize / self.doors.len();
         &self.doors[(index as usize + round + 1 + time as usize) % self.doors.len()]
     }
 
     /// In a closed loop, credits publisher `index` for `copies` deliveries that arrived or were
     /// skipped.
-    pub(super) fn settle(&self, index: u32, copies: u64) {
+    pub(crate) fn settle(&self, index: u32, copies: u64) {
         if matches!(self.plan.speed, Speed::Window(_))
             && self.stage() == Stage::Flowing
             && let Some(pace) = self.paces.get(index as usize)
@@ -190,12 +194,12 @@ impl Run {
     }
 
     /// How many messages were published.
-    pub(super) fn sent(&self) -> u64 {
+    pub(crate) fn sent(&self) -> u64 {
         self.paces.iter().map(SendCredit::sent).sum()
     }
 
     /// How many deliveries are missing.
-    pub(super) fn lost(&self) -> u64 {
+    pub(crate) fn lost(&self) -> u64 {
         let publishers: Vec<u32> = (0..self.plan.publishers).collect();
         let of = |index: usize| match self.plan.workload {
             Workload::Pairs | Workload::Persistent => &publishers[index..=index],

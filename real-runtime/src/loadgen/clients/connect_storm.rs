@@ -1,7 +1,7 @@
 //! The `connect` workload: clients that repeatedly connect and disconnect.
 
-use super::client::BenchClient;
-use super::run::{Run, Stage};
+use crate::loadgen::client::BenchClient;
+use crate::loadgen::run::{Run, Stage};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -9,7 +9,7 @@ use tokio::time::sleep;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Connects and disconnects once per credit, until the run ends.
-pub(super) async fn storm(run: &Run, index: u32) {
+pub(crate) async fn storm(run: &Run, index: u32) {
     let pace = &run.paces[index as usize];
     for time in 0.. {
         let sequence = loop {

@@ -1,10 +1,10 @@
 //! The subscriber task: receives messages and checks for loss, duplicates and reordering.
 
-use super::arrivals::Arrival;
-use super::client::BenchClient;
-use super::plan::Workload;
-use super::run::{Run, Stage};
-use super::stamp::Stamp;
+use crate::loadgen::client::BenchClient;
+use crate::loadgen::plan::Workload;
+use crate::loadgen::run::arrivals::Arrival;
+use crate::loadgen::run::{Run, Stage};
+use crate::loadgen::stamp::Stamp;
 use broker_core::codec::packet::{Ack, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
@@ -20,7 +20,7 @@ use tokio::time::sleep;
 const STAY: Duration = Duration::from_secs(2);
 const AWAY: Duration = Duration::from_millis(500);
 
-pub(super) struct Subscriber<'a> {
+pub(crate) struct Subscriber<'a> {
     run: &'a Run,
     index: u32,
     /// The highest sequence number received from each publisher.
@@ -33,19 +33,19 @@ pub(super) struct Subscriber<'a> {
 }
 
 impl<'a> Subscriber<'a> {
-    pub(super) fn new(run: &'a Run, index: u32) -> Self {
+    pub(crate) fn new(run: &'a Run, index: u32) -> Self {
         Subscriber { run, index, newest: HashMap::new(), unreleased: HashSet::new(), back_at: 0 }
     }
 
     /// Receives messages until the run is over, then disconnects.
-    pub(super) async fn stay(mut self, mut client: BenchClient) -> io::Result<()> {
+    pub(crate) async fn stay(mut self, mut client: BenchClient) -> io::Result<()> {
         self.listen(&mut client, self.run.until(Stage::Over)).await?;
         client.leave().await
     }
 
     /// Receives messages until the run is over, periodically disconnecting and resuming the
     /// session. The subscribers' disconnects are staggered.
-    pub(super) async fn run_with_reconnects(mut self, mut client: BenchClient) -> io::Result<()> {
+    pub(crate) async fn run_with_reconnects(mut self, mut client: BenchClient) -> io::Result<()> {
         let run = self.run;
         self.listen(&mut client, run.until(Stage::Flowing)).await?;
         let mut stay = STAY * (self.index + 1) / run.plan.subscribers;

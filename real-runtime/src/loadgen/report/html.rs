@@ -1,10 +1,10 @@
 //! Renders benchmark results as a self-contained HTML page without scripts.
 
-use super::Comparison;
 use super::chart::{Axis, Chart, Line, escape};
-use super::plan::Workload;
-use super::run_stats::histogram;
 use super::table::{self, grouped};
+use crate::loadgen::plan::Workload;
+use crate::loadgen::results::Comparison;
+use crate::loadgen::run::stats::histogram;
 
 /// The highest percentile in the latency chart, as a number of nines (4 is 99.99%).
 const NINES: u32 = 4;
@@ -28,7 +28,7 @@ svg text { font-size: 12px; fill: currentColor; }
 ";
 
 /// A page with a table and two charts for each workload.
-pub(super) fn html(comparisons: &[Comparison]) -> String {
+pub(crate) fn html(comparisons: &[Comparison]) -> String {
     let mut out = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<meta name=\"viewport\" \
          content=\"width=device-width\">\n<title>quorate bench</title>\n<style>\n{STYLE}</style>\n<h1>quorate \

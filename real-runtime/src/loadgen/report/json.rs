@@ -1,8 +1,8 @@
 //! Renders benchmark results as JSON, for scripts.
 
-use super::Comparison;
-use super::plan::Speed;
-use super::results::RunResults;
+use crate::loadgen::plan::Speed;
+use crate::loadgen::results::Comparison;
+use crate::loadgen::results::RunResults;
 use serde::Serialize;
 
 /// The parameters and results of one workload.
@@ -25,7 +25,7 @@ struct Broker<'a> {
 }
 
 /// Renders a JSON array of workloads, each with the results per broker and round.
-pub(super) fn text(comparisons: &[Comparison]) -> serde_json::Result<String> {
+pub(crate) fn text(comparisons: &[Comparison]) -> serde_json::Result<String> {
     let measured: Vec<Measured<'_>> = comparisons.iter().map(Measured::from).collect();
     serde_json::to_string_pretty(&measured).map(|text| text + "\n")
 }

@@ -13,40 +13,40 @@ const DIGITS: u8 = 3;
 /// The counters and histograms of one run. Timestamps are in nanoseconds since the start of the
 /// run.
 #[derive(Clone, Debug)]
-pub(super) struct RunStats {
+pub(crate) struct RunStats {
     /// The measurement window. Latency is recorded for the messages that are scheduled within it.
-    pub(super) window: Range<u64>,
+    pub(crate) window: Range<u64>,
     /// The time from a message's scheduled send time to its delivery, in microseconds.
-    pub(super) latency: Histogram<u64>,
+    pub(crate) latency: Histogram<u64>,
     /// The time from a message's scheduled send time to the broker's acknowledgement, in
     /// microseconds.
-    pub(super) acknowledged: Histogram<u64>,
+    pub(crate) acknowledged: Histogram<u64>,
     /// Deliveries within the window.
-    pub(super) delivered: u64,
+    pub(crate) delivered: u64,
     /// All deliveries, including those outside the window. A message counts once per subscriber.
-    pub(super) arrived: u64,
-    pub(super) doubled: u64,
-    pub(super) reordered: u64,
+    pub(crate) arrived: u64,
+    pub(crate) doubled: u64,
+    pub(crate) reordered: u64,
     /// The number of subscriber reconnections.
-    pub(super) returns: u64,
+    pub(crate) returns: u64,
     /// The number of failed connections. `failure` holds the first error.
-    pub(super) failed: u64,
-    pub(super) failure: Option<String>,
+    pub(crate) failed: u64,
+    pub(crate) failure: Option<String>,
     /// The latencies in the current interval of the window.
     current: Histogram<u64>,
-    pub(super) slices: Vec<Slice>,
+    pub(crate) slices: Vec<Slice>,
 }
 
 /// The results for one interval of the measurement window.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(super) struct Slice {
+pub(crate) struct Slice {
     /// The end of the interval, in seconds since the start of the window.
-    pub(super) at_s: f64,
+    pub(crate) at_s: f64,
     /// Deliveries per second.
-    pub(super) per_second: f64,
+    pub(crate) per_second: f64,
     /// The median latency of the messages delivered in the interval.
-    pub(super) p50_us: u64,
-    pub(super) p99_us: u64,
+    pub(crate) p50_us: u64,
+    pub(crate) p99_us: u64,
 }
 
 impl Default for RunStats {
@@ -71,7 +71,7 @@ impl Default for RunStats {
 impl RunStats {
     /// Records a delivery at `now`. The latency counts from `since`: the scheduled send time `due`,
     /// or the subscriber's reconnection if that was later.
-    pub(super) fn deliver(&mut self, due: u64, since: u64, now: u64) {
+    pub(crate) fn deliver(&mut self, due: u64, since: u64, now: u64) {
         self.arrived += 1;
         let micros = now.saturating_sub(since) / 1_000;
         if self.window.contains(&now) {
@@ -86,14 +86,14 @@ impl RunStats {
     }
 
     /// Counts an acknowledgement of a message that was due at `due`.
-    pub(super) fn acknowledge(&mut self, due: u64, now: u64) {
+    pub(crate) fn acknowledge(&mut self, due: u64, now: u64) {
         if self.window.contains(&due) {
             self.acknowledged.saturating_record(now.saturating_sub(due) / 1_000);
         }
     }
 
     /// Closes the current interval, which lasted `length` and ends at `now`.
-    pub(super) fn cut(&mut self, now: u64, length: Duration) {
+    pub(crate) fn cut(&mut self, now: u64, length: Duration) {
         self.slices.push(Slice {
             at_s: Duration::from_nanos(now.saturating_sub(self.window.start)).as_secs_f64(),
             per_second: self.current.len() as f64 / length.as_secs_f64(),
@@ -105,7 +105,7 @@ impl RunStats {
 }
 
 /// Creates an empty histogram for latencies in microseconds.
-pub(super) fn histogram() -> Histogram<u64> {
+pub(crate) fn histogram() -> Histogram<u64> {
     Histogram::new_with_max(LONGEST, DIGITS).expect("these bounds are valid")
 }
 

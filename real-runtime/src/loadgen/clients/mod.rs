@@ -1,12 +1,15 @@
 //! Connects the clients of a run and spawns their tasks.
 
-use super::client::BenchClient;
-use super::plan::Workload;
-use super::run::Run;
-use super::subscriber::Subscriber;
-use super::{connect_storm, publisher};
+mod connect_storm;
+mod publisher;
+mod subscriber;
+
+use crate::loadgen::client::BenchClient;
+use crate::loadgen::plan::Workload;
+use crate::loadgen::run::Run;
 use std::io;
 use std::rc::Rc;
+use subscriber::Subscriber;
 use tokio::task::JoinSet;
 
 /// Maximum number of clients that connect concurrently.
@@ -14,14 +17,14 @@ const AT_ONCE: u32 = 32;
 
 /// The tasks of all clients. Dropping this aborts them.
 #[derive(Debug, Default)]
-pub(super) struct ClientTasks {
-    pub(super) publishers: JoinSet<io::Result<()>>,
-    pub(super) subscribers: JoinSet<io::Result<()>>,
+pub(crate) struct ClientTasks {
+    pub(crate) publishers: JoinSet<io::Result<()>>,
+    pub(crate) subscribers: JoinSet<io::Result<()>>,
 }
 
 impl ClientTasks {
     /// Connects all clients, subscribers first, and spawns their tasks.
-    pub(super) async fn connect(run: &Rc<Run>) -> io::Result<Self> {
+    pub(crate) async fn connect(run: &Rc<Run>) -> io::Result<Self> {
         let mut crew = ClientTasks::default();
         let plan = &run.plan;
         if plan.workload == Workload::Connect {
@@ -65,7 +68,7 @@ impl ClientTasks {
     ///
     /// # Errors
     /// If a task failed or panicked.
-    pub(super) fn check(&mut self) -> io::Result<()> {
+    pub(crate) fn check(&mut self) -> io::Result<()> {
         for clients in [&mut self.publishers, &mut self.subscribers] {
             while let Some(ended) = clients.try_join_next() {
                 ended.map_err(io::Error::other)??;
@@ -76,7 +79,7 @@ impl ClientTasks {
 }
 
 /// Deletes the run's persistent sessions, by connecting to every node with a clean session.
-pub(super) async fn delete_sessions(run: &Rc<Run>) -> io::Result<()> {
+pub(crate) async fn delete_sessions(run: &Rc<Run>) -> io::Result<()> {
     if run.plan.workload != Workload::Persistent {
         return Ok(());
     }

@@ -17,32 +17,32 @@ const STYLES: [(&str, &str); 6] = [
 ];
 
 /// A line chart.
-pub(super) struct Chart<'a> {
+pub(crate) struct Chart<'a> {
     /// The accessible name, for screen readers.
-    pub(super) title: &'a str,
-    pub(super) x: Axis,
-    pub(super) y: Axis,
-    pub(super) lines: Vec<Line<'a>>,
+    pub(crate) title: &'a str,
+    pub(crate) x: Axis,
+    pub(crate) y: Axis,
+    pub(crate) lines: Vec<Line<'a>>,
 }
 
 /// The label, range and tick marks of an axis.
-pub(super) struct Axis {
-    pub(super) label: &'static str,
-    pub(super) from: f64,
-    pub(super) to: f64,
-    pub(super) marks: Vec<(f64, String)>,
+pub(crate) struct Axis {
+    pub(crate) label: &'static str,
+    pub(crate) from: f64,
+    pub(crate) to: f64,
+    pub(crate) marks: Vec<(f64, String)>,
 }
 
 /// A data series. A broker can have several.
-pub(super) struct Line<'a> {
-    pub(super) broker: usize,
-    pub(super) name: &'a str,
-    pub(super) points: Vec<(f64, f64)>,
+pub(crate) struct Line<'a> {
+    pub(crate) broker: usize,
+    pub(crate) name: &'a str,
+    pub(crate) points: Vec<(f64, f64)>,
 }
 
 impl Axis {
     /// An axis from 0 to a round number of at least `most`, with ticks at round numbers.
-    pub(super) fn up_to(label: &'static str, most: f64, show: impl Fn(f64) -> String) -> Self {
+    pub(crate) fn up_to(label: &'static str, most: f64, show: impl Fn(f64) -> String) -> Self {
         let most = most.max(1.0);
         let rough = most / 5.0;
         let power = 10_f64.powf(rough.log10().floor());
@@ -62,7 +62,7 @@ impl Axis {
 
 impl Chart<'_> {
     /// Renders the chart, preceded by its legend.
-    pub(super) fn svg(&self) -> String {
+    pub(crate) fn svg(&self) -> String {
         let [left, right, top, bottom] = MARGINS;
         let x = |value| left + self.x.place(value) * (WIDTH - left - right);
         let y = |value| HEIGHT - bottom - self.y.place(value) * (HEIGHT - top - bottom);
@@ -118,7 +118,7 @@ fn style(broker: usize) -> String {
 }
 
 /// Escapes `text` for HTML.
-pub(super) fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for char in text.chars() {
         match char {
