@@ -24,8 +24,8 @@ pub(crate) fn sessions(states: &[&ShardState], wanted: &ListQuery) -> ListPage<S
     ListPage::first_of(sessions.into_values(), wanted.limit, order)
 }
 
-/// Lists the retained messages and subscriptions of the shards, including the `clean` sessions'
-/// filters.
+/// Lists the retained messages and subscriptions of the shards, together with `clean`, the filters
+/// of the connected clean sessions.
 pub(crate) fn topics<'f>(
     states: &[&'f ShardState],
     clean: impl Iterator<Item = &'f TopicFilter>,

@@ -7,13 +7,15 @@
 //!   consumers      │ admitted                                      │ refused ────────────►
 //!   acks, votes    │ written ────────────────────────────────────────────────────────────► wait
 //! ```
-//! Once messages are refused, they stay refused until there is a margin above the reserve. This
-//! hysteresis keeps the node from changing its state with every message.
+//! The *reserve* is disk space kept for the next snapshot, connects, acknowledgements and votes. A
+//! *consumer* is a client whose session may have queued messages. Once messages are refused, they
+//! stay refused until there is a margin above the reserve. This hysteresis keeps the node from
+//! changing its state with every message.
 //!
-//! Federated nodes keep durable queues for each other. If two of them were full of messages for each
-//! other, neither queue could ever drain. So clients must leave some *forwarding headroom* above the
-//! reserve, which only messages from other nodes may use. Those messages wait for local consumers
-//! only, so the headroom returns.
+//! Federated nodes keep durable queues for each other. If two of them were full of messages for
+//! each other, neither queue could ever drain. So clients must leave some *forwarding headroom*
+//! above the reserve, which only messages from other nodes may use. A forwarded message waits only
+//! for local consumers, never for another node, so the headroom is freed again.
 
 use crate::event::Event;
 use crate::message::Message;
@@ -22,11 +24,12 @@ use crate::wal::DiskSpace;
 
 /// Upper bound on the WAL overhead of one entry, beyond its strings and payload.
 pub(super) const ENTRY_BYTES: u64 = 256;
-/// Upper bounds on the two floors. They lie within the log's reserve file, so they hold even if
-/// another program has taken all free space.
+/// Upper bounds on the client floor and the consumer floor (see the module diagram). Both fit in
+/// the WAL's preallocated reserve file, so that space is available even if another program has
+/// filled the disk.
 const CLIENT_FLOOR_BYTES_MAX: u64 = 512 << 10;
 const CONSUMER_FLOOR_BYTES_MAX: u64 = 32 << 10;
-/// The forwarding headroom is at least this fraction of the reserve.
+/// The forwarding headroom is at least the reserve divided by this number.
 const HEADROOM_SHARE: u64 = 8;
 
 /// The free disk space for the WAL, and whether new data is being refused.
@@ -36,8 +39,9 @@ pub(super) struct DiskQuota {
     is_short: bool,
     /// Whether clients must leave forwarding headroom.
     keeps_headroom: bool,
-    /// The largest entry admitted from a client. The headroom is at least as large. Of any two nodes,
-    /// the one with the larger queued message can then accept every message of the other.
+    /// The largest entry admitted from a client. The headroom is at least as large. So if two full
+    /// nodes have messages queued for each other, the node that admitted the largest message has
+    /// headroom for any message of the other, and that queue drains.
     largest_bytes: u64,
 }
 

@@ -43,7 +43,8 @@ pub(super) fn dispatch_effects(effects: &mut Vec<Effect>, gateway: &mut Gateway)
     matched
 }
 
-/// Sends PUBACK or PUBREC. QoS 0 has no acknowledgement; its refusal is reported only as an event.
+/// Sends PUBACK or PUBREC. `live` tells whether the message matched a connected clean session.
+/// QoS 0 has no acknowledgement; its refusal is reported only as an event.
 pub(super) fn confirm_publish(
     receipt: Option<Receipt>,
     committed: Committed,

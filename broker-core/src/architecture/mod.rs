@@ -111,8 +111,8 @@ pub trait Architecture {
         self.machines()
     }
 
-    /// Returns a view of every shard as known to this node, `own`. `summarize` extracts the details of
-    /// each shard that this node leads.
+    /// Returns a view of every shard as known to this node, `own`. `summarize` extracts the details
+    /// of each shard that this node leads.
     fn shards(&self, own: NodeId, summarize: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
         let view = |state: &ShardState| ShardView {
             shard: state.shard(),

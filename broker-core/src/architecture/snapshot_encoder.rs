@@ -2,8 +2,8 @@
 //! stall the node.
 //!
 //! Snapshots for the local disk and for lagging replicas both start from frozen copies of the shard
-//! states ([`ShardState::freeze`](crate::shard::ShardState::freeze)). The node handles other work between
-//! slices.
+//! states ([`ShardState::freeze`](crate::shard::ShardState::freeze)). The node handles other work
+//! between slices.
 
 use crate::base::ids::ShardId;
 use crate::base::time::{Duration, Instant};

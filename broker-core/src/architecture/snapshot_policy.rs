@@ -7,9 +7,9 @@
 //!    repeatedly.
 //! 2. The configured size and twice the size of the previous snapshot.
 //!
-//! Under the first rule, a node writes at most 0.25 snapshot bytes for each log byte. With a state
-//! too large for that rule, it writes 0.5 bytes plus the growth of the state, which is at most the
-//! size of the log.
+//! Under the first rule, a node writes at most 0.25 snapshot bytes for each log byte. Under the
+//! second rule, which applies to larger states, it writes at most 0.5 snapshot bytes for each log
+//! byte, plus the growth of the state. That growth is at most the size of the log.
 //!
 //! Records are deleted in whole segments once two later snapshots are stored. The log on disk is
 //! therefore at most two snapshot intervals long, plus the records written during a snapshot, plus
@@ -19,18 +19,20 @@ use super::disk_quota::DiskQuota;
 use crate::base::time::{Duration, Instant};
 
 /// The delay between snapshots while the disk is full or after a snapshot did not fit. It grows by
-/// one second for each [`BYTES_PER_SECOND`] of snapshot size, so that snapshots do not monopolize the
-/// node.
+/// one second for each [`BYTES_PER_SECOND`] of snapshot size, so that snapshots do not monopolize
+/// the node.
 const PAUSE: Duration = Duration::from_secs(2);
 const BYTES_PER_SECOND: u64 = 10 << 20;
 
-/// While the disk is full, a snapshot is taken at once when the log has used this fraction of the
-/// reserve.
+/// While the disk is full, a snapshot is taken at once when the log since the last snapshot exceeds
+/// the disk reserve divided by this number.
 ///
-/// The budget leaves a margin of a quarter of the state for that log, and the log is allocated in whole
-/// segments. A snapshot that starts later may not fit, and then no later one does either.
+/// The WAL's space budget covers the next snapshot plus 25 %. That margin must hold this log, which
+/// is allocated in whole segments. If the log grew further, the snapshot might not fit, and without
+/// a snapshot no log space can be freed.
 const URGENT_SHARE: u64 = 16;
-/// While the disk is nearly full, a log below this fraction of the reserve is not worth a snapshot.
+/// While the disk is nearly full, a log smaller than the reserve divided by this number is not
+/// worth a snapshot.
 const WORTHWHILE_SHARE: u64 = 32;
 
 /// A shorter log is not worth a snapshot: this is the usual segment size, and only whole segments

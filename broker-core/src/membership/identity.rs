@@ -33,7 +33,8 @@ impl ClusterId {
     }
 
     /// Whether the two identities prove that there are two clusters. Different variants prove
-    /// nothing: a member that missed the first entry of its cluster may have the later identity.
+    /// nothing: a member that never applied the meta group's first entry may have the `Upgraded`
+    /// identity while its peers have the `Founded` one.
     pub(crate) fn conflicts_with(self, other: ClusterId) -> bool {
         std::mem::discriminant(&self) == std::mem::discriminant(&other) && self != other
     }
@@ -50,7 +51,8 @@ pub(crate) enum Affiliation {
 }
 
 impl Affiliation {
-    /// The stored form: an introduction of [`IDENTITY_SLOT`], with the variant in `life`.
+    /// The stored form: an [`Introduction`] for the node ID [`IDENTITY_SLOT`]. Its `life` field
+    /// encodes the variant, and its `folder` field the value.
     pub(crate) fn to_stored(self) -> Introduction {
         let (variant, value) = match self {
             Affiliation::Member(ClusterId::Founded(number)) => (1, number),

@@ -15,8 +15,8 @@ pub(super) fn preference(ring: &Ring, group: ShardId) -> Vec<NodeId> {
 
 /// The preferred leader of each group, balanced by weight. Ties go to the first node on the ring.
 ///
-/// With this few groups the ring alone spreads leaders unevenly, and a leadership transfer moves no
-/// data.
+/// With so few groups, the ring alone would spread leaders unevenly. Balancing may reassign many
+/// leaders, but that is cheap because a leadership transfer moves no data.
 pub(super) fn leaders<'a>(
     groups: impl Iterator<Item = (ShardId, &'a [NodeId])>,
     ring: &Ring,

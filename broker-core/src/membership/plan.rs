@@ -1,7 +1,9 @@
 //! The rebalancing planner, which chooses the next replica move.
 //!
-//! One replica moves at a time. No other move starts until its group has settled, unless the target
-//! node must now be drained, or the group has too many replicas and one of them is unreachable.
+//! One replica moves at a time. No other move starts until its group has settled, that is, until
+//! the group's committed Raft configuration matches the assignment. There are two exceptions for
+//! the unsettled group itself: a replica moves off a node that must now be drained, and an
+//! unreachable surplus replica is removed.
 
 use super::directory::{Directory, MemberState, MetaOp};
 use super::layout;

@@ -1,5 +1,5 @@
-//! Topic-to-shard hashing. A topic name is hashed with XXH64, and the hash is scaled to the number of
-//! shards. A client identifier is mapped to the shard of its session in the same way.
+//! Topic-to-shard hashing. A topic name is hashed with XXH64, and the hash is scaled to the number
+//! of shards. A client identifier is mapped to the shard of its session in the same way.
 
 use super::xxh64::{HashDomain, hash};
 use crate::base::ids::ShardId;

@@ -66,8 +66,8 @@ pub(super) fn change_to_raft(change: &Reconfigure) -> ConfChangeV2 {
         raft.changes.push(single);
     }
     if change.steps.len() > 1 {
-        // Leave joint consensus explicitly, so that whichever replica is leader by then makes that
-        // decision.
+        // Disable the automatic exit from joint consensus. The current leader proposes the exit in
+        // `reconfigure_towards`, which also works after a leader change.
         raft.set_transition(ConfChangeTransition::Explicit);
     }
     raft

@@ -23,7 +23,7 @@ impl DiskDemand {
     /// Estimates the disk space that an encoded message needs, assuming snapshot pieces of
     /// `piece_bytes`.
     pub(crate) fn of(message: &[u8], piece_bytes: usize) -> Self {
-        // Decoding an append would copy all its entries.
+        // Match on the variant index, because decoding an append would copy all its entries.
         match message {
             [_version, APPEND, ..] => DiskDemand::Entries,
             [_version, PIECE, ..] => match Wire::decode(message) {

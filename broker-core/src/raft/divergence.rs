@@ -91,7 +91,8 @@ impl RaftGroup {
         Some(Conflict { index, is_committed: leader_commit >= index })
     }
 
-    /// Whether a log with an entry at `position` must conflict with this replica's committed entries.
+    /// Whether a log with an entry at `position` must conflict with this replica's committed
+    /// entries.
     fn contradicts(&self, position: LogPosition) -> bool {
         let log = &self.raw.raft.raft_log;
         let (committed, committed_term) = log.commit_info();
@@ -100,7 +101,8 @@ impl RaftGroup {
         }
         match log.term(position.index.0) {
             Ok(term) if term != 0 => term != position.term.0,
-            // The entry is compacted, but its term was not above that of the last committed entry.
+            // The local entry is compacted, so its term is unknown. That term cannot exceed the
+            // term of the last committed entry, so only a higher term proves a conflict.
             _ => position.term.0 > committed_term,
         }
     }

@@ -137,7 +137,8 @@ impl RaftGroup {
     }
 
     /// Whether a replica that avoids leadership should skip this tick, so that others campaign
-    /// first. Its leader lease has expired by then, so it still votes for them.
+    /// first. Ticks are skipped only after the minimum election timeout has passed, because until
+    /// then raft-rs ignores vote requests.
     pub(super) fn delays_campaign(&mut self) -> bool {
         let raft = &self.raw.raft;
         if !self.avoids_leadership || self.is_leader() || raft.election_elapsed <= ELECTION_TICKS {

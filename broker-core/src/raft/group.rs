@@ -30,8 +30,8 @@ use std::fmt;
 pub(super) struct Unsynced {
     /// The sequence number of the `Ready`.
     ready: u64,
-    /// The WAL record that must be synced: its own last record, or the group's previous one if it
-    /// wrote none.
+    /// The WAL record that must be synced: the last record of this `Ready`, or the group's previous
+    /// record if this `Ready` wrote none.
     needs: Lsn,
     /// Messages to send after the fsync.
     messages: Vec<Message>,

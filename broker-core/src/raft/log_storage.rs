@@ -66,7 +66,7 @@ pub(super) struct GroupLog {
     /// The index of the snapshot being prepared. Later entries are kept, because its receiver will
     /// need them.
     pinned_after: Option<Index>,
-    /// Ticks since `prepared` was last being sent.
+    /// Ticks since a transfer last used `prepared`.
     idle_ticks: u32,
     /// Whether a follower needs a snapshot and no suitable one is cached.
     wanted: Cell<bool>,
@@ -146,8 +146,8 @@ impl GroupLog {
     }
 
     /// Compacts applied entries once they take more memory than a snapshot of `snapshot_bytes`,
-    /// which is then cheaper to send. Entries from `oldest_needed` on are exempt from this rule, because
-    /// the follower that is receiving them would otherwise never catch up.
+    /// which is then cheaper to send. Entries from `oldest_needed` on are exempt from this rule,
+    /// because the follower that is receiving them would otherwise never catch up.
     pub(super) fn compact_log(&mut self, applied: Index, snapshot_bytes: u64, oldest_needed: Option<Index>) {
         self.budget_bytes = usize::try_from(snapshot_bytes).unwrap_or(usize::MAX).max(KEPT_BYTES_MIN);
         self.oldest_needed = oldest_needed;

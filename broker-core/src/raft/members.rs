@@ -52,8 +52,8 @@ impl RaftGroup {
     }
 
     /// Whether this replica is the leader and could transfer leadership to `to` now: `to` is a
-    /// caught-up voter, and no configuration change is pending. A replica with an unapplied change
-    /// does not campaign.
+    /// caught-up voter, and no configuration change is pending. The last condition is needed
+    /// because raft-rs does not let a replica with an unapplied change campaign.
     pub fn can_transfer_to(&self, to: NodeId) -> bool {
         let votes = to != self.node() && self.members().voters.contains(&to);
         votes && !self.raw.raft.has_pending_conf() && self.is_caught_up(to)

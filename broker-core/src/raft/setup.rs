@@ -32,7 +32,7 @@ pub struct GroupSetup {
     pub group: ShardId,
     /// The node that hosts this replica.
     pub node: NodeId,
-    /// The seed for election timeouts. It may be per node or shared by a whole run.
+    /// The seed for election timeouts. Nodes may share a seed, because the node ID is mixed in.
     pub seed: u64,
     /// Limits on the in-memory log, message sizes and uncommitted data.
     pub limits: GroupLimits,

@@ -34,7 +34,8 @@ pub enum StepError {
         /// A higher index that this replica had acknowledged.
         had: Index,
     },
-    /// The leader has committed other entries than this replica, so data directories were rolled back.
+    /// The leader has committed other entries than this replica, so data directories were rolled
+    /// back.
     Diverged {
         /// The logs differ at or before this entry.
         index: Index,

@@ -195,8 +195,9 @@ pub(super) fn snapshot_to_raft(base: &SnapshotMeta, term: Term, from: NodeId, to
     message
 }
 
-/// Whether `ready` commits a configuration change. The commit index must then be recorded: a replica
-/// that restarts without it returns to the old configuration, whose majority may no longer exist.
+/// Whether `ready` commits a configuration change. The commit index must then be recorded: a
+/// replica that restarts without it returns to the old configuration, whose majority may no longer
+/// exist.
 pub(super) fn commits_configuration(ready: &Ready) -> bool {
     ready.committed_entries().iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
 }
@@ -205,8 +206,9 @@ pub(super) fn entry_of_raft(entry: Entry) -> LogEntry {
     let term = Term(entry.term);
     match entry.get_entry_type() {
         EntryType::EntryNormal => LogEntry { term, kind: EntryKind::Machine, data: entry.data },
-        // A configuration change proposed on this node has the raft-rs encoding in `data` and ours
-        // in `context`. Any other has ours in `data`.
+        // A configuration change proposed on this node has the raft-rs encoding in `data` and the
+        // encoded `Reconfigure` in `context`. A change that was received or read from disk has the
+        // encoded `Reconfigure` in `data`.
         _ if entry.context.is_empty() => LogEntry { term, kind: EntryKind::Members, data: entry.data },
         _ => LogEntry { term, kind: EntryKind::Members, data: entry.context },
     }

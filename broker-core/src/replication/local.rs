@@ -273,8 +273,8 @@ impl<T> LocalGroup<T> {
         }
     }
 
-    /// The time since which the disk has made no progress, measured from the submission of the last
-    /// synced write. `None` if no write is in flight.
+    /// The start of a possible disk stall: the time at which the last synced write was submitted.
+    /// `None` if no write is in flight.
     pub fn stalled_since(&self) -> Option<Instant> {
         (!self.writes.is_empty()).then_some(self.durable_since)
     }

@@ -1,8 +1,8 @@
 //! Types that prevent acknowledging a packet before its effect is committed.
 //!
 //! The gateway creates a [`Receipt`] for each packet that needs a response, and passes it to the
-//! architecture with the intent. Sending the response requires a [`Committed`] token, which only the
-//! `replication` module can create.
+//! architecture with the intent. Sending the response requires a [`Committed`] token, which only
+//! the `replication` module can create.
 
 use crate::base::ids::{ConnId, PacketId, Position, ShardId};
 use crate::base::time::Instant;
@@ -37,13 +37,13 @@ pub enum ResponseKind {
     UnsubAck(PacketId),
     /// PUBREL for the message at this position of a shard's queue.
     PubRel(ShardId, Position),
-    /// Delivery of the next message in a shard's queue, once the drop of earlier messages is
-    /// committed.
+    /// Delivery of the next message in a shard's queue. The messages before it could not be sent to
+    /// this client, and their removal must be committed first.
     Next(ShardId),
     /// Closing the connection after DISCONNECT.
     Close,
-    /// Further deliveries from a shard's queue. The connection has nearly used up the span of
-    /// positions that may be sent ahead of its committed progress.
+    /// Further deliveries from a shard's queue. Only a limited span of positions may be sent ahead
+    /// of the committed delivery progress, and the connection has nearly reached that limit.
     Span(ShardId),
 }
 

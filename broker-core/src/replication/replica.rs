@@ -48,13 +48,14 @@ fn bounded_index<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Index, D:
 }
 
 impl SnapshotMeta {
-    /// The base of a new group, with an empty state machine. Its index is above 0, so that a
-    /// replica that joins later always receives a snapshot, and with it the membership.
+    /// The initial snapshot metadata of a new group. Its index is above 0, so that a replica that
+    /// joins later always receives a snapshot, and with it the membership.
     pub fn of_new_group(voters: &[NodeId]) -> Self {
         SnapshotMeta { index: Index(1), term: Term(1), members: Configuration::of(voters) }
     }
 
-    /// The base of a replica that joins an existing group: no state and no known members.
+    /// The initial snapshot metadata of a replica that joins an existing group: no state and no
+    /// known members.
     pub fn of_joining() -> Self {
         SnapshotMeta { index: Index(0), term: Term(0), members: Configuration::default() }
     }

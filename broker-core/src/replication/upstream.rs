@@ -118,8 +118,8 @@ impl<O, T> Upstream<O, T> {
         open.map(move |one| Request { sequence: one.sequence, answered, op: &one.op })
     }
 
-    /// Completes a request and returns its ticket. `None` if the response is a duplicate or the
-    /// request is unknown.
+    /// Completes a request and returns its ticket, the context that was passed to
+    /// [`Upstream::request`]. `None` if the response is a duplicate or the request is unknown.
     pub fn on_answer(&mut self, sequence: Sequence) -> Option<(T, Committed)> {
         let first = self.unanswered.front()?.sequence;
         let index = usize::try_from(sequence.checked_sub(first)?).ok()?;

@@ -125,7 +125,8 @@ impl Centralized {
         let is_held = |filter| record.is_some_and(|record| record.subscriptions.contains_key(filter));
         let is_repeated = for_shard.iter().all(|(filter, _)| is_held(filter))
             && self.disk_quota.has_space_to_continue(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
-        // Never refuse a peer node: it does not retry, so its clients would keep missing messages.
+        // Never refuse the subscription of a federated peer: the peer does not retry, so its
+        // clients would keep missing messages.
         let is_route = record.is_some_and(|record| is_node(&record.client_id));
         if for_shard.is_empty() || is_repeated || is_route || self.has_space_for(bytes, gateway) {
             return;

@@ -1,9 +1,10 @@
 //! Handles CONNECT on a standalone node.
 //!
-//! A will is valid only if its CONNECT is accepted. If the connection has closed by the time its
-//! attach commits, the following detach discards the will. A later attach of the same client must
-//! not be logged between the two, because that takeover would publish the will. Such an attach is
-//! therefore deferred.
+//! An *attach* is the log entry that binds a connection to its session, and a *detach* ends that
+//! binding. A will is valid only if its CONNECT is accepted. If the connection has closed by the
+//! time its attach commits, the following detach discards the will. A later attach of the same
+//! client must not be logged between the two, because that takeover would publish the will. Such an
+//! attach is therefore deferred.
 
 use super::{Centralized, SHARD, Ticket};
 use crate::base::feature_level::FeatureLevel;
@@ -20,11 +21,11 @@ use std::collections::BTreeMap;
 /// Uncommitted attaches with a will, and the attaches that are deferred behind them.
 #[derive(Default)]
 pub(super) struct PendingWills {
-    /// The client identifier of each connection with such an attach.
+    /// The client identifier of each connection whose uncommitted attach has a will.
     clients: BTreeMap<ConnId, ByteString>,
     /// The deferred attaches of each of these clients, in order.
     deferred: BTreeMap<ByteString, Vec<(Receipt, Claim, Box<Attach>)>>,
-    /// Clients whose attach has committed.
+    /// Clients whose attach with a will has committed, so that their deferred attaches may proceed.
     committed: Vec<ByteString>,
 }
 
@@ -59,7 +60,8 @@ impl Centralized {
     /// Proposes the deferred attaches whose predecessor has committed. Returns false if no client
     /// was unblocked.
     pub(super) fn release_attaches(&mut self, gateway: &mut Gateway) -> bool {
-        // The detach that deletes a will may still be among the intents.
+        // Wait while the gateway has queued intents: one of them may be the detach that discards
+        // the will.
         if self.pending_wills.committed.is_empty() || gateway.has_intents() {
             return false;
         }

@@ -30,9 +30,10 @@ impl Centralized {
         self.propose(gateway, op, Ticket::Silent, true);
     }
 
-    /// Builds the next migration chunk of a session, and returns whether it is the last. Messages
-    /// for which `has` returns true are omitted. If `is_initial` is set, the chunk includes the
-    /// unreleased QoS 2 identifiers, and the last chunk also the subscriptions.
+    /// Builds the next migration chunk of a session, and returns whether it is the last. `has`
+    /// selects the messages that the destination node already has, which are omitted. If
+    /// `is_initial` is set, the chunk includes the unreleased QoS 2 identifiers, and the last chunk
+    /// also the subscriptions.
     pub(in crate::architecture) fn next_migration_chunk(
         &self,
         session: &SessionRecord,

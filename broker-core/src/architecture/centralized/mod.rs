@@ -37,8 +37,8 @@ use attach::PendingWills;
 use std::rc::Rc;
 
 /// The interval of heartbeat entries in the log while a session expiry or will delay depends on
-/// when a connection ends. It must be shorter than `ALIVE_INTERVAL`, which recovery uses to
-/// estimate the crash time.
+/// when a connection ends. Recovery assumes that a crash happened within `ALIVE_INTERVAL` of the
+/// last entry, so this interval must be shorter.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
 
 /// The state that a standalone node has recovered from its disk.
@@ -254,7 +254,8 @@ impl Centralized {
             self.on_commit(commit.ticket, verdict, commit.committed, &mut effects, gateway);
             self.effects = effects;
         }
-        // With asynchronous durability, the released attaches are already committed.
+        // With asynchronous durability, the attaches just proposed are already committed, so apply
+        // them too.
         if self.release_attaches(gateway) {
             self.advance(gateway);
         }
@@ -324,6 +325,7 @@ impl Centralized {
             let op = Op::Publish(Publish { session, inbound, message });
             self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
         } else if !gateway.keeps_order(conn, &message) {
+            // This publish would overtake a refused one, so the gateway is closing the connection.
             // The client sends the message again on its next connection.
         } else if gateway.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);

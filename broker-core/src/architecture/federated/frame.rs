@@ -20,8 +20,9 @@ const VERSION: u8 = 32;
 pub(super) enum Frame {
     /// The sender starts or restarts the handshake.
     Hello(Hello),
-    /// A chunk of the MQTT byte stream for link generation `to`. For flow control, `taken` is the
-    /// number of the recipient's bytes that the sender has consumed since its last report.
+    /// A chunk of the MQTT byte stream. `to` is the link generation from the recipient's [`Hello`].
+    /// For flow control, `taken` is the number of the recipient's bytes that the sender has
+    /// consumed since its last report.
     Packets { to: u64, taken: u64 },
     /// The topic filters that the sender's clients have added (`begun`) and removed (`ended`). If
     /// `all` is set, `begun` is the complete list.
@@ -40,8 +41,8 @@ pub(super) enum Frame {
     Has { number: u64 },
     /// Cancels migration request `number`.
     Declines { number: u64 },
-    /// Node `requester` has received the session that it requested from `holder`, and the sender knows
-    /// the updated subscriptions of `requester`.
+    /// Node `requester` has received the session that it requested from `holder`. The sender knows
+    /// the updated subscriptions of `requester`, so it now routes the session's messages there.
     Settled { requester: NodeId, holder: NodeId, number: u64 },
     /// The migration is complete: the sender holds nothing more of the session.
     Moved { number: u64 },

@@ -14,7 +14,8 @@ pub(super) struct LocalSubscriptions {
     clients: BTreeMap<ByteString, BTreeSet<Incarnation>>,
     /// The number of subscriptions for each filter, with any share name removed.
     counts: BTreeMap<ByteString, usize>,
-    /// The filters advertised to peers. `touched` holds those that may have changed since.
+    /// The filters advertised to peers. `touched` holds the filters whose count has changed since
+    /// the last advertisement.
     advertised: BTreeSet<ByteString>,
     touched: BTreeSet<ByteString>,
 }

@@ -17,9 +17,10 @@
 //! node can finish on the other. An interrupted migration is requested again when the two nodes
 //! reconnect.
 //!
-//! Each node sends `Settled` after all messages that it has already forwarded to the holder. Its
-//! later messages reach the new node directly, so the holder skips its copies of them. A message in
-//! flight during the switch may be delivered twice, even with QoS 2.
+//! A node sends `Settled` to the holder once it routes the session's messages to the new node. The
+//! frame follows all messages that the node had already queued for the holder. Later messages from
+//! that node reach the new node directly, so the holder does not pass on its own copies of them. A
+//! message in flight during the switch may be delivered twice, even with QoS 2.
 
 use super::Federated;
 use crate::api::{Availability, Output, RoutingPolicy};

@@ -1,4 +1,5 @@
-//! The receiving side of session migration. The protocol is described in [`migration`](super::migration).
+//! The receiving side of session migration. The protocol is described in
+//! [`migration`](super::migration).
 
 use super::Federated;
 use super::frame::{Frame, send_frame};
@@ -233,8 +234,8 @@ impl Federated {
         send_frame(key.0, &Frame::Asks(request), gateway);
     }
 
-    /// Aborts the pending CONNECTs of a client that has since connected to another node. If such a
-    /// connection has already hung up, its buffered packets are still processed.
+    /// Aborts the pending CONNECTs of a client that has since connected to another node. If the
+    /// client has already closed such a connection, the packets that it sent are still processed.
     pub(super) fn abort_pending_connects(&mut self, client_id: &ByteString, gateway: &mut Gateway) {
         for connect in
             self.migrations.pending_connects.values_mut().filter(|one| one.attach.client_id == *client_id)
@@ -281,8 +282,9 @@ impl Federated {
         }
     }
 
-    /// Sends `Settled` for each session that has arrived. It follows this node's subscription
-    /// updates, so peers already route to this node when they receive it.
+    /// Sends `Settled` for each session that has migrated here. The frame follows this node's
+    /// subscription updates on each link, so a peer that receives it already routes the session's
+    /// messages here.
     pub(super) fn send_settled(&mut self, out: &mut Vec<Output>) {
         for (holder, number) in std::mem::take(&mut self.migrations.settled) {
             let frame = Frame::Settled { requester: self.own, holder, number }.encode(&[]);

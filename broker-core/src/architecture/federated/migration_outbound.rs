@@ -120,11 +120,13 @@ impl Federated {
             return self.note_settled(requester, holder, number);
         }
         let Some(outbound) = self.migrations.outbound.get_mut(&(requester, number)) else { return };
-        // Messages that the peer forwarded earlier may not be in the session's queue yet.
+        // Messages that the peer forwarded earlier may not be in the session's queue yet, so count
+        // the peer as settled only once all records proposed so far are applied.
         let written = self.local.proposed();
         outbound.settling.push((from, written));
         if from == requester {
-            // This node is settled too: the asker sent its subscriptions before this frame.
+            // This node now routes to the requester too, because the requester sent its
+            // subscriptions before this frame.
             outbound.settling.push((self.own, written));
         }
     }

@@ -116,7 +116,7 @@ pub(super) struct OutboundMigration {
     /// Whether the client was last connected here, and its session was not already migrating to
     /// another node. Only then are its unreleased QoS 2 packet identifiers known to be current.
     pub(super) was_last: bool,
-    /// The WAL record of the last step, which must be applied before the next.
+    /// The WAL record of the last migration step. The next step waits until it is applied.
     pub(super) written: Option<Lsn>,
     /// The nodes that now route the client's messages to its new node, each with the queue's tail
     /// position at that moment.
@@ -143,9 +143,10 @@ pub(super) struct Notice {
     pub(super) requester: NodeId,
     pub(super) holder: NodeId,
     pub(super) number: u64,
-    /// The last WAL record that may hold messages for the client's old route.
+    /// The last WAL record that may queue one of the session's messages for `holder`.
     pub(super) written: Lsn,
-    /// The holder's queue on this node must be sent up to this position first.
+    /// The notice waits until this node's queue for `holder` has been sent up to this position.
+    /// `None` until `written` is applied.
     pub(super) behind: Option<Position>,
 }
 
@@ -156,8 +157,8 @@ pub(super) enum OutboundStage {
     Closing { ends: bool },
     /// The next chunk of the initial transfer is to be sent.
     Sending,
-    /// A chunk with the queue up to `upto` awaits its acknowledgement. If `is_transferred` is set, it
-    /// completes the initial transfer.
+    /// A chunk with the queue up to `upto` awaits its acknowledgement. If `is_transferred` is set,
+    /// it completes the initial transfer.
     AwaitingAck { upto: Position, is_transferred: bool },
     /// The initial transfer is complete; messages that still arrive here are forwarded in catch-up
     /// chunks.

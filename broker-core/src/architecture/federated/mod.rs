@@ -5,8 +5,9 @@
 //! once the local node has persisted what it must keep. Data is not replicated: it survives a
 //! crash, but is unavailable until its node is back.
 //!
-//! Like an MQTT bridge, each node has a session on every peer. Peers thus reuse the client code for
-//! queueing while unreachable, for deduplication of retransmissions, and for backpressure.
+//! Like an MQTT bridge, each node has a session on every peer. The code for client sessions
+//! therefore also queues messages for an unreachable peer, deduplicates its retransmissions, and
+//! applies backpressure.
 
 mod architecture_impl;
 mod frame;
@@ -48,7 +49,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU16, NonZeroU32};
 use tree_forwarding::TreeForwarding;
 
-/// The first identifier of internal connections. The driver's connections use lower identifiers.
+/// The first identifier of internal connections, which have no socket and represent a peer at the
+/// gateway. The driver's connections use lower identifiers.
 const FIRST_CONN: u64 = 1 << 63;
 
 /// The filter for all topics except those that start with `$`, such as `$SYS`.
@@ -187,7 +189,8 @@ impl Federated {
             self.start_handshake(peer, gateway);
         }
         let conn = self.open(peer, hello.receive_max, hello.packet_bytes_max, gateway);
-        // Subscribing again would briefly narrow a known peer's existing `#` subscription.
+        // Skip the default subscription if the peer's session already has one. If the peer has
+        // subscribed to `#`, the default could briefly narrow that to retained messages only.
         let is_known = self.federation.forward == Forward::Durable && !self.is_unknown(peer);
         if hello.is_new || !is_known {
             self.subscribe_default(conn, retain_handling_for(hello.is_new), gateway);

@@ -1,8 +1,8 @@
 //! Replication of retained messages between federated nodes.
 //!
-//! Each node stores its own copy of every retained message. A retained publish is therefore forwarded
-//! to all peers with its RETAIN flag, even to peers without a matching subscriber. A peer that starts
-//! without data also receives the existing retained messages.
+//! Each node stores its own copy of every retained message. A retained publish is therefore
+//! forwarded to all peers with its RETAIN flag, even to peers without a matching subscriber. A peer
+//! that starts without data also receives the existing retained messages.
 //!
 //! In the `ownership` architecture, retained messages are part of a shard's Raft-replicated state:
 //! see `shard/retained.rs`.
@@ -14,8 +14,9 @@ use crate::codec::packet::RetainHandling;
 use crate::gateway::Gateway;
 use bytestring::ByteString;
 
-/// Whether a peer's subscription delivers the existing retained messages. Messages from different
-/// nodes cannot be ordered, so only a peer that started without data receives them.
+/// Whether a peer's subscription delivers the existing retained messages. Retained messages from
+/// different nodes cannot be ordered, so an existing one could overwrite a newer one at the peer.
+/// Only a peer that started without data receives them.
 pub(super) fn retain_handling_for(peer_is_new: bool) -> RetainHandling {
     if peer_is_new { RetainHandling::Always } else { RetainHandling::Never }
 }

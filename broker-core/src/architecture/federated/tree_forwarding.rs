@@ -28,8 +28,8 @@ pub(super) struct TreeForwarding {
     /// The nodes whose link state must be advertised when `due` is reached.
     changed: BTreeSet<NodeId>,
     due: Option<Instant>,
-    /// This node's tree edges as of the last advertisement; `topology_hash` is the matching topology
-    /// hash.
+    /// This node's tree edges as of the last advertisement; `topology_hash` is the matching
+    /// topology hash.
     edges: BTreeSet<NodeId>,
     topology_hash: u64,
     /// The topology hash that each peer has advertised.
@@ -154,8 +154,8 @@ impl Federated {
             ended.filter(|(peer, _)| !forwarding.contains_key(peer)).map(|(_, conn)| *conn).collect();
         let everything = || vec![ByteString::from_static(ALL_TOPICS)];
         for (peer, conn) in agreeing {
-            // A new node without an edge to this one gets the retained messages from its own
-            // neighbour.
+            // Clear the flag even if the peer is not a tree neighbour: a peer that started without
+            // data then gets the retained messages from its own neighbours.
             let is_new = std::mem::take(&mut self.link(peer).is_new);
             if forwarding.contains_key(&peer) && before.get(&peer) != Some(&conn) {
                 subscribe(conn, everything(), true, retain_handling_for(is_new), gateway);

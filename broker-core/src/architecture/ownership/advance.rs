@@ -61,8 +61,8 @@ impl Ownership {
             && !self.has_pending_introductions()
     }
 
-    /// Emits the recovery event once. Its session and message counts reflect the snapshot: later
-    /// entries count as committed only once a leader confirms them.
+    /// Emits the recovery event once. Its session and message counts reflect the snapshot: the
+    /// entries after the snapshot are not applied until they are known to be committed.
     fn emit_recovered(&mut self, gateway: &mut Gateway) {
         let Some((entries, last)) = self.recovery.take() else { return };
         let counts = self.shard_states().map(ShardState::counts);

@@ -1,5 +1,6 @@
-//! The arrival times of log entries on this node's monotonic clock. They give the age of an entry's
-//! timestamp when the entry is applied.
+//! The arrival times of log entries on this node's monotonic clock. An entry may be applied long
+//! after it arrived, so a follower needs the arrival time to estimate the current shard time from
+//! the entry's timestamp.
 
 use crate::base::ids::Index;
 use crate::base::time::Instant;

@@ -10,9 +10,9 @@ use crate::raft::TICK;
 use std::rc::Rc;
 
 impl Ownership {
-    /// Handles a wall clock reading, and persists the clock offsets if the clock has stepped. After
-    /// all replicas of a shard were down, the next leader can measure the downtime only with its
-    /// own wall clock.
+    /// Handles a wall clock reading, and persists the clock offsets if the clock has stepped. The
+    /// offsets are needed after all replicas of a shard were down: the next leader then derives
+    /// shard time from its own wall clock and the stored offset.
     pub fn set_wall(&mut self, now: Instant, wall: WallTime) {
         if now < self.next_clock_check {
             return;
@@ -37,7 +37,8 @@ impl Ownership {
 /// A replica's estimate of the current shard time.
 ///
 /// A leader measures time from the start of its term, not from its last entry. Entry timestamps are
-/// truncated to milliseconds, and the accumulated error would stop the clock of a busy shard.
+/// truncated to milliseconds, so a clock measured from the last entry would stand still whenever
+/// entries are less than a millisecond apart.
 #[derive(Debug, Default)]
 pub(super) struct ShardClock {
     /// The reference point: a shard time, and this node's monotonic time at that moment. `None`
@@ -196,7 +197,8 @@ mod tests {
         let month = std::time::Duration::from_secs(30 * 86_400);
         let mut clock = ShardClock::default();
         let mut offset = clock.measure_offset(WALL, at_us(0), WALL, ClockOffset::default());
-        // Another replica leads. Its clock was a month behind as well. Then both are corrected.
+        // An entry arrives from a leader whose wall clock is also a month behind. Then this node's
+        // wall clock is corrected.
         clock.entry(Some(at_us(1_000)), later(WALL, 1), at_us(1_000));
         offset = clock.measure_offset(later(WALL, 1), at_us(2_000), later(WALL, 2) + month, offset);
         assert_eq!(offset, ClockOffset::between(WALL + month, WALL));

@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 /// The statuses that this node has sent and received.
 #[derive(Debug, Default)]
 pub(super) struct Statuses {
-    /// The status sent last, and the sum of all known terms at that time. The sum reveals a
-    /// leadership that began and ended between two heartbeats.
+    /// The status sent last, and the sum of all known terms at that time. A changed sum forces a
+    /// resend, in case this node became leader and stepped down again between two heartbeats.
     sent: Option<(Status, u64)>,
     received: BTreeMap<NodeId, Status>,
     /// For each group, the latest term whose leader is known to have stepped down.
@@ -55,8 +55,8 @@ impl Ownership {
         }
     }
 
-    /// Handles a peer's status. Links keep the order of frames, so a group that the peer has
-    /// announced and no longer lists has lost its leader.
+    /// Handles a peer's status. Links keep the order of frames. So if the peer has announced itself
+    /// as a group's leader and its status no longer lists the group, it has stepped down.
     pub(super) fn on_status(&mut self, from: NodeId, status: Status) {
         for group in self.all_groups() {
             let (leader, term) = self.announced_leader(group);

@@ -125,8 +125,8 @@ impl Ownership {
         self.transfers.stop.get_or_insert(LeadershipHandoff::new(now));
     }
 
-    /// Makes this node avoid leadership from `since` on, where other members can lead. `None` ends
-    /// that.
+    /// Makes this node give up and avoid the leadership of every group that another member can
+    /// lead. `since` is when its disk became full; `None` restores normal behaviour.
     pub(super) fn avoid_leading(&mut self, since: Option<Instant>) {
         for group in self.groups() {
             self.group_mut(group)
@@ -177,7 +177,8 @@ impl Ownership {
         self.transfers.stop = Some(stop);
     }
 
-    /// Drives the transfer of one group. Returns true while there is something to wait for.
+    /// Drives the leadership transfer of one group. Returns true while the transfer is in progress
+    /// or can still start.
     fn shed_group_leadership(&mut self, group: ShardId, stop: &mut LeadershipHandoff) -> bool {
         let Some(replica) = self.group(group) else { return false };
         let Role::Leader { term } = replica.role() else {

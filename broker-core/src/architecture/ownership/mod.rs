@@ -96,8 +96,9 @@ pub struct Ownership {
     leaders: Vec<(Option<NodeId>, u64)>,
     /// The status frames that were sent and received.
     statuses: Statuses,
-    /// Confirmations of `Vouch` frames to send with the next heartbeats: for each leader and shard,
-    /// the term and the last confirmed message.
+    /// Deferred confirmations of unlogged publishes (see [`Frame::Vouch`]), to send with the next
+    /// heartbeats: for each leader and shard, the term and the sequence number of the last
+    /// confirmed message.
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
     /// Low-priority frames that wait to be piggybacked on other frames.
     piggyback: PiggybackQueue,

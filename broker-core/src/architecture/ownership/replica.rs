@@ -41,7 +41,8 @@ pub(super) struct ShardReplica {
     arrivals: Arrivals,
     clock: ShardClock,
     leader: Option<ShardLeader>,
-    /// The latest term in which this replica led. It proposed the entries of that term.
+    /// The latest term in which this replica led, which identifies the entries that it proposed
+    /// itself.
     led_term: Option<Term>,
     /// The target of the leadership transfer at the last check.
     transfer_target: Option<NodeId>,
@@ -84,7 +85,8 @@ impl ShardReplica {
         self.preloaded = Some(Box::new(state));
     }
 
-    /// The leader's state, if this replica leads and serves.
+    /// The leader's state, if this replica leads and serves: it has applied the first entry of its
+    /// term.
     pub(super) fn leading(&mut self) -> Option<(&mut ShardLeader, &ShardState, &RaftGroup)> {
         let leader = self.leader.as_mut().filter(|leader| leader.serves())?;
         Some((leader, &self.state, &self.group))
@@ -127,7 +129,8 @@ impl ShardReplica {
     }
 
     /// Captures this replica for the node's snapshot. The shard state is returned separately,
-    /// frozen but not yet encoded. It is `None` if a Raft snapshot is about to replace it.
+    /// frozen but not yet encoded. That part is `None` if a received Raft snapshot is about to
+    /// replace the state.
     pub(super) fn freeze(&self) -> (StoredReplica, Option<ShardSnapshotEncoder>) {
         let mut state = None;
         let recorded = self.group.replica(|| {

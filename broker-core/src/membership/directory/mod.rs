@@ -33,8 +33,8 @@ pub struct Member {
     /// The member's failure domain, or empty if it shares none. The replicas of a group are spread
     /// over different domains where possible.
     pub domain: String,
-    /// The node ID that determines the member's ring positions: its own, or that of the member it
-    /// replaced.
+    /// The node ID that determines the member's positions on the consistent-hash ring: its own, or
+    /// that of the member it replaced.
     pub seat: NodeId,
     /// Whether the member is serving, draining or leaving.
     pub standing: MemberState,

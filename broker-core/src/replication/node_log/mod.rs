@@ -165,8 +165,8 @@ impl NodeLog {
         self.durable
     }
 
-    /// The time since which the disk has made no progress, measured from the submission of the last
-    /// synced write. `None` if no write is in flight.
+    /// The start of a possible disk stall: the time at which the last synced write was submitted.
+    /// `None` if no write is in flight.
     pub fn stalled_since(&self) -> Option<Instant> {
         (!self.writes.is_empty()).then_some(self.durable_since)
     }
@@ -196,8 +196,8 @@ impl NodeLog {
         self.begin_snapshot(replicas).complete([])
     }
 
-    /// Begins a snapshot of the node whose shard snapshots may be supplied later, through
-    /// [`NodeSnapshot::complete`]. They must reflect the state at the time of this call.
+    /// Begins a snapshot of the node. The encoded shard states may be supplied later, through
+    /// [`NodeSnapshot::complete`], but must reflect the state at the time of this call.
     ///
     /// # Panics
     /// As [`NodeLog::snapshot`].

@@ -36,8 +36,8 @@ pub(super) enum Body {
     },
     /// One piece of a group's snapshot.
     SnapshotPiece { group: ShardId, piece: Bytes },
-    /// The group restarts with an empty log, from the snapshot in its last `pieces` `SnapshotPiece`
-    /// records.
+    /// The group restarts with an empty log, from the snapshot in its preceding `SnapshotPiece`
+    /// records. `pieces` is the number of those records.
     Base { group: ShardId, base: SnapshotMeta, pieces: u32 },
     /// The group's replica was removed from this node. Its hard state is kept.
     ReplicaRemoved { group: ShardId },

@@ -73,8 +73,8 @@ pub(super) fn read(
                     .map(|begin| all.split_off(begin))
                     .ok_or(NodeLogError::Malformed(record.lsn))?;
                 let mut replica = Replica::at(base, snapshot_chunks);
-                // Keep the previous hard state, unless the snapshot's term is higher: the record of
-                // that term may be lost.
+                // Keep the previous hard state, unless the snapshot's term is higher. That happens
+                // if a crash lost the following record, which stores the new term.
                 let before = found.removed_replicas.remove(&group);
                 let before = found.replicas.get(&group).map(|old| old.hard).or(before);
                 if let Some(hard) = before.filter(|hard| hard.term >= replica.hard.term) {

@@ -14,7 +14,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The header chunk, after a version byte. Clusters at feature level 1 use [`SnapshotHeaderV7`] instead.
+/// The header chunk, after a version byte. Clusters at feature level 1 use [`SnapshotHeaderV7`]
+/// instead.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SnapshotHeader {
     pub(super) boot_epoch: u64,

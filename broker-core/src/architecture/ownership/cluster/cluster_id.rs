@@ -138,9 +138,9 @@ impl Ownership {
         }
     }
 
-    /// Permanently fences this node if it has no replicated data, after `by` has reported that it
-    /// once had other data. Together with other empty members it would otherwise found a second
-    /// cluster.
+    /// Permanently fences this node if it has no replicated data. Called when the peer `by` has
+    /// reported that this node once had other data. Without fencing, this node and other empty
+    /// members could found a second cluster.
     pub(in crate::architecture::ownership) fn fence_if_empty(&mut self, by: NodeId, gateway: &mut Gateway) {
         if self.max_level < FeatureLevel::THIRD || self.fenced_by.is_some() || !self.is_empty() {
             return;

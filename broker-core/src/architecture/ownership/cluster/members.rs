@@ -130,7 +130,8 @@ impl Ownership {
     }
 
     /// Called each tick. Reconfigures the groups that this node leads towards their assignments,
-    /// and reports those that have settled.
+    /// and reports the groups that have settled, that is, whose committed configuration matches the
+    /// assignment.
     pub(in crate::architecture::ownership) fn reconfigure_groups(&mut self, out: &mut Vec<OutgoingFrame>) {
         let mut settled = Vec::new();
         for (&shard, wanted) in self.directory.assignments() {

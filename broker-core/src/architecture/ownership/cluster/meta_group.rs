@@ -32,7 +32,7 @@ pub(in crate::architecture::ownership) struct MetaReplica {
 #[derive(Debug)]
 struct MetaLeader {
     term: Term,
-    /// Whether the first entry of the term is proposed, and whether it is applied.
+    /// Whether the first entry of the term is proposed. `serves` is set once it is applied.
     proposed: bool,
     serves: bool,
     /// The directory version for which the planner has already run.
@@ -108,7 +108,8 @@ impl MetaReplica {
         MetaReplica::chunks(&self.directory)
     }
 
-    /// The current term, if this replica leads and serves.
+    /// The current term, if this replica leads and serves: it has applied the first entry of its
+    /// term.
     pub(in crate::architecture::ownership) fn serving_since(&self) -> Option<Term> {
         self.leader.as_ref().filter(|leader| leader.serves).map(|leader| leader.term)
     }
@@ -137,8 +138,8 @@ impl MetaReplica {
         }
     }
 
-    /// Applies committed entries, and returns the directory if it has changed. `common_level` returns the
-    /// highest feature level that every member supports, if known.
+    /// Applies committed entries, and returns the directory if it has changed. `common_level`
+    /// returns the highest feature level that every member supports, if known.
     pub(in crate::architecture::ownership) fn advance(
         &mut self,
         common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>,
@@ -232,7 +233,7 @@ impl MetaReplica {
         }
     }
 
-    /// Proposes the planner's next step, at most once per directory version.
+    /// Proposes the next step of the rebalancing planner, at most once per directory version.
     fn plan(&mut self, linked: &[NodeId]) {
         let version = self.directory.version();
         let due = |leader: &&MetaLeader| leader.serves && leader.planned != Some(version);

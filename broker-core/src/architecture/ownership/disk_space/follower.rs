@@ -17,8 +17,9 @@ use crate::membership::META;
 use crate::raft::DiskDemand;
 use crate::replication::local::decode_entry;
 
-/// A follower may use its reserve divided by this number for messages. Replicas with equal disks
-/// become full at slightly different times, and should stay in step.
+/// A follower may store messages in a part of its disk reserve: the reserve divided by this number.
+/// Replicas with equal disks become full at slightly different times, and this margin keeps the
+/// first of them from stalling.
 const GRACE_SHARE: u64 = 16;
 
 impl Ownership {

@@ -30,8 +30,8 @@ const TRANSFER_GRACE: Duration = Duration::from_secs(1);
 const CREDIT_BYTES_MAX: u64 = 2 << 30;
 /// A credit is rounded down to this many significant bits, so that it seldom changes.
 const CREDIT_BITS: u32 = 3;
-/// In-flight publishes may overshoot the unreserved space by the remaining space divided by this
-/// number.
+/// A credit is the unreserved disk space plus an overshoot. The overshoot is the space still
+/// available for connects, divided by this number.
 const OVERSHOOT_SHARE: u64 = 8;
 
 /// The default status of a member that has reported none: unlimited space.
@@ -180,9 +180,10 @@ impl Ownership {
     }
 }
 
-/// Whether a shard is full, and its credit, given the status of its reachable replicas. Both are
-/// those of the majority with the most space. `None` if there is no limit, or no majority: then
-/// publishes wait for a quorum as usual.
+/// Whether a shard is full, and its credit, given the status of its reachable replicas. Only the
+/// majority of replicas with the most space counts: the shard is full if one of them is, and has
+/// the smallest of their credits. `None` if there is no limit, or if no majority is reachable, in
+/// which case publishes wait for a quorum as usual.
 fn shard_limit(replicas: usize, mut reachable: Vec<&DiskStatus>) -> Option<(bool, u64)> {
     reachable.sort_by_key(|status| (status.is_full, std::cmp::Reverse(status.credit_bytes)));
     let majority = reachable.get(..=replicas / 2)?;

@@ -71,7 +71,8 @@ impl ShardLeader {
     }
 
     /// Whether the entry is a stale publish: a later connection of the same client has already
-    /// published here, possibly with QoS 0, which the log does not show.
+    /// published to this shard. The leader must check this itself, because that later publish may
+    /// have been a QoS 0 message without a log entry.
     fn is_stale_publish(&mut self, entry: &Entry) -> bool {
         let Some(publish) = entry.op.publish() else { return false };
         let is_stale = !self.publisher_fencing.admit(
@@ -126,9 +127,10 @@ impl ShardLeader {
         }
     }
 
-    /// Sends an answer. If an attach was delayed by a will, its connection may have lost the
-    /// session in the meantime. The gateway could not act on an eviction before it knew the
-    /// attachment, so `Evicted` follows the answer.
+    /// Sends an answer. The answer to an attach may have waited for another shard to confirm the
+    /// previous connection's will, and the new connection may have lost the session in the
+    /// meantime. A gateway ignores `Evicted` for an attachment that it does not know yet, so
+    /// `Evicted` is sent again after the answer.
     pub(super) fn push_answer(
         &self,
         gateway: GatewayId,

@@ -6,9 +6,9 @@
 //! the resend, or the requests would stall for seconds.
 //!
 //! After the first refusal, all requests are refused until the uncommitted bytes drop to half of
-//! the limit. Otherwise small requests would starve large ones. Requests that follow a refused one
-//! are not appended either: each would be rejected as out of order and trigger a full resend, and
-//! the resends would keep the log at its limit forever.
+//! the limit. Otherwise small requests would starve large ones. A gateway's requests that follow a
+//! refused one are not appended either: the shard would reject each as out of order, which triggers
+//! a full resend, and the resends would keep the log at its limit forever.
 
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
@@ -23,8 +23,8 @@ pub(super) struct Refused {
     /// accepted.
     first: BTreeMap<GatewayId, u64>,
     /// For each gateway, the lowest sequence number refused since the gateway was last told to
-    /// resend. Unlike `first`, this includes duplicates of applied requests: the gateway still needs
-    /// their answers, which were lost with a link.
+    /// resend. Unlike `first`, this includes duplicates of applied requests: the gateway still
+    /// needs their answers, which were lost with a link.
     resend_from: BTreeMap<GatewayId, u64>,
     /// Whether all requests are currently refused.
     all: bool,

@@ -70,8 +70,8 @@ pub(super) struct ShardLeader {
     /// The highest feature level that this leader has proposed for the shard.
     raised: FeatureLevel,
     rotation: u64,
-    /// The latest connection of each recent publisher. It fences QoS 0 publishes without RETAIN,
-    /// which are not logged.
+    /// The latest connection of each recent publisher. Publishes that bypass the log, such as QoS 0
+    /// without RETAIN, are rejected if they come from an earlier connection.
     publisher_fencing: PublisherFencing,
     takeovers: Takeovers,
     /// The number of QoS 0 messages sent or buffered in this term.
@@ -122,8 +122,8 @@ impl ShardLeader {
         self.term
     }
 
-    /// Whether the first entry of this term is applied, and with it every entry that was ever
-    /// acknowledged.
+    /// Whether this leader serves requests. It does once it has applied the first entry of its
+    /// term, and with it every entry that was ever acknowledged.
     pub(super) fn serves(&self) -> bool {
         self.serves
     }

@@ -61,8 +61,8 @@ mod tests {
 
     const SHARDS: u16 = 15;
 
-    /// Holds `count` answers that each wait for all shards, and lets the shards confirm one number at
-    /// a time, in the given order. Returns how many conditions were evaluated.
+    /// Holds `count` answers that each wait for all shards, and lets the shards confirm one number
+    /// at a time, in the given order. Returns how many conditions were evaluated.
     fn checks_for_burst(count: u64, order: &[u16]) -> u64 {
         let confirmed = vec![Cell::new(0); SHARDS.into()];
         let checks = Cell::new(0);

@@ -3,7 +3,8 @@
 //! CONNACK waits only for the session's shard. The topic's shard cannot deliver QoS 0 to the
 //! session until it has applied the attach too, and the gateway has requested the queue. Messages
 //! are buffered long enough to cover that gap in a healthy cluster. Messages that were sent to an
-//! already closed connection are returned by its gateway, and are delivered first.
+//! already closed connection are returned by its gateway, and are delivered first. To *recall* a
+//! connection is to ask its gateway to confirm that it has returned them all.
 
 use super::ShardLeader;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
@@ -103,8 +104,9 @@ impl ReconnectBuffer {
         }
     }
 
-    /// Records that a connection has lost its session. It is ignored while a still earlier
-    /// connection is pending: it then received no messages, and has none to return.
+    /// Records that a connection has lost its session. Does nothing while the recall of an even
+    /// earlier connection is due or in progress: messages were buffered during that time, so this
+    /// connection has none to return.
     pub(super) fn on_connection_left(&mut self, session: Attachment, gateway: GatewayId, now: Instant) {
         let earlier = self.left.get(&session.incarnation).is_some_and(|earlier| earlier.is_recent(now));
         if !earlier && !self.is_recalling(session.incarnation) {

@@ -13,11 +13,11 @@ use crate::shard::{Attachment, Entry, GatewayId, Op, Producer, ShardState};
 /// The lease duration. A gateway that has sent nothing for this long is dropped.
 const LEASE: Duration = Duration::from_secs(10);
 /// Extra lease time at the start of a term. After a leadership transfer, the old leader may keep
-/// confirming leases for this long. An ordinary election is preceded by an election timeout
-/// instead.
+/// confirming leases for this long. After an ordinary election, the election timeout has already
+/// provided that margin.
 const TRANSFER_LEASE_GRACE: Duration = Duration::from_secs(1);
 /// Maximum interval between entries while a session's expiry depends on its disconnect time. After
-/// a crash, the last entry bounds that time.
+/// a crash, the disconnect time is estimated from the timestamp of the last entry.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
 /// Retransmission timeout of the outbox. The other shard's leader drops forwarded entries during a
 /// leadership transfer or while it is full.
@@ -60,8 +60,9 @@ impl ShardLeader {
         }
     }
 
-    /// Schedules an entry with the current shard time. A follower sets its clock by the last entry
-    /// that it receives, and the entries that it missed are old.
+    /// Schedules an entry with the current shard time. A follower sets its shard clock from the
+    /// last entry that it receives. After catching up on old entries, its clock would lag without a
+    /// fresh one.
     pub(in crate::architecture::ownership) fn on_follower_reconnected(&mut self) {
         self.follower_needs_time = true;
     }

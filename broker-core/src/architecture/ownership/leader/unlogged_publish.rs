@@ -43,8 +43,8 @@ impl ShardLeader {
     }
 
     /// Prepares a leadership transfer by refusing unlogged publishes until the next tick. Returns
-    /// whether all earlier ones are answered. Any others would be retried through the log after the
-    /// transfer.
+    /// whether all earlier unlogged publishes are answered. A transfer would make the gateways
+    /// retry the unanswered ones through the log.
     pub(in crate::architecture::ownership) fn quiesce(&mut self) -> bool {
         self.unlogged.close()
     }

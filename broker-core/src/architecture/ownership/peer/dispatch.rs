@@ -58,8 +58,8 @@ impl Ownership {
         }
     }
 
-    /// Encodes frames for peers in place, because they are costly to move, and queues loopback
-    /// frames.
+    /// Sends the frames for peers, and queues the loopback frames. Frames are large, so those for
+    /// peers are encoded by reference instead of being moved out of the buffer.
     fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
         let mut has_loopback = false;
         for OutgoingFrame { to, frame } in &*frames {

@@ -174,8 +174,8 @@ pub(in crate::architecture::ownership) enum Frame {
     /// Asks the receiver to confirm that the sender leads the shard in `term`. Links are ordered,
     /// so a confirmation also acknowledges the `PassPush` messages up to `upto`.
     Follows { shard: ShardId, term: u64, upto: u64 },
-    /// The answer to `Follows`. `accepts_leader`: the sender's gateway accepts this leader and term.
-    /// `votes`: the sender's replica has not seen a later term.
+    /// The answer to `Follows`. `accepts_leader`: the sender's gateway accepts this leader and
+    /// term. `votes`: the sender's replica has not seen a later term.
     Following { shard: ShardId, term: u64, upto: u64, accepts_leader: bool, votes: bool },
     /// One item of a hub queue whose message the gateway may already have received in a `PassPush`.
     /// `unlogged_id` identifies the message for deduplication.
@@ -187,9 +187,10 @@ pub(in crate::architecture::ownership) enum Frame {
         message: Rc<Message>,
         unlogged_id: UnloggedPublishId,
     },
-    /// Like `Follows`, for the only node with subscribers to these publishes of `gateway`. If that
-    /// node follows the leader, it sends `Passed` directly to `gateway`, and confirms to the leader
-    /// with its next heartbeats.
+    /// Like `Follows`, but also delegates the answers to the unlogged publishes `numbers` of
+    /// `gateway`. The receiver is the only node with subscribers to them. If it still follows the
+    /// leader, it sends `Passed` directly to `gateway`, and `Following` to the leader with its next
+    /// heartbeats.
     Vouch { shard: ShardId, term: u64, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
     /// Declines a `Vouch`, so the leader must answer these publishes itself.
     NotVouched { shard: ShardId, term: u64, gateway: GatewayId, numbers: Vec<u64> },
@@ -245,8 +246,8 @@ pub(in crate::architecture::ownership) struct Qos0Sequence {
 pub(in crate::architecture::ownership) struct HubItem {
     /// `None` if the message was dropped.
     pub(in crate::architecture::ownership) message: Option<Rc<Message>>,
-    /// For a retained message, the tag of the subscription that requested it. `None` for a message
-    /// to all matching subscribers.
+    /// For a retained message, the tag (a number chosen by the gateway) of the subscription that
+    /// requested it. `None` for a message to all matching subscribers.
     pub(in crate::architecture::ownership) tag: Option<u64>,
 }
 

@@ -1,9 +1,10 @@
 //! The peer handshake. Each side first sends an introduction, which identifies its data directory
 //! and boot epoch. The receiver compares it with its stored record of that member.
 //!
-//! This detects a member that has lost its data, which could vote twice in a term and lacks entries
-//! that it has acknowledged. The introduction is written to the WAL before any state that depends
-//! on the member's messages. So a crash that loses the introduction also loses that state.
+//! This detects a member that has lost its data. Such a member could vote twice in a term, and
+//! lacks entries that it has acknowledged. The introduction is written to the WAL before any state
+//! that depends on the member's messages. So a crash that loses the introduction also loses that
+//! state.
 
 use super::frame::Frame;
 use crate::api::Output;
@@ -75,7 +76,8 @@ impl Ownership {
         if has_restarted {
             self.reset_progress(peer);
         }
-        // Without this frame, the peer does not count a fenced node as linked.
+        // A fenced node withholds its `Identity` frame, so that the peer never completes the
+        // handshake.
         if self.exchanges_identity_with(peer) && self.fenced_by.is_none() {
             gateway.output(Output::SendPeer { peer, frame: Frame::Identity(self.cluster_id()).encode() });
         }

@@ -60,8 +60,9 @@ impl ShardClient {
                 }
                 Verdict::NotOwner { owner } => {
                     gateway.refuse_non_owner(receipt, committed, &owner);
-                    // During a feature level upgrade, an `AskSession` without a user may have
-                    // frozen the owner's connection. Close it, so that it does not stay frozen.
+                    // During a feature level upgrade, the owner's connection may have been frozen
+                    // (paused for a takeover) on behalf of this CONNECT. The takeover has failed,
+                    // so close that connection instead of leaving it frozen.
                     gateway.abandon_attach(&attach.client_id);
                 }
                 Verdict::AttachedSince { .. } => gateway.abandon_attach(&attach.client_id),

@@ -173,8 +173,9 @@ impl ShardClient {
             gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::QuotaExceeded));
             return;
         };
-        // An answer that was delayed by a will can arrive after the answer to a later attach. Its
-        // connection is closed by then.
+        // The leader may delay this answer until another shard has confirmed the previous
+        // connection's will, so the answer to a later attach can overtake it. Keep the state of the
+        // later connection: this one is closed by then.
         if !self.has_later(session) {
             self.clients.insert(conn, ClientState::new(session, touched));
             if let Some(earlier) = self.conns.insert(session.incarnation, conn) {

@@ -160,8 +160,8 @@ impl Gathers {
         self.open.get_mut(&number)
     }
 
-    /// Removes and returns an acknowledgement if it is complete. `committed` is the token of its
-    /// last part.
+    /// Removes and returns an acknowledgement if it is complete. `committed` is the proof of commit
+    /// from the last shard to answer.
     pub(super) fn take_complete(&mut self, number: u64, committed: Committed) -> Option<Done> {
         self.open.get(&number).filter(|gather| gather.is_complete())?;
         self.open.remove(&number).map(|gather| gather.finish(committed))

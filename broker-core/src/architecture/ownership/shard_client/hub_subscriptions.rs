@@ -61,7 +61,8 @@ impl ShardClient {
     }
 
     /// Removes one client's subscription to `filter`. Messages published earlier must still be
-    /// delivered, so the filter is subscribed once more to learn the current end of the hub queue.
+    /// delivered, so the UNSUBACK waits until the hub queue is consumed up to its current end. The
+    /// answer to a subscription reports that position, so the filter is subscribed once more.
     pub(super) fn begin_hub_unsubscribe(&mut self, gather: u64, filter: &TopicFilter, now: Instant) {
         for shard in self.shards_of(filter) {
             self.next_tag += 1;
@@ -81,8 +82,8 @@ impl ShardClient {
         }
     }
 
-    /// Counts the answer to a hub subscription. Resumes the hub queue once a new leader has
-    /// answered all that were outstanding.
+    /// Counts the answer to a hub subscription. After a leader change, resumes the hub queue once
+    /// all outstanding hub subscriptions are answered.
     pub(super) fn on_hub_subscription_answered(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
         let stream = self.stream(shard);
         if stream.unanswered_subscriptions > 0 {

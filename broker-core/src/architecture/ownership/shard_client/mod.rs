@@ -44,7 +44,8 @@ pub(super) struct ShardClient {
     placement: Placement,
     /// One stream of requests for each shard.
     streams: Vec<RequestStream>,
-    /// Dirty sets: the shards that may have unsent requests, and unsent unlogged publishes.
+    /// The shards that may have unsent requests. `unlogged_pending` is the same for unlogged
+    /// publishes.
     requesting: ShardSet,
     unlogged_pending: ShardSet,
     clients: BTreeMap<ConnId, ClientState>,

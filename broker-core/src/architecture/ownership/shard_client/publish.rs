@@ -65,8 +65,9 @@ impl ShardClient {
     }
 
     /// Sends a connection's held publishes in order, until one has to wait. Before a durable
-    /// session's QoS 2 publish goes to a shard, the session's shard must have committed that this
-    /// shard may hold its packet identifier.
+    /// session's QoS 2 publish goes to a shard, the session's own shard must commit an `Op::Touch`.
+    /// It records the target shard, so that a PUBREL on a later connection can find the packet
+    /// identifier.
     pub(super) fn send_held_publishes(&mut self, conn: ConnId, now: Instant) {
         loop {
             let Some(client) = self.clients.get_mut(&conn) else { return };

@@ -48,7 +48,8 @@ impl OnAnswer {
     }
 }
 
-/// The subscriber that receives the retained messages with one tag in a hub queue.
+/// The subscriber behind a tag. The gateway numbers each hub subscription with a tag, which the
+/// shard attaches to the retained messages that it queues for that subscription.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tag {
     pub(super) conn: ConnId,
@@ -72,16 +73,18 @@ pub(super) struct RequestStream {
     /// The next position to consume from the hub queue. `None` until the first hub subscription.
     pub(super) hub_next: Option<Position>,
     /// After a leader change, the number of hub subscriptions that must be answered before the hub
-    /// queue is resumed. The previous leader may have applied them, and their messages must not
-    /// arrive before their answers.
+    /// queue is resumed. The previous leader may have applied these subscriptions, so the queue may
+    /// already hold messages for them. The gateway needs each answer first, to know where the
+    /// subscription starts.
     pub(super) unanswered_subscriptions: usize,
     /// The hub queue position last reported to the shard as delivered.
     pub(super) hub_reported: Position,
     /// Subscriptions that start at a hub queue position that has not been reached yet, by position
     /// and tag.
     pub(super) beginning: BTreeMap<(Position, u64), (ConnId, TopicFilter)>,
-    /// UNSUBACKs that wait for a hub queue position, by position and gather ID, each with the
-    /// number of waiting parts.
+    /// UNSUBACKs that wait for a hub queue position, by position and the ID of their
+    /// [`Gather`](super::gather::Gather), each with the number of its filters that wait for that
+    /// position.
     pub(super) ending: BTreeMap<(Position, u64), usize>,
     pub(super) tags: BTreeMap<u64, Tag>,
     /// Entries of `tags` to remove when the hub queue reaches the given position.

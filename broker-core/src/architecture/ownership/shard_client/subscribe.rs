@@ -26,7 +26,8 @@ impl ShardClient {
         is_joining: bool,
         gateway: &Gateway,
     ) {
-        // A session without queues has no subscription.
+        // Only members of a shared subscription need read rules. A session without a queue at any
+        // shard cannot be a member, unless it is joining now.
         let may_be_member =
             is_joining || self.placement.all().any(|shard| gateway.has_shard_queue(conn, shard));
         if self.level >= FeatureLevel::THIRD && may_be_member {

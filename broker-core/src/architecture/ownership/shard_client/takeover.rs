@@ -10,8 +10,8 @@ use crate::shard::Attachment;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// Pending `Yield` frames, and the requests that delay their answers. Only connections whose state has
-/// changed are checked again.
+/// Pending `Yield` frames, and the requests that delay their answers. Only connections whose state
+/// has changed are checked again.
 #[derive(Debug, Default)]
 pub(super) struct Yields {
     /// For each connection, the leaders that wait for it to close.

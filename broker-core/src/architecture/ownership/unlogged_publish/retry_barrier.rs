@@ -1,8 +1,9 @@
 //! Keeps an unlogged publish from overtaking an earlier one that was refused.
 //!
 //! A gateway keeps sending until the refusal reaches it. Meanwhile the leader may apply a resent
-//! duplicate of the connection's last logged publish, which would admit the connection again. So the
-//! connection stays blocked until its gateway reports that the retry through the log is answered.
+//! duplicate of the connection's last logged publish, which would allow the connection to publish
+//! unlogged again. So the connection stays blocked until its gateway reports that the retry through
+//! the log is answered.
 
 use crate::base::ids::NodeId;
 use crate::shard::{Attachment, GatewayId, UnloggedPublishId};

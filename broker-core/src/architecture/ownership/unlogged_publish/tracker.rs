@@ -61,8 +61,8 @@ pub(in crate::architecture::ownership) struct UnloggedTracker {
     answered_below: BTreeMap<GatewayId, u64>,
     /// The tracked messages by publisher's gateway, in order.
     in_flight: BTreeMap<GatewayId, VecDeque<InFlight>>,
-    /// The last sequence number that each node has confirmed: as a subscriber gateway in `received`,
-    /// and as a replica that follows this leader in `voted`.
+    /// The last sequence number that each node has confirmed: as a subscriber gateway in
+    /// `received`, and as a replica that follows this leader in `voted`.
     received: BTreeMap<NodeId, u64>,
     voted: BTreeMap<NodeId, u64>,
     /// Whether the next round asks all voters, because a confirmation is overdue or a `Vouch` was
@@ -262,7 +262,8 @@ impl UnloggedTracker {
         }
     }
 
-    /// Takes back the delegated answers to these publishes, and asks all voters in the next round.
+    /// Cancels the delegation of these publishes, so that the leader answers them itself. The next
+    /// round asks all voters for confirmation.
     pub(in crate::architecture::ownership) fn on_not_vouched(&mut self, from: GatewayId, numbers: &[u64]) {
         let in_flight = self.in_flight.get_mut(&from);
         for in_flight in
