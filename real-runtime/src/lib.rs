@@ -114,6 +114,7 @@ pub mod config;
 mod admin_api;
 #[cfg(not(madsim))]
 mod admin_client;
+mod admin_types;
 #[cfg(not(madsim))]
 mod commands;
 #[cfg(not(madsim))]

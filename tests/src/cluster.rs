@@ -381,8 +381,11 @@ mod tests {
 
     #[test]
     fn the_log_tells_who_leads() {
-        let line = "2026-11-23T06:58:16.341862Z DEBUG leader known shard=3 leader=2 term=17";
+        let line = "2026-11-23T06:58:16.341862Z DEBUG shard leader known shard=3 leader=2 term=17";
         assert_eq!(leader_known(line), Some(LeaderKnown { shard: 3, leader: 2, term: 17 }));
-        assert_eq!(leader_known("2026-11-23T06:58:16.341862Z DEBUG leading shard=3 term=17"), None);
+        assert_eq!(
+            leader_known("2026-11-23T06:58:16.341862Z DEBUG became the shard leader shard=3 term=17"),
+            None
+        );
     }
 }

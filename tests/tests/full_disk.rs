@@ -102,7 +102,7 @@ fn a_full_disk_is_no_end_and_costs_nothing_that_was_acknowledged() {
     assert!(Link::was_lost(&refused), "{refused}");
     let told =
         |broker: &mut Process, what: &str| broker.lines().iter().filter(|line| line.contains(what)).count();
-    assert_eq!(told(&mut broker, "no room"), 1, "{}", broker.transcript());
+    assert_eq!(told(&mut broker, "the disk is full:"), 1, "{}", broker.transcript());
     broker.kill_9();
 
     // It starts on the full disk, and when its queue is taken there is room again, by itself.
@@ -114,8 +114,9 @@ fn a_full_disk_is_no_end_and_costs_nothing_that_was_acknowledged() {
         assert!(begun.elapsed() < LIMIT, "it does not see that there is room: {}", broker.transcript());
     }
     // The line may come a little later than the answer.
-    if told(&mut broker, "no room") > told(&mut broker, "has room again") {
-        broker.expect("that there is room", LIMIT, |line| line.contains("has room again").then_some(()));
+    if told(&mut broker, "the disk is full:") > told(&mut broker, "has free space again") {
+        broker
+            .expect("that there is room", LIMIT, |line| line.contains("has free space again").then_some(()));
     }
-    assert!(told(&mut broker, "no room") <= 1, "{}", broker.transcript());
+    assert!(told(&mut broker, "the disk is full:") <= 1, "{}", broker.transcript());
 }

@@ -166,11 +166,8 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     stage.close(3);
     cluster.lose(3);
     cluster.start_node(3);
-    cluster.await_line(
-        3,
-        "the member refuses this node, saying: it has lost its data folder and begun another one",
-    );
-    cluster.await_line(2, "is refused: it has lost its data folder and begun another one");
+    cluster.await_line(3, "refuses this node: it has lost its data folder and begun another one");
+    cluster.await_line(2, "claims to be member 3: it has lost its data folder and begun another one");
     cluster.kill_9(3);
     cluster.start_joiner(5, "");
     let address = cluster.members_address(5).to_string();
@@ -204,7 +201,7 @@ fn a_node_of_another_shape_is_told_what_to_correct_and_can_be_taken_out_again() 
     assert_eq!(joined.lines, ["node 4 joins", "12 replicas are still to move"]);
     let line = cluster.await_line(4, "ERROR");
     let expected = "the cluster has 16 shards of 3 replicas, and this node is configured for 8 of 3, so it cannot be a member: set \
-                    `cluster.shards = 16` and `cluster.replicas = 3`, and start it on an empty data folder";
+                    `cluster.shards = 16` and `cluster.replicas = 3`, and restart it with an empty data directory";
     assert!(line.contains(expected), "{line}");
     change(&cluster, 1, &["leave", "4"]);
     assert_eq!(table(&cluster.members(1, &[])).keys().copied().collect::<Vec<_>>(), [1, 2, 3]);

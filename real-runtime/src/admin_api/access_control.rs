@@ -4,11 +4,40 @@ use crate::transport::host_header::literal_host;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
 use sha2::{Digest as _, Sha256};
 use std::fs;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use subtle::ConstantTimeEq as _;
 
 /// Minimum length of the token, in bytes.
 const TOKEN_BYTES_MIN: usize = 16;
+
+/// The reason why `monitoring.token_file` is unusable.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TokenError {
+    #[error("cannot read the token in {0}: {1}; create a token with `openssl rand -hex 32`")]
+    Unreadable(PathBuf, io::Error),
+    #[error(
+        "the token in {0} is shorter than {TOKEN_BYTES_MIN} characters; create a token with `openssl rand -hex 32`"
+    )]
+    TooShort(PathBuf),
+    #[error(
+        "the token in {0} contains spaces or characters other than printable ASCII; create a token with `openssl rand -hex 32`"
+    )]
+    InvalidCharacters(PathBuf),
+}
+
+/// The reason why a request is refused.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unauthorized {
+    #[error(
+        "requests by host name need a token; use the IP address or `localhost`, or set `monitoring.token_file`"
+    )]
+    HostName,
+    #[error(
+        "the token is missing or wrong; send the token in `monitoring.token_file` as `Authorization: Bearer TOKEN`"
+    )]
+    Token,
+}
 
 /// Admits requests that carry the bearer token. If no token is configured, admits requests whose
 /// `Host` header is an IP address or `localhost`.
@@ -22,21 +51,16 @@ impl Guard {
     ///
     /// # Errors
     /// If the file is unreadable, or the token is too short or has invalid characters.
-    pub(super) fn new(token_file: Option<&Path>) -> Result<Self, String> {
+    pub(super) fn new(token_file: Option<&Path>) -> Result<Self, TokenError> {
         let Some(path) = token_file else { return Ok(Guard { token: None }) };
-        let cannot = |why: &dyn std::fmt::Display| {
-            format!(
-                "cannot read the token in {}: {why}; make one with `openssl rand -hex 32`",
-                path.display()
-            )
-        };
-        let text = fs::read_to_string(path).map_err(|error| cannot(&error))?;
+        let text =
+            fs::read_to_string(path).map_err(|error| TokenError::Unreadable(path.to_owned(), error))?;
         let token = text.trim_start_matches('\u{FEFF}').lines().next().unwrap_or_default().trim();
         if token.len() < TOKEN_BYTES_MIN {
-            return Err(cannot(&format_args!("it has less than {TOKEN_BYTES_MIN} characters")));
+            return Err(TokenError::TooShort(path.to_owned()));
         }
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(cannot(&"it has characters that no request can have"));
+            return Err(TokenError::InvalidCharacters(path.to_owned()));
         }
         Ok(Guard { token: Some(hash(token)) })
     }
@@ -44,8 +68,8 @@ impl Guard {
     /// Checks whether a request with these headers is authorized.
     ///
     /// # Errors
-    /// Returns the message for the 401 response.
-    pub(super) fn admit(&self, headers: &HeaderMap) -> Result<(), &'static str> {
+    /// If it is not. The error's message is the body of the 401 response.
+    pub(super) fn authorize(&self, headers: &HeaderMap) -> Result<(), Unauthorized> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let Some(token) = &self.token else {
             // Prevent DNS rebinding: an attacker's page can point its own domain name at this host,
@@ -53,13 +77,13 @@ impl Guard {
             let mut hosts = headers.get_all(HOST).iter();
             return match hosts.all(|host| host.to_str().ok().and_then(literal_host).is_some()) {
                 true => Ok(()),
-                false => Err("ask by the IP address or `localhost`, or set `monitoring.token_file`"),
+                false => Err(Unauthorized::HostName),
             };
         };
         let given = text(AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer "));
         match given.is_some_and(|given| hash(given.trim()).ct_eq(token).into()) {
             true => Ok(()),
-            false => Err("give the token of `monitoring.token_file`, as `Authorization: Bearer TOKEN`"),
+            false => Err(Unauthorized::Token),
         }
     }
 }
@@ -84,32 +108,32 @@ mod tests {
 
     #[test]
     fn without_token_only_literal_hosts_are_admitted() {
-        let guard = Guard::new(None).expect("nothing to read");
+        let guard = Guard::new(None).expect("no file is read");
         for host in ["127.0.0.1:9883", "[::1]:9883", "localhost", "LOCALHOST:1"] {
-            assert!(guard.admit(&with(HOST, host)).is_ok(), "{host}");
+            assert!(guard.authorize(&with(HOST, host)).is_ok(), "{host}");
         }
         for host in
             ["evil.example:9883", "b\u{fc}cher.example", "localhost:\u{fc}", "localhost:1@evil.example", ""]
         {
-            assert!(guard.admit(&with(HOST, host)).is_err(), "{host}");
+            assert!(guard.authorize(&with(HOST, host)).is_err(), "{host}");
             let mut both = with(HOST, "localhost");
             both.append(HOST, header(host));
-            assert!(guard.admit(&both).is_err(), "{host} as the second header");
+            assert!(guard.authorize(&both).is_err(), "{host} as the second header");
         }
     }
 
     #[test]
     fn bearer_token_must_match_first_line_of_file() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let path = folder.path().join("token");
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        let path = dir.path().join("token");
         fs::write(&path, "\u{FEFF}0123456789abcdef\r\n# of the lab\r\n").expect("writable");
         let guard = Guard::new(Some(&path)).expect("long enough");
-        assert!(guard.admit(&with(AUTHORIZATION, "Bearer 0123456789abcdef")).is_ok());
+        assert!(guard.authorize(&with(AUTHORIZATION, "Bearer 0123456789abcdef")).is_ok());
         for wrong in ["Bearer 0123456789abcdeg", "0123456789abcdef", "Bearer "] {
-            assert!(guard.admit(&with(AUTHORIZATION, wrong)).is_err(), "{wrong}");
+            assert!(guard.authorize(&with(AUTHORIZATION, wrong)).is_err(), "{wrong}");
         }
-        assert!(guard.admit(&HeaderMap::new()).is_err());
+        assert!(guard.authorize(&HeaderMap::new()).is_err());
         fs::write(&path, "short\n").expect("writable");
-        assert!(Guard::new(Some(&path)).err().expect("too short").contains("openssl rand"));
+        assert!(Guard::new(Some(&path)).err().expect("too short").to_string().contains("openssl rand"));
     }
 }

@@ -8,8 +8,8 @@ use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, CONNECTION, HOST, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
-use std::fmt::Display;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -34,9 +34,59 @@ pub(crate) struct Client {
 
 /// The status and body of an HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: StatusCode,
     pub(crate) body: Bytes,
+}
+
+/// The reason why a client cannot be created, or gets no response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClientError {
+    #[error("`{url}` {cause}; write it like http://127.0.0.1:9883")]
+    InvalidUrl { url: String, cause: UrlError },
+    #[error("cannot use the token in {path}: {cause}; use a copy of the node's `monitoring.token_file`")]
+    InvalidTokenFile { path: PathBuf, cause: TokenFileError },
+    #[error("cannot query {address}: {cause}")]
+    Request { address: String, cause: HttpError },
+    #[error("{address} did not respond within {} s", .timeout.as_secs_f32())]
+    Timeout { address: String, timeout: Duration },
+}
+
+/// The defect of a node's URL.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UrlError {
+    #[error("is not a valid URL ({0})")]
+    Malformed(http::uri::InvalidUri),
+    #[error("does not start with http://, the only scheme that this command supports")]
+    UnsupportedScheme,
+    #[error("has no host")]
+    MissingHost,
+    #[error("contains a user name, but nodes authenticate requests by token")]
+    HasUser,
+}
+
+/// The defect of a token file.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TokenFileError {
+    #[error(transparent)]
+    Unreadable(io::Error),
+    #[error("its first line is empty")]
+    Empty,
+    #[error("it contains characters that are not allowed in an HTTP header")]
+    InvalidCharacters,
+}
+
+/// The cause of a failed HTTP request.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HttpError {
+    #[error(transparent)]
+    InvalidRequest(http::Error),
+    #[error("{}", without_os_code(.0))]
+    Connect(io::Error),
+    #[error("{}", with_sources(.0))]
+    Protocol(hyper::Error),
+    #[error("{0}")]
+    Body(Box<dyn std::error::Error + Send + Sync>),
 }
 
 impl Client {
@@ -44,17 +94,17 @@ impl Client {
     /// optional.
     ///
     /// # Errors
-    /// Returns a one-sentence message if `url` is invalid or unsupported.
-    pub(crate) fn new(url: &str) -> Result<Self, String> {
-        let wrong = |why: &str| format!("`{url}` {why}; write it like http://127.0.0.1:9883");
+    /// If `url` is invalid or unsupported.
+    pub(crate) fn new(url: &str) -> Result<Self, ClientError> {
+        let invalid = |cause| ClientError::InvalidUrl { url: url.to_owned(), cause };
         let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
-        let parsed: Uri = full.parse().map_err(|error| wrong(&format!("is no URL ({error})")))?;
+        let parsed: Uri = full.parse().map_err(|error| invalid(UrlError::Malformed(error)))?;
         if parsed.scheme_str() != Some("http") {
-            return Err(wrong("does not begin with http://, the only protocol that this command speaks"));
+            return Err(invalid(UrlError::UnsupportedScheme));
         }
-        let authority = parsed.authority().ok_or_else(|| wrong("names no host"))?;
+        let authority = parsed.authority().ok_or_else(|| invalid(UrlError::MissingHost))?;
         if authority.as_str().contains('@') {
-            return Err(wrong("names a user, and nodes want a token instead"));
+            return Err(invalid(UrlError::HasUser));
         }
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
         Ok(Client {
@@ -68,20 +118,16 @@ impl Client {
     /// Reads a token from the file at `path`, to send as the bearer token of every request.
     ///
     /// # Errors
-    /// Returns a one-sentence message if the file is unreadable or holds no valid token.
-    pub(crate) fn with_token_file(self, path: &Path) -> Result<Self, String> {
-        let wrong = |why: &dyn Display| {
-            let path = path.display();
-            format!(
-                "cannot use the token in {path}: {why}; give the file that the node's `monitoring.token_file` names"
-            )
-        };
-        let text = text_file::read(path, TOKEN_BYTES_MAX).map_err(|error| wrong(&error))?;
+    /// If the file is unreadable or holds no valid token.
+    pub(crate) fn with_token_file(self, path: &Path) -> Result<Self, ClientError> {
+        let invalid = |cause| ClientError::InvalidTokenFile { path: path.to_owned(), cause };
+        let text = text_file::read(path, TOKEN_BYTES_MAX)
+            .map_err(|error| invalid(TokenFileError::Unreadable(error)))?;
         let token = match text.lines().next().unwrap_or_default().trim() {
-            "" => return Err(wrong(&"its first line is empty")),
+            "" => return Err(invalid(TokenFileError::Empty)),
             token => HeaderValue::from_str(&format!("Bearer {token}")),
         };
-        let mut token = token.map_err(|_| wrong(&"it has characters that no token can have"))?;
+        let mut token = token.map_err(|_| invalid(TokenFileError::InvalidCharacters))?;
         token.set_sensitive(true);
         Ok(Client { token: Some(token), ..self })
     }
@@ -97,46 +143,48 @@ impl Client {
     /// Sends a GET request for `path`, such as `/ready`.
     ///
     /// # Errors
-    /// If the request fails, or does not complete within the timeout `patience`.
-    pub(crate) async fn get(&self, path: &str, patience: Duration) -> Result<Answer, String> {
-        match tokio::time::timeout(patience, self.exchange(path)).await {
-            Ok(answer) => answer.map_err(|why| format!("{} cannot be asked: {why}", self.address())),
-            Err(_) => Err(format!("{} has not answered for {} s", self.address(), patience.as_secs_f32())),
+    /// If the request fails, or does not complete within `timeout`.
+    pub(crate) async fn get(&self, path: &str, timeout: Duration) -> Result<Response, ClientError> {
+        match tokio::time::timeout(timeout, self.exchange(path)).await {
+            Ok(result) => result.map_err(|cause| ClientError::Request { address: self.address(), cause }),
+            Err(_) => Err(ClientError::Timeout { address: self.address(), timeout }),
         }
     }
 
-    async fn exchange(&self, path: &str) -> Result<Answer, String> {
+    async fn exchange(&self, path: &str) -> Result<Response, HttpError> {
         let mut request = Request::get(format!("{}{path}", self.prefix))
             .header(HOST, self.address())
             .header(CONNECTION, "close");
         if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, token);
         }
-        let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
-        let stream = TcpStream::connect((&*self.host, self.port)).await.map_err(|error| {
-            // Strip the "(os error N)" suffix from the message.
-            let text = error.to_string();
-            text.split(" (os error").next().unwrap_or(&text).to_owned()
-        })?;
+        let request = request.body(Empty::<Bytes>::new()).map_err(HttpError::InvalidRequest)?;
+        let stream = TcpStream::connect((&*self.host, self.port)).await.map_err(HttpError::Connect)?;
         let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|error| causes(&error))?;
-        let answer = pin!(async move {
-            let response = sender.send_request(request).await.map_err(|error| causes(&error))?;
+            http1::handshake(TokioIo::new(stream)).await.map_err(HttpError::Protocol)?;
+        let response = pin!(async move {
+            let response = sender.send_request(request).await.map_err(HttpError::Protocol)?;
             let status = response.status();
             let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-            Ok(Answer { status, body: body.map_err(|error| error.to_string())?.to_bytes() })
+            Ok(Response { status, body: body.map_err(HttpError::Body)?.to_bytes() })
         });
         // The connection future must be polled until the response is complete. It may finish before
         // the body has been read.
-        match select(answer, pin!(connection)).await {
-            Either::Left((answer, _)) => answer,
-            Either::Right((_, answer)) => answer.await,
+        match select(response, pin!(connection)).await {
+            Either::Left((result, _)) => result,
+            Either::Right((_, response)) => response.await,
         }
     }
 }
 
+/// The message of `error` without the suffix "(os error N)".
+fn without_os_code(error: &io::Error) -> String {
+    let text = error.to_string();
+    text.split(" (os error").next().unwrap_or(&text).to_owned()
+}
+
 /// Formats a hyper error with its chain of sources, which hyper's `Display` omits.
-fn causes(error: &hyper::Error) -> String {
+fn with_sources(error: &hyper::Error) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);
     while let Some(inner) = cause {
@@ -164,25 +212,25 @@ mod tests {
             assert_eq!((client.address().as_str(), client.prefix.as_str()), (address, prefix), "{url}");
         }
         for url in ["", "https://127.0.0.1:9883", "http://", "http://me@host:1", "a b", "::1"] {
-            let why = Client::new(url).expect_err(url);
-            assert!(why.contains("write it like http://127.0.0.1:9883"), "{why}");
+            let message = Client::new(url).expect_err(url).to_string();
+            assert!(message.contains("write it like http://127.0.0.1:9883"), "{message}");
         }
     }
 
     #[test]
     fn token_is_read_from_first_line_of_file() {
-        let folder = tempfile::tempdir().expect("there is room for a folder");
-        let path = folder.path().join("token");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("token");
         let client = || Client::new("h:1").expect("a URL");
-        for (text, why) in
-            [("\na", "its first line is empty"), ("a\u{1b}b", "characters that no token can have")]
+        for (text, message) in
+            [("\na", "its first line is empty"), ("a\u{1b}b", "not allowed in an HTTP header")]
         {
-            fs::write(&path, text).expect("the folder is writable");
-            assert!(client().with_token_file(&path).expect_err(text).contains(why));
+            fs::write(&path, text).expect("the directory is writable");
+            assert!(client().with_token_file(&path).expect_err(text).to_string().contains(message));
         }
-        fs::write(&path, "secret\nmore\n").expect("the folder is writable");
+        fs::write(&path, "secret\nmore\n").expect("the directory is writable");
         let client = client().with_token_file(&path).expect("a token");
         assert_eq!(client.token.as_ref().and_then(|token| token.to_str().ok()), Some("Bearer secret"));
-        assert!(!format!("{client:?}").contains("secret"), "it is not shown");
+        assert!(!format!("{client:?}").contains("secret"), "Debug output hides the token");
     }
 }

@@ -1,18 +1,19 @@
 //! Queries all reachable members, so that any node can serve the API for the whole cluster.
 
-use super::merge::{self, Answers};
-use super::overview::{self, Known};
+use super::merge::{self, Responses};
+use super::overview::{self, MemberLink};
 use crate::admin_client::OperatorClient;
+use crate::admin_types::cluster as types;
 use crate::config::ClusterOptions;
 use crate::node::SharedNode;
-use crate::node::inspect::request::{ApiRequest, Query};
+use crate::node::inspect::request::{ApiRequest, RequestError};
 use crate::peer::Secret;
 use crate::transport::Net;
 use crate::util::address::Address;
 use crate::util::clock;
 use broker_core::ids::NodeId;
 use broker_core::membership::Directory;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,9 +21,22 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// Timeout for a member's response. A slower member is omitted from the result.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The node ID of a standalone node.
-const ALONE: NodeId = NodeId(1);
+const STANDALONE: NodeId = NodeId(1);
+
+/// The reason why a request below `/api` fails.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ApiError {
+    #[error(
+        "unknown route {0}; use /api/cluster, /api/clients, /api/sessions, /api/topics, /api/events or /api/trace"
+    )]
+    UnknownRoute(String),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("cannot decode this node's own response: {0}; this is a bug in Quorate, please report it")]
+    Decode(#[from] serde_json::Error),
+}
 
 /// Serves cluster-wide API requests from this node.
 pub(super) struct Cluster<N: Net> {
@@ -41,7 +55,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         cluster: Option<&ClusterOptions>,
         secret: Secret,
     ) -> Self {
-        let own = cluster.map_or(ALONE, |cluster| NodeId(cluster.node));
+        let own = cluster.map_or(STANDALONE, |cluster| NodeId(cluster.node));
         let membership =
             cluster.map(|cluster| (cluster.clone(), OperatorClient::new(net.clone(), cluster, secret)));
         Cluster { node, own, membership, connections: RefCell::default() }
@@ -52,65 +66,60 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         &self.node
     }
 
-    /// Handles a cluster-wide API request. `path` excludes the `/api` prefix.
-    ///
-    /// # Errors
-    /// If the path is unknown or the query is invalid.
-    pub(super) async fn answer(&self, path: &str, query: &str) -> Result<Value, String> {
-        let fields = Query::parse(query);
-        let limit = fields.list_query().map_err(|error| error.to_string())?.limit;
-        match path {
-            "/cluster" => self.picture().await,
-            "/clients" => {
-                let answers = self.ask(|_| format!("/clients?{query}")).await?;
-                Ok(merge::clients(&answers, fields.get("sort").unwrap_or_default(), limit))
-            }
-            "/sessions" => {
-                let answers = self.ask(|_| format!("/sessions?{query}")).await?;
-                Ok(self.with_completeness(merge::sessions(&answers, limit), &answers))
-            }
-            "/topics" => {
-                let answers = self.ask(|_| format!("/topics?{query}")).await?;
-                Ok(self.with_completeness(merge::topics(&answers, limit), &answers))
-            }
-            "/events" => {
-                let after = parse_cursors(fields.get("after").unwrap_or_default());
-                let path = |node: NodeId| format!("/events?after={}", after.get(&node).unwrap_or(&0));
-                Ok(merge::events(&self.ask(path).await?))
-            }
-            _ => Err(format!(
-                "there is no /api{path}; there are /api/cluster, /api/clients, /api/sessions, /api/topics, /api/events and /api/trace"
-            )),
-        }
-    }
-
-    /// Adds the `is_complete` field to a merged list: whether the list covers all shards.
-    fn with_completeness(&self, mut list: Value, answers: &Answers) -> Value {
-        list["is_complete"] = json!(overview::is_complete(&self.node.borrow().health(), answers));
-        list
-    }
-
-    async fn picture(&self) -> Result<Value, String> {
-        let answers = self.ask(|_| "/node".to_owned()).await?;
-        let known = self.known();
+    /// The nodes, shards, health and alerts of the cluster.
+    pub(super) async fn overview(&self) -> Result<types::Cluster, ApiError> {
+        let responses = self.query_all(|_| "/node".to_owned()).await?;
+        let links = self.member_links();
         let node = self.node.borrow();
-        let directory = node.directory();
         let cluster = self.membership.as_ref().map(|(cluster, _)| cluster);
-        let health = overview::merged_health(node.health(), &answers);
-        Ok(json!({
-            "asked": self.own.0,
-            "time_ms": clock::wall().as_millis(),
-            "cluster": cluster.map(|cluster| &cluster.name),
-            "architecture": cluster.map_or("centralized", |cluster| cluster.architecture.name()),
-            "nodes": overview::nodes(&known, &health, directory, &answers),
-            "shards": overview::shards(&health, &answers),
-            "health": overview::summary(&health, &answers),
-            "alerts": merge::alerts(&answers),
-        }))
+        let health = overview::merged_health(node.health(), &responses);
+        Ok(types::Cluster {
+            served_by: self.own.0,
+            time_ms: clock::wall().as_millis(),
+            cluster: cluster.map(|cluster| cluster.name.clone()),
+            architecture: Some(
+                cluster.map_or("centralized", |cluster| cluster.architecture.name()).to_owned(),
+            ),
+            nodes: overview::nodes(&links, &health, node.directory(), &responses),
+            shards: overview::shards(&health, &responses),
+            health: overview::summary(&health, &responses),
+            alerts: merge::alerts(&responses),
+        })
+    }
+
+    /// The first `limit` clients that match the query string `query`, sorted by the field `sort`.
+    pub(super) async fn clients(
+        &self,
+        query: &str,
+        sort: &str,
+        limit: usize,
+    ) -> Result<types::Clients, ApiError> {
+        Ok(merge::clients(self.query_all(|_| format!("/clients?{query}")).await?, sort, limit))
+    }
+
+    /// The first `limit` sessions that match the query string `query`.
+    pub(super) async fn sessions(&self, query: &str, limit: usize) -> Result<types::Sessions, ApiError> {
+        let responses = self.query_all(|_| format!("/sessions?{query}")).await?;
+        let is_complete = overview::is_complete(&self.node.borrow().health(), &responses);
+        Ok(merge::sessions(responses, limit, is_complete))
+    }
+
+    /// The first `limit` retained messages and topic filters that match the query string `query`.
+    pub(super) async fn topics(&self, query: &str, limit: usize) -> Result<types::Topics, ApiError> {
+        let responses = self.query_all(|_| format!("/topics?{query}")).await?;
+        let is_complete = overview::is_complete(&self.node.borrow().health(), &responses);
+        Ok(merge::topics(responses, limit, is_complete))
+    }
+
+    /// The log lines after `cursors`; see [`parse_cursors`].
+    pub(super) async fn events(&self, cursors: &str) -> Result<types::Events, ApiError> {
+        let after = parse_cursors(cursors);
+        let path = |node: NodeId| format!("/events?after={}", after.get(&node).unwrap_or(&0));
+        Ok(merge::events(self.query_all(path).await?))
     }
 
     /// The address and connection state of every member, including this node.
-    fn known(&self) -> BTreeMap<NodeId, Known> {
+    fn member_links(&self) -> BTreeMap<NodeId, MemberLink> {
         let node = self.node.borrow();
         let lost = node.lost_members();
         let directory = node.directory().map(Directory::members).filter(|members| !members.is_empty());
@@ -127,11 +136,14 @@ impl<N: Net + Clone + 'static> Cluster<N> {
             None if configured.is_empty() => BTreeMap::from([(self.own, String::new())]),
             None => configured,
         };
-        let known = |(node, address): (NodeId, String)| {
-            let silence = lost.get(&node).filter(|_| node != self.own);
-            (node, Known { address, is_connected: silence.is_none(), silent_s: silence.copied().flatten() })
+        let link = |(node, address): (NodeId, String)| {
+            let downtime = lost.get(&node).filter(|_| node != self.own);
+            (
+                node,
+                MemberLink { address, is_connected: downtime.is_none(), down_s: downtime.copied().flatten() },
+            )
         };
-        addresses.into_iter().map(known).collect()
+        addresses.into_iter().map(link).collect()
     }
 
     /// Queries this node and, concurrently, all connected members. `path` gives the request path
@@ -139,30 +151,32 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     ///
     /// # Errors
     /// If the local node rejects the request. Members that fail are omitted instead.
-    pub(super) async fn ask(&self, path: impl Fn(NodeId) -> String) -> Result<Answers, String> {
-        let own = ApiRequest::parse(&path(self.own))
-            .and_then(|request| self.node.borrow_mut().inspect(&request))
-            .map_err(|error| error.to_string())?;
-        let mut answers = Answers::from([(self.own, own)]);
-        let Some((_, client)) = &self.membership else { return Ok(answers) };
-        let mut asked = JoinSet::new();
-        let others = self.known().into_iter().filter(|(node, known)| known.is_connected && *node != self.own);
-        for (node, known) in others {
-            let Ok(address) = known.address.parse::<Address>() else { continue };
-            let free = self.connections.borrow_mut().remove(&node);
-            let (mut client, path) = (free.unwrap_or_else(|| client.for_one(node, address)), path(node));
-            asked.spawn_local(async move {
-                let seen = timeout(ANSWER_MAX, client.inspect(&path)).await.ok()?.ok()??;
-                Some((node, client, serde_json::from_str(&seen).ok()?))
+    pub(super) async fn query_all<T: DeserializeOwned + 'static>(
+        &self,
+        path: impl Fn(NodeId) -> String,
+    ) -> Result<Responses<T>, ApiError> {
+        let own = self.node.borrow_mut().inspect(&ApiRequest::parse(&path(self.own))?)?;
+        let mut responses = Responses::from([(self.own, serde_json::from_value(own)?)]);
+        let Some((_, client)) = &self.membership else { return Ok(responses) };
+        let mut requests = JoinSet::new();
+        let others =
+            self.member_links().into_iter().filter(|(node, link)| link.is_connected && *node != self.own);
+        for (node, link) in others {
+            let Ok(address) = link.address.parse::<Address>() else { continue };
+            let idle = self.connections.borrow_mut().remove(&node);
+            let (mut client, path) = (idle.unwrap_or_else(|| client.for_one(node, address)), path(node));
+            requests.spawn_local(async move {
+                let body = timeout(RESPONSE_TIMEOUT, client.inspect(&path)).await.ok()?.ok()??;
+                Some((node, client, serde_json::from_str(&body).ok()?))
             });
         }
-        while let Some(answer) = asked.join_next().await {
-            if let Ok(Some((node, client, seen))) = answer {
+        while let Some(response) = requests.join_next().await {
+            if let Ok(Some((node, client, body))) = response {
                 self.connections.borrow_mut().insert(node, client);
-                answers.insert(node, seen);
+                responses.insert(node, body);
             }
         }
-        Ok(answers)
+        Ok(responses)
     }
 }
 

@@ -2,10 +2,11 @@
 //! health checks.
 //!
 //! ```text
-//!   browser, `quorate top` ──► server ──► cluster ──┬─► this node: `Node::look`
-//!   Prometheus ──────────────► server ──► metrics   └─► other members, via the operator protocol
+//!   browser, `quorate top` ──► routes ──► cluster ──┬─► this node: `Node::inspect`
+//!   Prometheus ──────────────► routes ──► metrics   └─► other members, via the admin protocol
 //! ```
-//! All endpoints are read-only. Data is collected only on request.
+//! All routes are read-only, and data is collected only on request. [`crate::admin_types`] defines
+//! the JSON.
 
 mod access_control;
 pub(crate) mod client;
@@ -14,7 +15,7 @@ mod merge;
 mod overview;
 mod routes;
 mod server;
+mod state;
 mod trace_stream;
 
-pub(crate) use start::{Access, start};
-mod start;
+pub(crate) use server::{Access, start};

@@ -1,143 +1,147 @@
 //! Renders the health model as the nodes and shards of `/api/cluster`. A number that no node has
 //! reported is `null`.
 
-use super::merge::Answers;
+use super::merge::Responses;
+use crate::admin_types::cluster::{HealthSummary, Node, Replica, Shard};
+use crate::admin_types::node::{NodeStatus, ShardStats};
 use broker_core::ids::NodeId;
 use broker_core::membership::{Directory, MemberState};
 use broker_core::view::health::{GroupHealth, GroupState, Health};
-use serde::Deserialize as _;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The state of this node's connection to a member.
 #[derive(Clone, Debug)]
-pub(super) struct Known {
+pub(super) struct MemberLink {
     pub(super) address: String,
     /// True if the member is connected or is this node. A refused member also counts as connected.
     pub(super) is_connected: bool,
     /// Seconds since the connection was lost. `None` if the member is connected or never was.
-    pub(super) silent_s: Option<u64>,
+    pub(super) down_s: Option<u64>,
 }
 
 /// Merges all nodes' observations of cluster health. Members of older versions report none.
-pub(super) fn merged_health(own: Health, answers: &Answers) -> Health {
-    let others = answers.iter().filter(|(node, _)| **node != own.node);
-    let others: Vec<Health> =
-        others.filter_map(|(_, answer)| Health::deserialize(answer.get("health")?).ok()).collect();
+pub(super) fn merged_health(own: Health, responses: &Responses<NodeStatus>) -> Health {
+    let others = responses.iter().filter(|(node, _)| **node != own.node);
+    let others: Vec<Health> = others.filter_map(|(_, response)| response.health.clone()).collect();
     Health::merge(&[vec![own], others].concat())
 }
 
 /// Whether the responses cover all sessions and messages of the cluster.
-pub(super) fn is_complete(health: &Health, answers: &Answers) -> bool {
+pub(super) fn is_complete<T>(health: &Health, responses: &Responses<T>) -> bool {
     match health.has_quorums() {
-        true => health.shards().all(|shard| shard.leader.is_some_and(|leader| answers.contains_key(&leader))),
-        false => health.members.iter().all(|member| answers.contains_key(member)),
+        true => {
+            health.shards().all(|shard| shard.leader.is_some_and(|leader| responses.contains_key(&leader)))
+        }
+        false => health.members.iter().all(|member| responses.contains_key(member)),
     }
 }
 
 /// The cluster-wide health summary.
-pub(super) fn summary(health: &Health, answers: &Answers) -> Value {
-    json!({
-        "has_quorums": health.has_quorums(),
-        "tolerated_failures": health.tolerance(),
-        "meta_group": health.meta().map(|meta| meta.state),
-        "problems": health.problems,
-        "missing_links": health.missing_links,
-        "is_complete": is_complete(health, answers),
-    })
+pub(super) fn summary(health: &Health, responses: &Responses<NodeStatus>) -> HealthSummary {
+    HealthSummary {
+        has_quorums: Some(health.has_quorums()),
+        tolerated_failures: health.tolerance(),
+        meta_group: health.meta().map(|meta| meta.state),
+        problems: health.problems.clone(),
+        missing_links: health.missing_links.iter().map(|(one, other)| (one.0, other.0)).collect(),
+        is_complete: is_complete(health, responses),
+    }
 }
 
 /// One row per node, including the node's own report if it responded.
 pub(super) fn nodes(
-    known: &BTreeMap<NodeId, Known>,
+    links: &BTreeMap<NodeId, MemberLink>,
     health: &Health,
     directory: Option<&Directory>,
-    answers: &Answers,
-) -> Vec<Value> {
-    let row = |(node, known): (&NodeId, &Known)| {
+    responses: &Responses<NodeStatus>,
+) -> Vec<Node> {
+    let row = |(node, link): (&NodeId, &MemberLink)| {
         let member = directory.and_then(|directory| directory.members().get(node));
-        let standing = member.map_or(MemberState::Serving, |member| member.standing);
+        let member_state = match member.map_or(MemberState::Serving, |member| member.standing) {
+            MemberState::Serving => "serves",
+            MemberState::Draining => "drained",
+            MemberState::Leaving => "leaving",
+        };
         // A node that has not joined yet knows the members only from its configuration.
         let is_up =
-            if health.members.contains(node) { health.reachable.contains(node) } else { known.is_connected };
-        json!({
-            "node": node.0,
-            "address": known.address,
-            "state": if is_up { "up" } else { "down" },
-            "is_broken": health.is_broken(*node),
-            "standing": match standing {
-                MemberState::Serving => "serves",
-                MemberState::Draining => "drained",
-                MemberState::Leaving => "leaving",
-            },
-            "weight": member.map_or(1, |member| member.weight.0),
-            "domain": member.map_or("", |member| &*member.domain),
-            "silent_s": known.silent_s.filter(|_| !is_up),
-            "report": answers.get(node).map(|answer| &answer["report"]),
-        })
+            if health.members.contains(node) { health.reachable.contains(node) } else { link.is_connected };
+        Node {
+            node: node.0,
+            address: link.address.clone(),
+            state: if is_up { "up" } else { "down" }.to_owned(),
+            is_broken: health.is_broken(*node),
+            member_state: member_state.to_owned(),
+            weight: member.map_or(1, |member| member.weight.0),
+            domain: member.map(|member| member.domain.clone()).unwrap_or_default(),
+            down_s: link.down_s.filter(|_| !is_up),
+            report: responses.get(node).and_then(|status| status.report.clone()),
+        }
     };
-    known.iter().map(row).collect()
+    links.iter().map(row).collect()
 }
 
 /// One row per shard. In architectures without quorums, each node counts as one shard.
-pub(super) fn shards(health: &Health, answers: &Answers) -> Vec<Value> {
+pub(super) fn shards(health: &Health, responses: &Responses<NodeStatus>) -> Vec<Shard> {
     match health.has_quorums() {
-        true => health.shards().map(|shard| replicated_shard(shard, answers)).collect(),
-        false => health.members.iter().map(|node| node_as_shard(*node, health, answers)).collect(),
+        true => health.shards().map(|shard| replicated_shard(shard, responses)).collect(),
+        false => health.members.iter().map(|node| node_as_shard(*node, health, responses)).collect(),
     }
 }
 
-fn replicated_shard(shard: &GroupHealth, answers: &Answers) -> Value {
-    let answer = shard.leader.and_then(|leader| answers.get(&leader));
-    let held = answer.map_or(&Value::Null, |answer| &answer["shards"][usize::from(shard.group.0)]["held"]);
-    let replicas: Vec<Value> = match held["behind"].as_object() {
-        Some(behind) => behind
+fn replicated_shard(shard: &GroupHealth, responses: &Responses<NodeStatus>) -> Shard {
+    let stats = shard.leader.and_then(|leader| reported_stats(responses, leader, shard.group.0.into()));
+    let replicas = match stats.and_then(|stats| stats.behind.as_ref()) {
+        Some(lags) => lags
             .iter()
-            .map(|(node, entries)| json!({ "node": node.parse::<u64>().unwrap_or_default(), "behind": entries }))
+            .map(|(node, behind)| Replica { node: node.parse().unwrap_or_default(), behind: *behind })
             .collect(),
-        None => shard.voters.iter().map(|node| json!({ "node": node.0, "behind": null })).collect(),
+        None => shard.voters.iter().map(|node| Replica { node: node.0, behind: None }).collect(),
     };
-    let row = json!({
-        "shard": shard.group,
-        "state": shard.state,
-        "leader": shard.leader,
-        "term": shard.term,
-        "has_quorum": shard.state != GroupState::NoQuorum,
-        "replicas": replicas,
-    });
-    with_contents(row, held)
-}
-
-fn node_as_shard(node: NodeId, health: &Health, answers: &Answers) -> Value {
-    let is_up = health.reachable.contains(&node);
-    let row = json!({
-        "shard": node.0,
-        "state": if is_up { GroupState::Led } else { GroupState::NoLeader },
-        "leader": is_up.then_some(node.0),
-        "term": 0,
-        "has_quorum": is_up,
-        "replicas": [{ "node": node.0, "behind": is_up.then_some(0) }],
-    });
-    with_contents(row, answers.get(&node).map_or(&Value::Null, |answer| &answer["shards"][0]["held"]))
-}
-
-/// Copies the statistics from the shard leader's report `held` into `row`. `held` is `null` if no
-/// leader responded.
-fn with_contents(mut row: Value, held: &Value) -> Value {
-    for (name, reported) in [
-        ("sessions", "sessions"),
-        ("messages", "queued_messages"),
-        ("bytes", "queued_bytes"),
-        ("retained", "retained"),
-    ] {
-        row[name] = held[reported].clone();
+    Shard {
+        shard: shard.group.0.into(),
+        state: shard.state,
+        leader: shard.leader.map(|leader| leader.0),
+        term: shard.term,
+        has_quorum: shard.state != GroupState::NoQuorum,
+        replicas,
+        ..with_stats(stats)
     }
-    row
+}
+
+fn node_as_shard(node: NodeId, health: &Health, responses: &Responses<NodeStatus>) -> Shard {
+    let is_up = health.reachable.contains(&node);
+    Shard {
+        shard: node.0,
+        state: if is_up { GroupState::Led } else { GroupState::NoLeader },
+        leader: is_up.then_some(node.0),
+        term: 0,
+        has_quorum: is_up,
+        replicas: vec![Replica { node: node.0, behind: is_up.then_some(0) }],
+        ..with_stats(reported_stats(responses, node, 0))
+    }
+}
+
+/// The statistics of the shard at `index`, if `leader` has responded and still leads that shard.
+fn reported_stats(responses: &Responses<NodeStatus>, leader: NodeId, index: usize) -> Option<&ShardStats> {
+    responses.get(&leader)?.shards.get(index)?.stats.as_ref()
+}
+
+/// A row in which only the statistics are set.
+fn with_stats(stats: Option<&ShardStats>) -> Shard {
+    stats.map_or_else(Shard::default, |stats| Shard {
+        sessions: stats.sessions,
+        messages: stats.queued_messages,
+        bytes: stats.queued_bytes,
+        retained: stats.retained,
+        ..Shard::default()
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Answers, Health, NodeId, Value, json, merged_health, shards, summary};
+    use super::{Health, NodeId, NodeStatus, Responses, merged_health, shards, summary};
+    use crate::admin_types::to_json;
+    use serde_json::{Value, json};
 
     /// A health observation by `node` in which nodes 1 and 2 are reachable and node 3 is not.
     fn observation(node: u32, state: &str, leader: Option<u32>, term: u64) -> Value {
@@ -145,28 +149,29 @@ mod tests {
         json!({ "node": node, "members": [1, 2, 3], "reachable": [1, 2], "groups": [shard] })
     }
 
-    fn answer(health: &Value, queued: u64) -> Value {
-        json!({ "health": health, "shards": [{ "held": { "behind": { "1": 0, "3": null }, "queued_messages": queued } }] })
+    fn response(health: &Value, queued: u64) -> NodeStatus {
+        let status = json!({ "health": health, "shards": [{ "held": { "behind": { "1": 0, "3": null }, "queued_messages": queued } }] });
+        serde_json::from_value(status).expect("a valid status")
     }
 
-    fn merged(answers: &Answers) -> Health {
-        let own = serde_json::from_value(answers[&NodeId(1)]["health"].clone()).expect("an observation");
-        merged_health(own, answers)
+    fn merged(responses: &Responses<NodeStatus>) -> Health {
+        let own = responses[&NodeId(1)].health.clone().expect("an observation");
+        merged_health(own, responses)
     }
 
     #[test]
     fn a_shard_shows_the_numbers_of_its_latest_leader() {
-        let answers = Answers::from([
-            (NodeId(1), answer(&observation(1, "led", Some(1), 4), 4)),
-            (NodeId(2), answer(&observation(2, "led", Some(2), 5), 5)),
+        let responses = Responses::from([
+            (NodeId(1), response(&observation(1, "led", Some(1), 4), 4)),
+            (NodeId(2), response(&observation(2, "led", Some(2), 5), 5)),
         ]);
-        let health = merged(&answers);
-        let shard = &shards(&health, &answers)[0];
+        let health = merged(&responses);
+        let shard = to_json(&shards(&health, &responses)[0]);
         assert_eq!(
             (&shard["leader"], &shard["messages"], &shard["replicas"][1]["behind"]),
             (&json!(2), &json!(5), &Value::Null)
         );
-        let summary = summary(&health, &answers);
+        let summary = to_json(&summary(&health, &responses));
         assert_eq!(summary["tolerated_failures"], json!({ "configured": 1, "now": 0 }));
         assert_eq!(summary["is_complete"], true);
     }
@@ -176,26 +181,26 @@ mod tests {
         for (state, leader, has_quorum) in
             [("no_quorum", None, false), ("no_leader", None, true), ("led", Some(2), true)]
         {
-            let answers = Answers::from([(NodeId(1), answer(&observation(1, state, leader, 4), 4))]);
-            let health = merged(&answers);
-            let shard = &shards(&health, &answers)[0];
+            let responses = Responses::from([(NodeId(1), response(&observation(1, state, leader, 4), 4))]);
+            let health = merged(&responses);
+            let shard = to_json(&shards(&health, &responses)[0]);
             assert_eq!(
                 (&shard["messages"], &shard["has_quorum"]),
                 (&Value::Null, &json!(has_quorum)),
                 "{state}"
             );
-            assert_eq!(summary(&health, &answers)["is_complete"], false, "{state}");
+            assert_eq!(to_json(&summary(&health, &responses))["is_complete"], false, "{state}");
         }
     }
 
     #[test]
     fn nodes_without_quorums_have_no_tolerance_and_a_missing_one_has_no_numbers() {
         let health = Health::unreplicated(NodeId(1), [(NodeId(2), false)]);
-        let answers = Answers::from([(NodeId(1), answer(&json!(health), 4))]);
+        let responses = Responses::from([(NodeId(1), response(&json!(health), 4))]);
         let queued: Vec<Value> =
-            shards(&health, &answers).iter().map(|shard| shard["messages"].clone()).collect();
+            shards(&health, &responses).iter().map(|shard| json!(shard.messages)).collect();
         assert_eq!(queued, [json!(4), Value::Null]);
-        let summary = summary(&health, &answers);
+        let summary = to_json(&summary(&health, &responses));
         assert_eq!((&summary["has_quorums"], &summary["tolerated_failures"]), (&json!(false), &Value::Null));
     }
 }

@@ -1,6 +1,11 @@
 //! Streams a cluster-wide packet trace as newline-delimited JSON, one object per packet.
 
-use super::server::{Body, Server};
+use super::cluster::ApiError;
+use super::merge::from_node;
+use super::state::{Body, Server};
+use crate::admin_types::cluster::TraceLine;
+use crate::admin_types::node::TracePage;
+use crate::admin_types::{Verbatim, to_json};
 use crate::node::inspect::request::{ApiRequest, Query};
 use crate::transport::Net;
 use broker_core::ids::NodeId;
@@ -8,24 +13,22 @@ use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::fmt::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The interval at which the nodes are polled for traced packets.
-const ASK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum duration of a trace, in case its reader has abandoned it.
 pub(super) const TRACE_DURATION_MAX: Duration = Duration::from_secs(600);
 
 /// The state of one streaming trace response.
-struct Reading<N: Net> {
+struct TraceReader<N: Net> {
     server: Rc<Server<N>>,
     /// The query string that selects the traced client or topic.
-    wanted: String,
+    filter: String,
     /// The sequence number of the last packet read from each node.
     after: BTreeMap<NodeId, u64>,
     end: Instant,
@@ -35,38 +38,41 @@ struct Reading<N: Net> {
 ///
 /// # Errors
 /// If the query does not name exactly one client or one valid topic filter.
-pub(super) fn begin<N: Net + Clone + 'static>(server: Rc<Server<N>>, query: &Query) -> Result<Body, String> {
+pub(super) fn start<N: Net + Clone + 'static>(
+    server: Rc<Server<N>>,
+    query: &Query,
+) -> Result<Body, ApiError> {
     let pair = |name: &str| query.get(name).map(|value| (name.to_owned(), value.to_owned()));
     let pairs: Vec<(String, String)> = ["client", "topic"].into_iter().filter_map(pair).collect();
-    let wanted = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
-    ApiRequest::parse(&format!("/trace?{wanted}")).map_err(|error| error.to_string())?;
-    let reading =
-        Reading { server, wanted, after: BTreeMap::new(), end: Instant::now() + TRACE_DURATION_MAX };
-    let lines = stream::unfold(reading, |mut reading| async {
-        let lines = reading.next().await?;
-        Some((Ok::<_, Infallible>(Frame::data(lines)), reading))
+    let filter = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
+    ApiRequest::parse(&format!("/trace?{filter}"))?;
+    let reader =
+        TraceReader { server, filter, after: BTreeMap::new(), end: Instant::now() + TRACE_DURATION_MAX };
+    let lines = stream::unfold(reader, |mut reader| async {
+        let lines = reader.next().await?;
+        Some((Ok::<_, Infallible>(Frame::data(lines)), reader))
     });
     Ok(Box::pin(StreamBody::new(lines)))
 }
 
-impl<N: Net + Clone + 'static> Reading<N> {
+impl<N: Net + Clone + 'static> TraceReader<N> {
     /// Waits for the next lines. Returns `None` when the trace has ended.
     async fn next(&mut self) -> Option<Bytes> {
         while Instant::now() < self.end {
             // The first poll starts the trace. Sleep before every later poll: under heavy traffic
             // each poll returns packets, and the nodes would otherwise be polled in a busy loop.
             if !self.after.is_empty() {
-                sleep(ASK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
             let path = |node| {
                 let after = self.after.get(&node).copied().unwrap_or_default();
-                format!("/trace?{}&after={after}", self.wanted)
+                format!("/trace?{}&after={after}", self.filter)
             };
-            let lines: String = match self.server.cluster.ask(path).await {
-                Ok(answers) => answers.iter().map(|(node, answer)| self.lines(*node, answer)).collect(),
-                Err(why) => {
+            let lines: String = match self.server.cluster.query_all(path).await {
+                Ok(pages) => pages.into_iter().map(|(node, page)| self.lines(node, page)).collect(),
+                Err(error) => {
                     self.end = Instant::now();
-                    return Some(format!("{}\n", json!({ "error": why })).into());
+                    return Some(encode(&TraceLine::Error { error: error.to_string() }).into());
                 }
             };
             if !lines.is_empty() {
@@ -76,18 +82,16 @@ impl<N: Net + Clone + 'static> Reading<N> {
         None
     }
 
-    fn lines(&mut self, node: NodeId, answer: &Value) -> String {
-        let mut lines = String::new();
-        let mut line = |value: &Value| writeln!(lines, "{value}").expect("a String takes everything");
-        if let Some(left_out @ 1..) = answer["left_out"].as_u64() {
-            line(&json!({ "node": node.0, "left_out": left_out }));
-        }
-        for packet in answer["packets"].as_array().into_iter().flatten() {
-            let mut packet = packet.clone();
-            packet["node"] = json!(node.0);
-            line(&packet);
-        }
-        self.after.extend(answer["last"].as_u64().map(|last| (node, last)));
-        lines
+    /// Encodes the packets of `node`, and advances that node's cursor.
+    fn lines(&mut self, node: NodeId, page: TracePage<Verbatim<()>>) -> String {
+        self.after.extend(page.last.map(|last| (node, last)));
+        let dropped =
+            (page.dropped > 0).then_some(TraceLine::Dropped { node: node.0, left_out: page.dropped });
+        let packets = from_node(node, page.packets).map(TraceLine::Packet);
+        dropped.into_iter().chain(packets).map(|line| encode(&line)).collect()
     }
+}
+
+fn encode(line: &TraceLine) -> String {
+    format!("{}\n", to_json(line))
 }

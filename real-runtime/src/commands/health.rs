@@ -1,6 +1,6 @@
 //! `quorate health`: a readiness probe for service managers and container runtimes.
 
-use crate::admin_api::client::{Answer, Client};
+use crate::admin_api::client::{Client, ClientError, Response};
 use crate::commands::node_selector::{self, node_args};
 use crate::error::Failure;
 use crate::util::escape::plain;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::runtime::Builder;
 
 /// Request timeout. A node that takes longer to respond cannot serve clients either.
-const PATIENCE: Duration = Duration::from_millis(2_500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// Defines the subcommand.
 pub(super) fn command() -> Command {
@@ -32,30 +32,42 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// If the node is not ready or does not respond. The exit status is then 1, the only failure status
 /// that Docker defines for health checks.
 fn run(client: &Client) -> Result<(), Failure> {
-    let runtime = Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))?;
-    let answer = runtime.block_on(client.get("/ready", PATIENCE));
+    let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| {
+        Failure::run(format!(
+            "cannot start the async runtime: {error}; check the resource limits of this process"
+        ))
+    })?;
+    let response = runtime.block_on(client.get("/ready", REQUEST_TIMEOUT));
     // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
-    match answer.and_then(|answer| judge(&client.address(), &answer)) {
+    match response.map_err(NotReady::from).and_then(|response| check_ready(client.address(), &response)) {
         Ok(()) => writeln!(io::stdout(), "ready")
             .map_err(|error| Failure::run(format!("cannot write to standard output: {error}"))),
-        Err(why) => Err(Failure::run(format!("not ready: {why}"))),
+        Err(error) => Err(Failure::run(format!("not ready: {error}"))),
     }
 }
 
-fn judge(address: &str, answer: &Answer) -> Result<(), String> {
-    let text = String::from_utf8_lossy(&answer.body);
+/// The reason why a node counts as not ready.
+#[derive(Debug, thiserror::Error)]
+enum NotReady {
+    #[error(transparent)]
+    NoResponse(#[from] ClientError),
+    /// The reason that the node gave, with control characters escaped.
+    #[error("{0}")]
+    Reported(String),
+    #[error("{address} returned 503 without a reason; check the node's log")]
+    NoReason { address: String },
+    #[error("{address} returned {status} for /ready; is that the address of `monitoring.listen`?")]
+    UnexpectedStatus { address: String, status: u16 },
+}
+
+fn check_ready(address: String, response: &Response) -> Result<(), NotReady> {
+    let text = String::from_utf8_lossy(&response.body);
     let reason = plain(text.lines().next().unwrap_or_default().trim());
-    match answer.status {
+    match response.status {
         StatusCode::OK => Ok(()),
-        StatusCode::SERVICE_UNAVAILABLE if !reason.is_empty() => Err(reason.into_owned()),
-        StatusCode::SERVICE_UNAVAILABLE => Err(format!("{address} says so, and gives no reason")),
-        status => Err(format!(
-            "{address} answers {} to /ready; is that the address of `monitoring.listen`?",
-            status.as_u16()
-        )),
+        StatusCode::SERVICE_UNAVAILABLE if !reason.is_empty() => Err(NotReady::Reported(reason.into_owned())),
+        StatusCode::SERVICE_UNAVAILABLE => Err(NotReady::NoReason { address }),
+        status => Err(NotReady::UnexpectedStatus { address, status: status.as_u16() }),
     }
 }

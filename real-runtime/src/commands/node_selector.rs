@@ -1,6 +1,6 @@
 //! Selects the node that `quorate health` and `quorate top` query over HTTP.
 
-use crate::admin_api::client::Client;
+use crate::admin_api::client::{Client, ClientError};
 use crate::commands::dev;
 use crate::commands::dev::DevArgs;
 use crate::config::{MONITORING_PORT, MonitoringOptions, Source};
@@ -27,13 +27,7 @@ pub(super) enum SelectError {
     /// `monitoring.listen` is empty.
     NoPlaintextListener,
     /// The URL or the token file is invalid.
-    Client(Box<dyn std::error::Error>),
-}
-
-impl SelectError {
-    fn client(error: impl Into<Box<dyn std::error::Error>>) -> Self {
-        SelectError::Client(error.into())
-    }
+    Client(ClientError),
 }
 
 impl fmt::Display for SelectError {
@@ -85,7 +79,7 @@ pub(super) fn find(options: &ArgMatches) -> Result<Client, SelectError> {
     }
     let default = SocketAddr::from((Ipv4Addr::LOCALHOST, MONITORING_PORT));
     match first_listening([default].into_iter().chain(dev::dashboards(&DevArgs::default()))) {
-        Some(address) => Client::new(&address.to_string()).map_err(SelectError::client),
+        Some(address) => Client::new(&address.to_string()).map_err(SelectError::Client),
         None => client(options),
     }
 }
@@ -112,9 +106,9 @@ fn client(options: &ArgMatches) -> Result<Client, SelectError> {
         Some(url) => Client::new(url),
         None => Client::new(&format!("http://{}", local_address(&configured.listen)?)),
     };
-    let client = client.map_err(SelectError::client)?;
+    let client = client.map_err(SelectError::Client)?;
     match options.get_one::<PathBuf>("token-file").or(configured.token_file.as_ref()) {
-        Some(path) => client.with_token_file(path).map_err(SelectError::client),
+        Some(path) => client.with_token_file(path).map_err(SelectError::Client),
         None => Ok(client),
     }
 }

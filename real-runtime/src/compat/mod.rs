@@ -6,6 +6,7 @@
 
 #![allow(deprecated, reason = "this module defines and re-exports the deprecated items")]
 
+mod audit_methods;
 #[cfg(not(madsim))]
 mod cli;
 #[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]

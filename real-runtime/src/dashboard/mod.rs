@@ -8,7 +8,7 @@ const STYLE: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 macro_rules! files {
-    ($($name:literal: $kind:ident,)*) => { &[$(($name, $kind, include_str!(concat!("assets/", $name))),)*] };
+    ($($name:literal: $media_type:ident,)*) => { &[$(($name, $media_type, include_str!(concat!("assets/", $name))),)*] };
 }
 
 const FILES: &[File] = files! {
@@ -36,24 +36,26 @@ const FILES: &[File] = files! {
 
 /// Returns the media type and content for a request path such as `/page/style.css`. `/` maps to
 /// `index.html`.
-pub(crate) fn at(path: &str) -> Option<(&'static str, &'static str)> {
-    let wanted = if path == "/" { "index.html" } else { path.strip_prefix("/page/")? };
-    FILES.iter().find(|(name, ..)| *name == wanted).map(|(_, kind, content)| (*kind, *content))
+pub(crate) fn asset(path: &str) -> Option<(&'static str, &'static str)> {
+    let requested = if path == "/" { "index.html" } else { path.strip_prefix("/page/")? };
+    FILES.iter().find(|(name, ..)| *name == requested).map(|(_, media_type, content)| (*media_type, *content))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{FILES, at};
+    use super::{FILES, asset};
     use std::collections::BTreeSet;
     use std::path::Path;
 
     #[test]
     fn every_file_of_the_page_is_served() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dashboard/assets");
-        let there =
-            std::fs::read_dir(folder).expect("it is there").map(|file| file.expect("readable").file_name());
-        let there: BTreeSet<String> = there.map(|name| name.into_string().expect("plain")).collect();
-        assert_eq!(FILES.iter().map(|(name, ..)| (*name).to_owned()).collect::<BTreeSet<_>>(), there);
-        assert!(at("/").is_some_and(|(_, page)| page.contains("<html")) && at("/page/../x").is_none());
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dashboard/assets");
+        let on_disk = std::fs::read_dir(dir)
+            .expect("the directory exists")
+            .map(|file| file.expect("readable").file_name());
+        let on_disk: BTreeSet<String> =
+            on_disk.map(|name| name.into_string().expect("a UTF-8 name")).collect();
+        assert_eq!(FILES.iter().map(|(name, ..)| (*name).to_owned()).collect::<BTreeSet<_>>(), on_disk);
+        assert!(asset("/").is_some_and(|(_, page)| page.contains("<html")) && asset("/page/../x").is_none());
     }
 }

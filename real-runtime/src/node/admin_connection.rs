@@ -89,7 +89,7 @@ impl<S: Stream> Node<S> {
                 AdminResponse::NotUnderstood,
             ),
         };
-        self.audit.tell("invited", json!({ "address": from.to_string(), "result": outcome }));
+        self.audit.record("invited", json!({ "address": from.to_string(), "result": outcome }));
         tracing::info!(name: "invited", target: "peers", %from, "a host presented an invitation: {outcome}");
         response
     }
@@ -172,7 +172,7 @@ async fn handle_request<S: Stream>(
             let details = json!({
                 "what": "members", "address": from.to_string(), "change": format!("{change:?}"), "result": outcome,
             });
-            shared.borrow_mut().audit.tell("changed", details);
+            shared.borrow_mut().audit.record("changed", details);
             tracing::info!(
                 name: "members_change_asked", target: "peers",
                 %from, ?change, "an operator requested a membership change: {outcome}"

@@ -236,8 +236,8 @@ impl<S: Stream> Node<S> {
         match error.downcast::<RejectedConnection>() {
             Ok(rejected) => {
                 let details = json!({ "address": rejected.peer.to_string(), "why": rejected.why });
-                self.audit.tell("refused", details);
-                self.events.unserved(now, &rejected);
+                self.audit.record("refused", details);
+                self.events.connection_rejected(now, &rejected);
                 false
             }
             Err(error) => {
@@ -266,14 +266,14 @@ impl<S: Stream> Node<S> {
     /// Replaces the passwords, if password authentication is enabled, and disconnects users that no
     /// longer exist.
     pub fn replace_passwords(&mut self, passwords: Arc<Passwords>) {
-        self.audit.tell("changed", json!({ "what": "users", "users": passwords.users() }));
+        self.audit.record("changed", json!({ "what": "users", "users": passwords.users() }));
         self.authenticator.replace_passwords(passwords);
         self.refresh_permissions();
     }
 
     /// Replaces the access rules, also for clients that are already connected.
     pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
-        self.audit.tell("changed", json!({ "what": "access rules", "rules": acl.len() }));
+        self.audit.record("changed", json!({ "what": "access rules", "rules": acl.len() }));
         self.authenticator.replace_acl(acl);
         self.refresh_permissions();
     }
@@ -465,7 +465,7 @@ impl<S: Stream> Node<S> {
             }
             Output::SendPeer { peer, frame } => self.send_peer(peer, frame),
             Output::Authenticate { conn, credentials } => {
-                self.audit.asks(conn, &credentials);
+                self.audit.on_connect(conn, &credentials);
                 self.authenticator.remember_user_without_client_id(conn, &credentials);
                 self.pending_auth.push((conn, credentials));
             }
@@ -487,7 +487,7 @@ impl<S: Stream> Node<S> {
                 {
                     self.apply_permissions(*conn, client_id, user.as_deref());
                 }
-                self.audit.note(&event);
+                self.audit.record_event(&event);
                 self.events.write(now, &event);
             }
         }

@@ -21,9 +21,9 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, SystemTime};
 
 /// Capacity of the queue to the writer thread, in lines.
-const WAITING_MAX: usize = 10_000;
+const QUEUED_MAX: usize = 10_000;
 /// Minimum interval between checks for a renamed or removed file.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const ROTATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Handle to the audit log. The default value is disabled and writes nothing.
 #[derive(Debug, Default)]
@@ -31,9 +31,9 @@ pub struct Audit {
     lines: Option<SyncSender<String>>,
     writer: Option<JoinHandle<()>>,
     /// Number of lines dropped since the last one that was queued.
-    left_out: u64,
+    dropped: u64,
     /// Peer address and user name of each connection whose CONNECT is still pending.
-    asking: BTreeMap<ConnId, (String, Option<String>)>,
+    pending_connects: BTreeMap<ConnId, (String, Option<String>)>,
 }
 
 impl Audit {
@@ -43,30 +43,33 @@ impl Audit {
     /// If the file cannot be opened.
     pub fn start(path: &Path) -> io::Result<Self> {
         let writer = Writer::open(path)?;
-        let (lines, waiting) = sync_channel(WAITING_MAX);
+        let (lines, queue) = sync_channel(QUEUED_MAX);
         let writer =
-            thread::Builder::new().name("audit".to_owned()).spawn(move || writer.write_all(&waiting))?;
+            thread::Builder::new().name("audit".to_owned()).spawn(move || writer.write_all(&queue))?;
         let mut audit = Audit { lines: Some(lines), writer: Some(writer), ..Audit::default() };
-        audit.tell("started", json!({ "version": env!("CARGO_PKG_VERSION"), "process": std::process::id() }));
+        audit.record(
+            "started",
+            json!({ "version": env!("CARGO_PKG_VERSION"), "process": std::process::id() }),
+        );
         Ok(audit)
     }
 
     /// Remembers the address and user name of a connecting client for its `connected` line.
-    pub fn asks(&mut self, conn: ConnId, credentials: &Credentials) {
+    pub fn on_connect(&mut self, conn: ConnId, credentials: &Credentials) {
         if self.lines.is_some() {
             let user = credentials.user_name.as_deref().map(str::to_owned);
-            self.asking.insert(conn, (credentials.peer.clone(), user));
+            self.pending_connects.insert(conn, (credentials.peer.clone(), user));
         }
     }
 
     /// Discards the pending CONNECT details of a closed connection.
     pub fn forget(&mut self, conn: ConnId) {
-        self.asking.remove(&conn);
+        self.pending_connects.remove(&conn);
     }
 
     /// Writes a `stopped` line, flushes the queue and joins the writer thread.
     pub fn finish(&mut self) {
-        self.tell("stopped", Value::Null);
+        self.record("stopped", Value::Null);
         self.lines = None;
         if let Some(writer) = self.writer.take() {
             // If the thread panicked, the panic message has already been printed.
@@ -75,18 +78,18 @@ impl Audit {
     }
 
     /// Records `event` if it is relevant to the audit log.
-    pub fn note(&mut self, event: &Event) {
+    pub fn record_event(&mut self, event: &Event) {
         if self.lines.is_none() {
             return;
         }
         match event {
             Event::Connected { conn, client_id, session_present, .. } => {
-                let (address, user) = self.asking.remove(conn).unwrap_or_default();
+                let (address, user) = self.pending_connects.remove(conn).unwrap_or_default();
                 let details = json!({
                     "connection": conn.0, "address": address, "client": &**client_id, "user": user,
                     "resumed": session_present,
                 });
-                self.tell("connected", details);
+                self.record("connected", details);
             }
             // No client was accepted on this connection. It was either a probe by a load balancer
             // or monitor, or a refused client, which already has a line.
@@ -94,7 +97,7 @@ impl Audit {
             Event::Disconnected { conn, client_id, code, why } => {
                 let details =
                     json!({ "connection": conn.0, "client": client_id.as_deref(), "code": code, "why": why });
-                self.tell("disconnected", details);
+                self.record("disconnected", details);
             }
             Event::ClientTrouble { conn, who, trouble, code, why } => {
                 let event = match trouble {
@@ -107,7 +110,7 @@ impl Audit {
                     "connection": conn.0, "address": who.peer, "client": who.client_id.as_deref(),
                     "user": who.user.as_deref(), "code": code, "why": why,
                 });
-                self.tell(event, details);
+                self.record(event, details);
             }
             _ => {}
         }
@@ -115,20 +118,20 @@ impl Audit {
 
     /// Queues a line for `event` with the non-null fields of `details`. Drops it if the queue is
     /// full.
-    pub fn tell(&mut self, event: &str, details: Value) {
+    pub fn record(&mut self, event: &str, details: Value) {
         let Some(lines) = &self.lines else { return };
         let mut line = Map::new();
         line.insert("time".to_owned(), Value::from(time(SystemTime::now())));
         line.insert("event".to_owned(), Value::from(event));
-        if self.left_out > 0 {
-            line.insert("left_out".to_owned(), Value::from(self.left_out));
+        if self.dropped > 0 {
+            line.insert("left_out".to_owned(), Value::from(self.dropped));
         }
         if let Value::Object(details) = details {
             line.extend(details.into_iter().filter(|(_, value)| !value.is_null()));
         }
         match lines.try_send(Value::Object(line).to_string()) {
-            Ok(()) => self.left_out = 0,
-            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => self.left_out += 1,
+            Ok(()) => self.dropped = 0,
+            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => self.dropped += 1,
         }
     }
 }
@@ -148,34 +151,34 @@ impl Writer {
     }
 
     fn write_all(mut self, lines: &Receiver<String>) {
-        let mut looked = SystemTime::now();
-        let mut works = true;
+        let mut checked_at = SystemTime::now();
+        let mut last_write_ok = true;
         while let Ok(line) = lines.recv() {
-            if looked.elapsed().is_ok_and(|passed| passed >= LOOK_EVERY) {
-                looked = SystemTime::now();
-                self.follow();
+            if checked_at.elapsed().is_ok_and(|elapsed| elapsed >= ROTATION_CHECK_INTERVAL) {
+                checked_at = SystemTime::now();
+                self.reopen_if_rotated();
             }
             let rest = std::iter::from_fn(|| lines.try_recv().ok());
             let written = std::iter::once(line)
-                .chain(rest.take(WAITING_MAX))
+                .chain(rest.take(QUEUED_MAX))
                 .try_for_each(|line| writeln!(self.file, "{}", escape_json(&line)))
                 .and_then(|()| self.file.flush());
             if let Err(error) = &written
-                && works
+                && last_write_ok
             {
                 tracing::error!(
                     name: "audit_failed", target: "auth",
-                    %error, file = %self.path.display(), "the audit cannot be written; the broker goes on"
+                    %error, file = %self.path.display(), "cannot write the audit log, so entries are lost; check the free space and the permissions of the file"
                 );
             }
-            works = written.is_ok();
+            last_write_ok = written.is_ok();
         }
     }
 
     /// Reopens the path if the file was renamed or removed, for example by `logrotate`.
-    fn follow(&mut self) {
-        let is_there = fs::metadata(&self.path).is_ok_and(|file| file.ino() == self.inode);
-        if !is_there && let Ok(new) = Writer::open(&self.path) {
+    fn reopen_if_rotated(&mut self) {
+        let is_same_file = fs::metadata(&self.path).is_ok_and(|file| file.ino() == self.inode);
+        if !is_same_file && let Ok(new) = Writer::open(&self.path) {
             *self = new;
         }
     }
@@ -189,11 +192,11 @@ impl fmt::Debug for Writer {
 
 /// Formats `at` as an RFC 3339 timestamp in UTC.
 fn time(at: SystemTime) -> String {
-    let passed = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let (days, seconds) = (passed.as_secs() / 86_400, passed.as_secs() % 86_400);
+    let elapsed = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let (days, seconds) = (elapsed.as_secs() / 86_400, elapsed.as_secs() % 86_400);
     let (year, month, day) = date(days);
     let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    let millis = passed.subsec_millis();
+    let millis = elapsed.subsec_millis();
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
 }
 
@@ -230,13 +233,13 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped_without_changing_the_value() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let path = folder.path().join("audit.log");
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        let path = dir.path().join("audit.log");
         let mut audit = Audit::start(&path).expect("writable");
         let client = "ü\u{7f}\u{85}\u{9b}2J\\\u{202e}\u{2066}\u{61c}\u{2028}\u{e0041}";
-        audit.tell("connected", json!({ "client": client }));
+        audit.record("connected", json!({ "client": client }));
         audit.finish();
-        let text = fs::read_to_string(&path).expect("it is there");
+        let text = fs::read_to_string(&path).expect("the file exists");
         let line = text.lines().nth(1).expect("the line after `started`");
         assert!(line.contains(r"ü\u007f\u0085\u009b2J\\\u202e\u2066\u061c\u2028\udb40\udc41"), "{line}");
         assert_eq!(serde_json::from_str::<Value>(line).expect("an object")["client"], client);
@@ -244,24 +247,24 @@ mod tests {
 
     #[test]
     fn renamed_file_is_recreated() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let path = folder.path().join("audit.log");
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        let path = dir.path().join("audit.log");
         let mut audit = Audit::start(&path).expect("writable");
         let wait_for = |text: &str| {
-            while !fs::read_to_string(&path).is_ok_and(|said| said.contains(text)) {
+            while !fs::read_to_string(&path).is_ok_and(|contents| contents.contains(text)) {
                 std::thread::yield_now();
             }
         };
         wait_for("started");
-        fs::rename(&path, folder.path().join("audit.log.1")).expect("it is there");
+        fs::rename(&path, dir.path().join("audit.log.1")).expect("the file exists");
         // The writer checks for a renamed file at most once a second.
         while !path.exists() {
-            audit.tell("changed", json!({ "what": "a name with \n and \" in it", "nothing": null }));
+            audit.record("changed", json!({ "what": "a name with \n and \" in it", "nothing": null }));
             std::thread::sleep(Duration::from_millis(50));
         }
-        audit.tell("changed", json!({ "what": "the last" }));
+        audit.record("changed", json!({ "what": "the last" }));
         wait_for("the last");
-        for line in fs::read_to_string(&path).expect("it is there").lines() {
+        for line in fs::read_to_string(&path).expect("the file exists").lines() {
             let line: Value = serde_json::from_str(line).expect("an object");
             assert!(line["event"] == "changed" && line.get("nothing").is_none());
         }

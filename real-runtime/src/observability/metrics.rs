@@ -18,36 +18,36 @@ type Label = (&'static str, String);
 
 /// Alert and certificate state to export as metrics.
 #[derive(Debug, Default)]
-pub(crate) struct Concerns {
+pub(crate) struct AlertMetrics {
     /// The names of the alerts that are active at this node.
-    pub(crate) alerts: BTreeSet<&'static str>,
+    pub(crate) alerts: BTreeSet<String>,
     /// The path of the node's certificate and its expiry time, in seconds since the Unix epoch.
     pub(crate) certificate: Option<(String, u64)>,
 }
 
 /// Renders the metrics in the Prometheus text format.
-pub(crate) fn text(numbers: NodeMetrics, health: Health, concerns: Concerns) -> String {
+pub(crate) fn text(node: NodeMetrics, health: Health, alert_metrics: AlertMetrics) -> String {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Scrape { numbers, health, concerns }));
+    registry.register_collector(Box::new(Scrape { node, health, alert_metrics }));
     let mut text = String::new();
-    prometheus_text::encode(&mut text, &registry).expect("a String takes everything");
+    prometheus_text::encode(&mut text, &registry).expect("writing to a String cannot fail");
     text
 }
 
 #[derive(Debug)]
 struct Scrape {
-    numbers: NodeMetrics,
+    node: NodeMetrics,
     health: Health,
-    concerns: Concerns,
+    alert_metrics: AlertMetrics,
 }
 
 impl Collector for Scrape {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut out = Out(&mut encoder);
-        let NodeMetrics { view, synced, machine, uptime_s } = &self.numbers;
+        let mut out = MetricWriter(&mut encoder);
+        let NodeMetrics { view, fsync_latency, host, uptime_s } = &self.node;
         let counters = &view.counters;
         let led = || view.shards.iter().filter_map(|shard| Some((shard.shard, shard.held.as_ref()?)));
-        let sum = |number: fn(&ShardStats) -> u64| led().map(|(_, held)| number(held)).sum::<u64>();
+        let sum = |number: fn(&ShardStats) -> u64| led().map(|(_, stats)| number(stats)).sum::<u64>();
 
         out.info("quorate_build", "Quorate version", &[("version", env!("CARGO_PKG_VERSION").to_owned())])?;
         out.gauge("quorate_uptime_seconds", "Time since the node started", *uptime_s)?;
@@ -56,9 +56,9 @@ impl Collector for Scrape {
         out.gauge(
             "quorate_sessions",
             "Sessions in the shards that this node leads",
-            sum(|held| held.sessions),
+            sum(|stats| stats.sessions),
         )?;
-        let subscriptions = view.clean_subscriptions + sum(|held| held.subscriptions);
+        let subscriptions = view.clean_subscriptions + sum(|stats| stats.subscriptions);
         out.gauge(
             "quorate_subscriptions",
             "Subscriptions in shards that this node leads, plus those of local clean sessions",
@@ -67,9 +67,9 @@ impl Collector for Scrape {
         out.gauge(
             "quorate_retained_messages",
             "Retained messages in shards that this node leads, excluding $SYS",
-            sum(|held| held.retained),
+            sum(|stats| stats.retained),
         )?;
-        out.gauge("quorate_stored_messages", "Queued and retained messages", sum(|held| held.messages))?;
+        out.gauge("quorate_stored_messages", "Queued and retained messages", sum(|stats| stats.messages))?;
 
         out.counter("quorate_messages_received", "PUBLISH packets from clients", counters.messages_received)?;
         out.counter("quorate_messages_sent", "PUBLISH packets to clients", counters.messages_sent)?;
@@ -103,26 +103,26 @@ impl Collector for Scrape {
             "Latency from proposal to commit, in shards that this node leads",
             &latency.replicated,
         )?;
-        out.histogram("quorate_sync_seconds", "Duration of a write-ahead log sync", synced)?;
+        out.histogram("quorate_sync_seconds", "Duration of an fsync of the write-ahead log", fsync_latency)?;
 
         encode_health(&mut out, &self.health)?;
         out.gauge("quorate_shards_led", "Shards that this node leads", led().count() as u64)?;
         let by_shard = |number: fn(&ShardStats) -> u64| {
-            led().map(move |(shard, held)| ([("shard", shard.0.to_string())], number(held)))
+            led().map(move |(shard, stats)| ([("shard", shard.0.to_string())], number(stats)))
         };
         out.gauges("quorate_shard_leader", "1 for each shard that this node leads", by_shard(|_| 1))?;
         out.gauges(
             "quorate_shard_queued_messages",
             "Queued messages per shard that this node leads",
-            by_shard(|held| held.queued_messages),
+            by_shard(|stats| stats.queued_messages),
         )?;
         out.gauges(
             "quorate_shard_queued_bytes",
             "Queued bytes per shard that this node leads",
-            by_shard(|held| held.queued_bytes),
+            by_shard(|stats| stats.queued_bytes),
         )?;
-        let lag = led().flat_map(|(shard, held)| {
-            held.behind.iter().filter_map(move |(member, entries)| {
+        let lag = led().flat_map(|(shard, stats)| {
+            stats.behind.iter().filter_map(move |(member, entries)| {
                 Some(([("shard", shard.0.to_string()), ("member", member.to_string())], (*entries)?))
             })
         });
@@ -132,27 +132,27 @@ impl Collector for Scrape {
             lag,
         )?;
 
-        let Concerns { alerts, certificate } = &self.concerns;
-        let alerts = alerts.iter().map(|alert| ([("alert", (*alert).to_owned())], 1));
+        let AlertMetrics { alerts, certificate } = &self.alert_metrics;
+        let alerts = alerts.iter().map(|alert| ([("alert", alert.clone())], 1));
         out.gauges("quorate_alert_active", "1 for each alert that is active at this node", alerts)?;
-        let until = certificate.iter().map(|(file, until)| ([("file", file.clone())], *until));
-        out.gauges("quorate_certificate_expiry_seconds", "Certificate expiry time, in Unix time", until)?;
+        let expiry = certificate.iter().map(|(file, expiry)| ([("file", file.clone())], *expiry));
+        out.gauges("quorate_certificate_expiry_seconds", "Certificate expiry time, in Unix time", expiry)?;
 
         let sizes = [
-            ("quorate_disk_free_bytes", "Free space on the data disk", machine.disk_free_bytes),
-            ("quorate_disk_total_bytes", "Total size of the data disk", machine.disk_total_bytes),
-            ("quorate_data_bytes", "Size of the data directory", machine.disk_used_bytes),
-            ("process_resident_memory_bytes", "Resident memory", machine.memory_bytes),
+            ("quorate_disk_free_bytes", "Free space on the data disk", host.disk_free_bytes),
+            ("quorate_disk_total_bytes", "Total size of the data disk", host.disk_total_bytes),
+            ("quorate_data_bytes", "Size of the data directory", host.disk_used_bytes),
+            ("process_resident_memory_bytes", "Resident memory", host.memory_bytes),
         ];
         for (name, help, bytes) in sizes {
             bytes.map_or(Ok(()), |bytes| out.gauge(name, help, bytes))?;
         }
-        out.counter("process_cpu_seconds", "CPU time used", machine.cpu_ms as f64 / 1_000.0)
+        out.counter("process_cpu_seconds", "CPU time used", host.cpu_ms as f64 / 1_000.0)
     }
 }
 
 /// Writes the metrics of the health model.
-fn encode_health(out: &mut Out<'_, '_>, health: &Health) -> fmt::Result {
+fn encode_health(out: &mut MetricWriter<'_, '_>, health: &Health) -> fmt::Result {
     out.gauge("quorate_ready", "1 if this node can serve clients", health.why_unready().is_none().into())?;
     let members = [("up", health.reachable.len()), ("down", health.unreachable().count())];
     let members = members.map(|(state, count)| ([("state", state.to_owned())], count as u64));
@@ -186,9 +186,9 @@ fn encode_health(out: &mut Out<'_, '_>, health: &Health) -> fmt::Result {
 }
 
 /// A wrapper around the encoder with one method per metric type.
-struct Out<'a, 'e>(&'a mut DescriptorEncoder<'e>);
+struct MetricWriter<'a, 'e>(&'a mut DescriptorEncoder<'e>);
 
-impl Out<'_, '_> {
+impl MetricWriter<'_, '_> {
     fn begin<'s>(
         &'s mut self,
         name: &'s str,

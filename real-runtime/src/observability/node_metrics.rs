@@ -9,9 +9,9 @@ pub(crate) struct NodeMetrics {
     /// The core's metrics.
     pub(crate) view: NodeView,
     /// Histogram of fsync latency.
-    pub(crate) synced: Latency,
+    pub(crate) fsync_latency: Latency,
     /// CPU, memory and disk usage.
-    pub(crate) machine: HostStats,
+    pub(crate) host: HostStats,
     /// Process uptime in seconds.
     pub(crate) uptime_s: u64,
 }

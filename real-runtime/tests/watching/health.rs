@@ -28,8 +28,8 @@ fn unready_node_is_reported_with_a_one_line_reason() {
     for (status, body, expected) in [
         (503, "3 shards have no leader\nmore", "not ready: 3 shards have no leader"),
         (503, "\u{1b}[2J", "not ready: \\u{1b}[2J"),
-        (503, "", "says so, and gives no reason"),
-        (404, "what?", "answers 404 to /ready; is that the address of `monitoring.listen`?"),
+        (503, "", "returned 503 without a reason"),
+        (404, "what?", "returned 404 for /ready; is that the address of `monitoring.listen`?"),
     ] {
         let node = Node::start(move |_| (status, body.to_owned()));
         let ended = health(&node.url());
@@ -43,11 +43,14 @@ fn unreachable_or_silent_node_fails_within_three_seconds() {
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
     let begun = Instant::now();
     let silent = health(&url);
-    assert!(silent.sentence(1).contains("has not answered for 2.5 s"), "{silent:?}");
+    assert!(silent.sentence(1).contains("did not respond within 2.5 s"), "{silent:?}");
     assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
     drop(listener);
     let gone = health(&url);
-    assert!(gone.sentence(1).contains("cannot be asked: Connection refused"), "{gone:?}");
+    assert!(
+        gone.sentence(1).contains("cannot query") && gone.sentence(1).contains("Connection refused"),
+        "{gone:?}"
+    );
     let wrong = health("ftp://here");
     assert!(wrong.sentence(1).contains("does not begin with http://"), "{wrong:?}");
 }

@@ -118,5 +118,5 @@ fn prints_plain_text_without_a_terminal() {
     assert!(ended.stdout.contains("\n\\u{1b}[2Jlamp  "), "{}", ended.stdout);
     let wanting = Node::start(|_| (401, String::new()));
     let refused = run(quorate().args(["top", "--once", "--url", &wanting.url()]));
-    assert!(refused.sentence(1).contains("give it with --token-file"), "{refused:?}");
+    assert!(refused.sentence(1).contains("pass that file with --token-file"), "{refused:?}");
 }

@@ -39,19 +39,19 @@ impl Fields<'_> {
 
     fn event(&self, message: &str) -> Option<Event> {
         Some(match message {
-            "recovered" => Event::Recovered {
+            "recovered the state from the write-ahead log" => Event::Recovered {
                 entries: self.number("entries")?,
                 last: Lsn(self.number("last")?),
                 sessions: self.number("sessions")?,
                 messages: self.number("messages")?,
             },
-            "connected" => Event::Connected {
+            "client connected" => Event::Connected {
                 conn: ConnId(self.number("conn")?),
                 client_id: self.text("client")?.into(),
                 protocol: u8::try_from(self.number("protocol")?).ok()?,
                 session_present: self.0.get("session_present")?.as_bool()?,
             },
-            "not delivered" => Event::Dropped {
+            "message dropped" => Event::Dropped {
                 client_id: Some(ByteString::from(self.text("client")?)).filter(|client| !client.is_empty()),
                 topic: self.text("topic")?.into(),
                 // The payload of a message begins with the message's name.
@@ -62,21 +62,23 @@ impl Fields<'_> {
                 client_id: self.text("client")?.into(),
                 why: session_end(self.text("why")?)?,
             },
-            "will sent" => Event::WillSent { client_id: self.text("client")?.into() },
-            "leading" => Event::Leading { shard: self.shard()?, term: self.number("term")? },
-            "handing over" => Event::HandingOver { shard: self.shard()?, to: self.node("to")? },
-            "holds a replica from now on" => Event::ReplicaBegun { shard: self.shard()? },
-            "the disk has room again" => Event::RoomAgain,
-            full if full.starts_with("the disk has no room") => Event::NoRoom,
-            "gave its replica up" => Event::ReplicaGivenUp { shard: self.shard()? },
-            "took the state of a shard from its leader" => {
+            "will message published" => Event::WillSent { client_id: self.text("client")?.into() },
+            "became the shard leader" => Event::Leading { shard: self.shard()?, term: self.number("term")? },
+            "transferring shard leadership" => {
+                Event::HandingOver { shard: self.shard()?, to: self.node("to")? }
+            }
+            "added a shard replica to this node" => Event::ReplicaBegun { shard: self.shard()? },
+            "the disk has free space again; writes are accepted" => Event::RoomAgain,
+            full if full.starts_with("the disk is full") => Event::NoRoom,
+            "removed a shard replica from this node" => Event::ReplicaGivenUp { shard: self.shard()? },
+            "installed a shard snapshot from the leader" => {
                 Event::StateTaken { shard: self.shard()?, from: self.node("from")? }
             }
-            "snapshot" => Event::Snapshot { upto: Lsn(self.number("upto")?) },
+            "starting a snapshot" => Event::Snapshot { upto: Lsn(self.number("upto")?) },
             dropped if dropped.starts_with("gateway dropped") => {
                 Event::GatewayDropped { shard: self.shard()?, node: self.node("gateway")? }
             }
-            refused if refused.starts_with("the node that says it is this member is refused") => {
+            refused if refused.starts_with("refused the node that claims to be member") => {
                 let all = [IdentityMismatch::OtherFolder, IdentityMismatch::OlderFolder];
                 let why = all.into_iter().find(|why| refused.contains(&why.to_string()))?;
                 Event::StrangerRefused { peer: self.node("peer")?, why }

@@ -67,8 +67,8 @@ pub(super) async fn prepare<N: Net + Clone>(
     if let Err(why) = member_certificate::verify(config) {
         tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");
     }
-    let monitoring = admin_api::Access::read(config).map_err(Failure::run)?;
-    let watch = alerts::watch(config, keys.clone()).map_err(Failure::run)?;
+    let monitoring = admin_api::Access::read(config).map_err(|error| Failure::run(error.to_string()))?;
+    let watch = alerts::watch(config, keys.clone()).map_err(|error| Failure::run(error.to_string()))?;
     let watch_alerts: NodeTask<N::Stream> = Box::new(move |node| drop(spawn_local(watch(node))));
     let admission = Admission::new(config.protection.admission());
     let net = SecureNet::new(net, keys)

@@ -1,6 +1,7 @@
 //! Derives rates from the nodes' cumulative counters, over a sliding window of a few seconds.
 
-use super::report::{Client, Clients, Cluster, Histogram, Report};
+use crate::admin_types::cluster::{Clients, Cluster, FromNode};
+use crate::admin_types::node::{Client, Histogram, Report};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The length of the sliding window, in milliseconds.
@@ -35,15 +36,15 @@ impl<T> Default for History<T> {
 
 impl<T> History<T> {
     /// Adds a sample taken at `now_ms`, and drops samples that the window no longer needs.
-    pub(super) fn add(&mut self, now_ms: u64, answer: T) {
-        self.0.push_back((now_ms, answer));
+    pub(super) fn add(&mut self, now_ms: u64, sample: T) {
+        self.0.push_back((now_ms, sample));
         while self.0.get(1).is_some_and(|(at, _)| at + WINDOW_MS <= now_ms) {
             self.0.pop_front();
         }
     }
 
     pub(super) fn newest(&self) -> Option<&T> {
-        self.0.back().map(|(_, answer)| answer)
+        self.0.back().map(|(_, sample)| sample)
     }
 }
 
@@ -56,7 +57,7 @@ impl History<Cluster> {
     }
 
     /// The cluster-wide p99 acknowledgement latency. `None` if the window has no acknowledgements.
-    pub(super) fn acknowledged(&self) -> Option<Latency> {
+    pub(super) fn ack_latency_p99(&self) -> Option<Latency> {
         let mut bounds: &[u64] = &[];
         let mut counts = Vec::new();
         let nodes = self.newest()?.nodes.iter();
@@ -68,11 +69,11 @@ impl History<Cluster> {
             }
             // A node of another version may use different histogram buckets.
             if new.bounds_us == bounds && old.bounds_us == bounds && new.counts.len() == counts.len() {
-                let grown = new.counts.iter().zip(&old.counts).map(|(new, old)| new.saturating_sub(*old));
-                counts.iter_mut().zip(grown).for_each(|(count, grown)| *count += grown);
+                let increase = new.counts.iter().zip(&old.counts).map(|(new, old)| new.saturating_sub(*old));
+                counts.iter_mut().zip(increase).for_each(|(count, increase)| *count += increase);
             }
         }
-        percentile(&Histogram { bounds_us: bounds.to_vec(), counts })
+        p99(&Histogram { bounds_us: bounds.to_vec(), counts, sum_us: 0 })
     }
 
     /// The oldest and the newest report of `node` since its last restart.
@@ -94,7 +95,7 @@ impl History<BTreeMap<Connection, Messages>> {
     }
 
     /// Messages per second received from and sent to `client`. `None` until there are two samples.
-    pub(super) fn rates(&self, client: &Client) -> Option<(f64, f64)> {
+    pub(super) fn rates(&self, client: &FromNode<Client>) -> Option<(f64, f64)> {
         let (now, _) = self.0.back()?;
         let connection = connection(client);
         let (then, old) = self.0.iter().find_map(|(at, counts)| Some((at, counts.get(&connection)?)))?;
@@ -105,32 +106,32 @@ impl History<BTreeMap<Connection, Messages>> {
 }
 
 fn report(cluster: &Cluster, node: u32) -> Option<&Report> {
-    cluster.nodes.iter().find(|other| other.node == node)?.report.as_ref()
+    cluster.nodes.iter().find(|other| other.node == node)?.report.as_deref()
 }
 
-fn connection(client: &Client) -> Connection {
+fn connection(client: &FromNode<Client>) -> Connection {
     (client.node, client.client.clone(), client.address.clone())
 }
 
-fn messages(client: &Client) -> Messages {
+fn messages(client: &FromNode<Client>) -> Messages {
     Messages { received: client.messages_received, sent: client.messages_sent }
 }
 
-fn percentile(histogram: &Histogram) -> Option<Latency> {
-    let all: u64 = histogram.counts.iter().sum();
-    let mut left = (all > 0).then(|| all - all / 100)?;
+fn p99(histogram: &Histogram) -> Option<Latency> {
+    let total: u64 = histogram.counts.iter().sum();
+    let mut remaining = (total > 0).then(|| total - total / 100)?;
     for (bound, count) in histogram.bounds_us.iter().zip(&histogram.counts) {
-        if *count >= left {
+        if *count >= remaining {
             return Some(Latency::AtMostUs(*bound));
         }
-        left -= count;
+        remaining -= count;
     }
     histogram.bounds_us.last().copied().map(Latency::OverUs)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Client, Clients, Cluster, History, Latency};
+    use super::{Client, Clients, Cluster, FromNode, History, Latency};
 
     fn cluster(uptime_s: u64, received: u64, counts: [u64; 3]) -> Cluster {
         let text = format!(
@@ -139,7 +140,7 @@ mod tests {
             "latency": {{"acknowledged": {{"bounds_us": [100, 500], "counts": {counts:?}}}}}}}}}]}}"#,
             uptime_s * 1_000
         );
-        serde_json::from_str(&text).expect("an answer")
+        serde_json::from_str(&text).expect("a valid response")
     }
 
     #[test]
@@ -147,27 +148,26 @@ mod tests {
         let mut history = History::default();
         let rate = |history: &History<Cluster>| history.rate(1, |report| report.counters.messages_received);
         history.add(0, cluster(100, 1_000, [0; 3]));
-        assert_eq!((rate(&history), history.acknowledged()), (None, None));
+        assert_eq!((rate(&history), history.ack_latency_p99()), (None, None));
         history.add(1_000, cluster(101, 1_100, [99, 1, 0]));
-        assert_eq!((rate(&history), history.acknowledged()), (Some(100.0), Some(Latency::AtMostUs(100))));
+        assert_eq!((rate(&history), history.ack_latency_p99()), (Some(100.0), Some(Latency::AtMostUs(100))));
         history.add(2_000, cluster(102, 1_400, [99, 1, 2]));
-        assert_eq!((rate(&history), history.acknowledged()), (Some(200.0), Some(Latency::OverUs(500))));
+        assert_eq!((rate(&history), history.ack_latency_p99()), (Some(200.0), Some(Latency::OverUs(500))));
         history.add(9_000, cluster(109, 1_400, [99, 1, 2]));
-        assert_eq!(rate(&history), Some(0.0), "what is old does not count");
+        assert_eq!(rate(&history), Some(0.0), "samples outside the window are ignored");
         history.add(10_000, cluster(1, 5, [0; 3]));
-        assert_eq!(rate(&history), None, "it was restarted");
+        assert_eq!(rate(&history), None, "the node has restarted");
         history.add(11_000, cluster(2, 15, [0; 3]));
         assert_eq!(rate(&history), Some(10.0));
     }
 
     #[test]
     fn client_rates_reset_on_reconnect() {
-        let client = |address: &str, messages_received| Client {
-            address: address.to_owned(),
-            messages_received,
-            ..Client::default()
+        let client = |address: &str, messages_received| FromNode {
+            item: Client { address: address.to_owned(), messages_received, ..Client::default() }.into(),
+            node: 1,
         };
-        let clients = |client: Client| Clients { total: 1, clients: vec![client] };
+        let clients = |client: FromNode<Client>| Clients { total: 1, clients: vec![client] };
         let mut history = History::default();
         history.add_clients(0, &clients(client("a:1", 10)));
         assert_eq!(history.rates(&client("a:1", 10)), None);

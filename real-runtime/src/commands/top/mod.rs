@@ -5,7 +5,6 @@
 
 mod history;
 mod poller;
-mod report;
 mod screen;
 mod state;
 mod summary;
@@ -25,7 +24,7 @@ use clap::{ArgMatches, Command};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyEventKind};
 use screen::Theme;
-use state::{Answer, Next, State};
+use state::{Action, PollResult, State};
 use std::future::poll_fn;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -38,8 +37,8 @@ const KEY_POLL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A message from a background thread to the UI thread.
 #[derive(Debug)]
-enum News {
-    Answer(Box<Answer>),
+enum Message {
+    Polled(Box<PollResult>),
     /// A termination signal arrived.
     Stop,
 }
@@ -71,62 +70,64 @@ fn run(client: Client, is_once: bool) -> Result<(), Failure> {
         return print(&client);
     }
     let state = State::new(client.address());
-    let (news, comes) = channel();
+    let (sender, receiver) = channel();
     // Install signal handlers before entering raw mode, so that a signal cannot leave the terminal
     // in that mode.
     let (signals, runtime) = (runtime()?, runtime()?);
     let mut stop = {
-        let _inside = signals.enter();
-        StopSignals::install().map_err(|error| Failure::run(format!("cannot catch signals: {error}")))?
+        let _runtime_guard = signals.enter();
+        StopSignals::install()
+            .map_err(|error| Failure::run(format!("cannot install signal handlers: {error}")))?
     };
-    let stopped = news.clone();
+    let stop_sender = sender.clone();
     thread::spawn(move || {
         signals.block_on(poll_fn(|context| stop.poll_next(context)));
         // If the receiver is gone, the program is already exiting.
-        let _ = stopped.send(News::Stop);
+        let _ = stop_sender.send(Message::Stop);
     });
-    let (ask, questions) = channel();
-    let first = state.question();
+    let (request_sender, requests) = channel();
+    let first = state.request();
     thread::spawn(move || {
-        poller::poll_node(&runtime, &client, first, &questions, |answer| {
-            news.send(News::Answer(Box::new(answer))).is_ok()
+        poller::poll_node(&runtime, &client, first, &requests, |poll| {
+            sender.send(Message::Polled(Box::new(poll))).is_ok()
         });
     });
     // `try_init` installs a panic hook that restores the terminal.
-    let shown = ratatui::try_init().and_then(|mut terminal| show(&mut terminal, state, &comes, &ask));
+    let result =
+        ratatui::try_init().and_then(|mut terminal| show(&mut terminal, state, &receiver, &request_sender));
     ratatui::restore();
-    shown
+    result
         .map_err(|error| Failure::run(format!("cannot use this terminal: {error}; try `quorate top --once`")))
 }
 
 fn show(
     terminal: &mut DefaultTerminal,
     mut state: State,
-    news: &Receiver<News>,
-    ask: &Sender<state::Question>,
+    messages: &Receiver<Message>,
+    request_sender: &Sender<state::ListRequest>,
 ) -> io::Result<()> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let theme = match std::env::var_os("NO_COLOR") {
         Some(set) if !set.is_empty() => Theme::Plain,
         _ => Theme::Colored,
     };
     loop {
-        state.now_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+        state.now_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         terminal.draw(|frame| screen::draw(frame, &state, theme))?;
         if event::poll(KEY_POLL_TIMEOUT)?
             && let Event::Key(key) = event::read()?
             && key.kind != KeyEventKind::Release
         {
-            match state.press(key) {
-                Next::Show => {}
-                Next::Ask => ask.send(state.question()).map_err(io::Error::other)?,
-                Next::Quit => return Ok(()),
+            match state.on_key(key) {
+                Action::Redraw => {}
+                Action::Poll => request_sender.send(state.request()).map_err(io::Error::other)?,
+                Action::Quit => return Ok(()),
             }
         }
-        for news in news.try_iter() {
-            match news {
-                News::Answer(answer) => state.take(*answer),
-                News::Stop => return Ok(()),
+        for message in messages.try_iter() {
+            match message {
+                Message::Polled(poll) => state.apply(*poll),
+                Message::Stop => return Ok(()),
             }
         }
     }
@@ -138,11 +139,13 @@ fn print(client: &Client) -> Result<(), Failure> {
     let mut state = State::new(client.address());
     for at in 0..2 {
         if at > 0 {
-            thread::sleep(poller::EVERY);
+            thread::sleep(poller::INTERVAL);
         }
-        let said = runtime.block_on(poller::ask(client, &state.question())).map_err(Failure::run)?;
-        let at_ms = at * u64::try_from(poller::EVERY.as_millis()).unwrap_or(u64::MAX);
-        state.take(Answer { at_ms, said: Ok(said) });
+        let responses = runtime
+            .block_on(poller::fetch(client, &state.request()))
+            .map_err(|error| Failure::run(error.to_string()))?;
+        let at_ms = at * u64::try_from(poller::INTERVAL.as_millis()).unwrap_or(u64::MAX);
+        state.apply(PollResult { at_ms, result: Ok(responses) });
     }
     match writeln!(io::stdout(), "{}", text::text(&state)) {
         // The reader, such as `head`, closed the pipe early. That is not an error.
@@ -152,8 +155,9 @@ fn print(client: &Client) -> Result<(), Failure> {
 }
 
 fn runtime() -> Result<Runtime, Failure> {
-    Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::run(format!("cannot start: {error}; see to the limits of this process")))
+    Builder::new_current_thread().enable_all().build().map_err(|error| {
+        Failure::run(format!(
+            "cannot start the async runtime: {error}; check the resource limits of this process"
+        ))
+    })
 }

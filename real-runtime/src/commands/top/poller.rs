@@ -1,8 +1,8 @@
 //! Polls the node's API on a thread separate from the UI thread.
 
-use super::report::{Clients, Cluster, Sessions};
-use super::state::{Answer, List, Question, View};
+use super::state::{List, ListRequest, PollError, PollResult, View};
 use crate::admin_api::client::Client;
+use crate::admin_types::cluster::{Clients, Cluster, Sessions};
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -10,32 +10,32 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 /// The polling interval.
-pub(super) const EVERY: Duration = Duration::from_secs(1);
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// The request timeout. It is generous because the node itself waits for unresponsive members.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of clients or sessions to list.
 const ROWS_MAX: usize = 1_000;
 
-/// Polls the node with the latest query from `questions` and passes each result to `answered`,
-/// until `answered` returns false or the channel is closed.
+/// Polls the node with the latest query from `requests` and passes each result to `on_result`,
+/// until `on_result` returns false or the channel is closed.
 pub(super) fn poll_node(
     runtime: &Runtime,
     client: &Client,
-    mut question: Question,
-    questions: &Receiver<Question>,
-    answered: impl Fn(Answer) -> bool,
+    mut request: ListRequest,
+    requests: &Receiver<ListRequest>,
+    on_result: impl Fn(PollResult) -> bool,
 ) {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
-        let asked_at = Instant::now();
-        let said = runtime.block_on(ask(client, &question));
-        let at_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-        if !answered(Answer { at_ms, said }) {
+        let polled_at = Instant::now();
+        let result = runtime.block_on(fetch(client, &request));
+        let at_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        if !on_result(PollResult { at_ms, result }) {
             return;
         }
-        match questions.recv_timeout(EVERY.saturating_sub(asked_at.elapsed())) {
+        match requests.recv_timeout(INTERVAL.saturating_sub(polled_at.elapsed())) {
             // If several queries are pending, only the latest matters.
-            Ok(next) => question = questions.try_iter().last().unwrap_or(next),
+            Ok(next) => request = requests.try_iter().last().unwrap_or(next),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
@@ -43,12 +43,12 @@ pub(super) fn poll_node(
 }
 
 /// Fetches the cluster status and the requested list once.
-pub(super) async fn ask(client: &Client, question: &Question) -> Result<(Cluster, List), String> {
+pub(super) async fn fetch(client: &Client, request: &ListRequest) -> Result<(Cluster, List), PollError> {
     let cluster = get(client, "/api/cluster").await?;
-    let search = escaped(&question.search);
-    let list = match question.view {
+    let search = percent_encode(&request.search);
+    let list = match request.view {
         View::Clients => {
-            let sort = question.field.map(|field| format!("&sort={field}")).unwrap_or_default();
+            let sort = request.field.map(|field| format!("&sort={field}")).unwrap_or_default();
             let path = format!("/api/clients?limit={ROWS_MAX}&search={search}{sort}");
             List::Clients(get::<Clients>(client, &path).await?)
         }
@@ -60,24 +60,22 @@ pub(super) async fn ask(client: &Client, question: &Question) -> Result<(Cluster
     Ok((cluster, list))
 }
 
-async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, String> {
-    let answer = client.get(path, PATIENCE).await?;
+async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, PollError> {
+    let response = client.get(path, REQUEST_TIMEOUT).await?;
     let address = client.address();
-    match answer.status {
-        StatusCode::OK => serde_json::from_slice(&answer.body)
-            .map_err(|error| format!("{address} does not answer as a node does ({error}); correct --url")),
-        StatusCode::UNAUTHORIZED => Err(format!(
-            "{address} wants the token of its `monitoring.token_file`; give it with --token-file"
-        )),
+    match response.status {
+        StatusCode::OK => serde_json::from_slice(&response.body)
+            .map_err(|cause| PollError::InvalidResponse { address, cause }),
+        StatusCode::UNAUTHORIZED => Err(PollError::Unauthorized { address }),
         status => {
-            let path = path.split('?').next().unwrap_or(path);
-            Err(format!("{address} answers {} to {path}", status.as_u16()))
+            let route = path.split('?').next().unwrap_or(path).to_owned();
+            Err(PollError::UnexpectedStatus { address, route, status: status.as_u16() })
         }
     }
 }
 
 /// Percent-encodes `text` for a query string.
-fn escaped(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     text.bytes().fold(String::new(), |url, byte| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => {
             url + char::from(byte).encode_utf8(&mut [0])
@@ -88,10 +86,10 @@ fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::escaped;
+    use super::percent_encode;
 
     #[test]
     fn search_string_cannot_inject_query_parameters() {
-        assert_eq!(escaped("a-1&sort=x #é"), "a-1%26sort%3Dx%20%23%C3%A9");
+        assert_eq!(percent_encode("a-1&sort=x #é"), "a-1%26sort%3Dx%20%23%C3%A9");
     }
 }

@@ -12,11 +12,11 @@
 //! q quit  / search ...                                     key help, or search input
 //! ```
 
-use super::report::Node;
 use super::state::{State, View};
 use super::summary;
 use super::table::{self, Column};
 use super::value::Value;
+use crate::admin_types::cluster::Node;
 use crate::util::escape::plain;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -39,7 +39,7 @@ pub(super) enum Theme {
 
 /// Renders `state` to the whole `frame`.
 pub(super) fn draw(frame: &mut Frame<'_>, state: &State, theme: Theme) {
-    let [standing, load, trouble, rest, keys] = Layout::vertical([
+    let [status, load, poll_error, rest, keys] = Layout::vertical([
         Constraint::Length(1),
         Constraint::Length(1),
         Constraint::Length(1),
@@ -47,15 +47,15 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &State, theme: Theme) {
         Constraint::Length(1),
     ])
     .areas(frame.area());
-    let style = if summary::is_degraded(state) { theme.bad() } else { theme.strong() };
-    let asking = || format!("asking {}", plain(&state.address));
-    frame.render_widget(Line::styled(summary::standing(state).unwrap_or_else(asking), style), standing);
+    let style = if summary::is_degraded(state) { theme.error() } else { theme.strong() };
+    let connecting = || format!("connecting to {}", plain(&state.address));
+    frame.render_widget(Line::styled(summary::status(state).unwrap_or_else(connecting), style), status);
     frame.render_widget(Line::raw(summary::load(state).unwrap_or_default()), load);
     // A stale fault tolerance would mislead, so a polling error replaces that line.
     let tolerance = || Line::raw(summary::tolerance(state).unwrap_or_default());
     frame.render_widget(
-        summary::trouble(state).map_or_else(tolerance, |why| Line::styled(why, theme.bad())),
-        trouble,
+        summary::poll_error(state).map_or_else(tolerance, |error| Line::styled(error, theme.error())),
+        poll_error,
     );
     if state.history.newest().is_some() {
         draw_tables(frame, rest, state, theme);
@@ -64,12 +64,12 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &State, theme: Theme) {
 }
 
 fn draw_tables(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
-    let alerts = alert_lines(state).into_iter().map(|alert| cut(&alert, usize::from(area.width)));
+    let alerts = alert_lines(state).into_iter().map(|alert| truncate(&alert, usize::from(area.width)));
     let alerts: Vec<String> = alerts.collect();
     let alerts_height = u16::try_from(alerts.len()).unwrap_or(u16::MAX);
     // The node table gets at most half of the height, and the list gets the rest.
-    let room = (area.height.saturating_sub(alerts_height) / 2).max(3);
-    let nodes = node_rows(state, theme, usize::from(room) - 1);
+    let rows_max = (area.height.saturating_sub(alerts_height) / 2).max(3);
+    let nodes = node_rows(state, theme, usize::from(rows_max) - 1);
     let nodes_height = u16::try_from(nodes.len() + 1).unwrap_or(u16::MAX);
     let [for_nodes, for_alerts, _, for_title, for_list] = Layout::vertical([
         Constraint::Length(nodes_height),
@@ -80,23 +80,23 @@ fn draw_tables(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
     ])
     .areas(area);
     draw_table(frame, for_nodes, &table::NODES, nodes, None, theme);
-    frame.render_widget(Text::from_iter(alerts).style(theme.bad()), for_alerts);
+    frame.render_widget(Text::from_iter(alerts).style(theme.error()), for_alerts);
     frame.render_widget(Line::styled(list_title(state), theme.strong()), for_title);
     draw_list(frame, for_list, state, theme);
 }
 
-/// One row per node, at most `room` rows. If not all fit, nodes that are down or broken come first.
-fn node_rows(state: &State, theme: Theme, room: usize) -> Vec<(Style, Vec<Value>)> {
+/// One row per node, at most `rows_max` rows. If not all fit, nodes that are down or broken come first.
+fn node_rows(state: &State, theme: Theme, rows_max: usize) -> Vec<(Style, Vec<Value>)> {
     let mut nodes: Vec<_> = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes).collect();
     let mut more = None;
-    if nodes.len() > room {
-        nodes.sort_by_key(|node| node.is_working());
-        let hidden = nodes.len() - (room - 1);
-        nodes.truncate(room - 1);
+    if nodes.len() > rows_max {
+        nodes.sort_by_key(|node| node.is_healthy());
+        let hidden = nodes.len() - (rows_max - 1);
+        nodes.truncate(rows_max - 1);
         more = Some((Style::new(), vec![Value::text("..."), Value::text(&format!("{hidden} more"))]));
     }
     let row = |node: &Node| {
-        let style = if node.is_working() { Style::new() } else { theme.bad() };
+        let style = if node.is_healthy() { Style::new() } else { theme.error() };
         (style, table::node(&state.history, node))
     };
     nodes.into_iter().map(row).chain(more).collect()
@@ -127,14 +127,14 @@ pub(super) fn list_title(state: &State) -> String {
     let reversed = if sorting.is_reversed { ", reversed" } else { "" };
     let search = match &*state.search {
         "" => String::new(),
-        search => format!(", with \"{}\"", plain(search)),
+        search => format!(", matching \"{}\"", plain(search)),
     };
     format!("{name}: {count}{search}, sorted by {by}{reversed}")
 }
 
 fn draw_list(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
-    let shown = state.rows.iter().skip(state.skipped).take(usize::from(area.height));
-    let rows = shown.map(|values| (Style::new(), values.clone())).collect();
+    let visible = state.rows.iter().skip(state.scroll_offset).take(usize::from(area.height));
+    let rows = visible.map(|values| (Style::new(), values.clone())).collect();
     draw_table(frame, area, state.view.columns(), rows, Some(state.sorting().column), theme);
 }
 
@@ -147,20 +147,20 @@ fn draw_table(
     sorted_by: Option<usize>,
     theme: Theme,
 ) {
-    let columns = fitting(columns, area.width);
-    let wanted = columns.iter().map(|column| match column.grows {
+    let columns = fitting_columns(columns, area.width);
+    let constraints = columns.iter().map(|column| match column.grows {
         true => Constraint::Min(column.width),
         false => Constraint::Length(column.width),
     });
-    let places = Layout::horizontal(wanted).spacing(COLUMN_SPACING).split(area);
-    let widths: Vec<u16> = places.iter().map(|place| place.width).collect();
-    let cell = |place: usize, text: &str| {
-        let line = Line::raw(cut(text, usize::from(widths[place])));
-        Cell::new(if columns[place].is_text { line } else { line.right_aligned() })
+    let areas = Layout::horizontal(constraints).spacing(COLUMN_SPACING).split(area);
+    let widths: Vec<u16> = areas.iter().map(|index| index.width).collect();
+    let cell = |index: usize, text: &str| {
+        let line = Line::raw(truncate(text, usize::from(widths[index])));
+        Cell::new(if columns[index].is_text { line } else { line.right_aligned() })
     };
-    let titles = columns.iter().enumerate().map(|(place, column)| {
-        let style = if sorted_by == Some(place) { theme.strong() } else { Style::new() };
-        cell(place, column.title).style(style)
+    let titles = columns.iter().enumerate().map(|(index, column)| {
+        let style = if sorted_by == Some(index) { theme.strong() } else { Style::new() };
+        cell(index, column.title).style(style)
     });
     let head = Row::new(titles.collect::<Vec<_>>()).style(theme.title());
     let rows = rows.into_iter().map(|(style, values)| {
@@ -168,7 +168,7 @@ fn draw_table(
             .iter()
             .take(columns.len())
             .enumerate()
-            .map(|(place, value)| cell(place, &value.to_string()));
+            .map(|(index, value)| cell(index, &value.to_string()));
         Row::new(cells.collect::<Vec<_>>()).style(style)
     });
     frame.render_widget(
@@ -178,7 +178,7 @@ fn draw_table(
 }
 
 /// The leading columns that fit in `width`, and at least one.
-fn fitting(columns: &'static [Column], width: u16) -> &'static [Column] {
+fn fitting_columns(columns: &'static [Column], width: u16) -> &'static [Column] {
     let ends = columns.iter().scan(0, |end, column| {
         *end += column.width + COLUMN_SPACING;
         Some(*end)
@@ -187,7 +187,7 @@ fn fitting(columns: &'static [Column], width: u16) -> &'static [Column] {
 }
 
 /// Truncates `text` to `width` terminal columns, marking the cut with an ellipsis.
-fn cut(text: &str, width: usize) -> String {
+fn truncate(text: &str, width: usize) -> String {
     if Line::raw(text).width() <= width {
         return text.to_owned();
     }
@@ -204,7 +204,7 @@ fn cut(text: &str, width: usize) -> String {
 
 fn keys_line(state: &State) -> String {
     if state.is_typing {
-        return format!("search: {}_   enter: keep  esc: clear", plain(&state.search));
+        return format!("search: {}_   enter: apply  esc: clear", plain(&state.search));
     }
     let other = match state.view {
         View::Clients => View::Sessions.name(),
@@ -215,7 +215,7 @@ fn keys_line(state: &State) -> String {
 
 impl Theme {
     /// The style for errors and alerts.
-    fn bad(self) -> Style {
+    fn error(self) -> Style {
         match self {
             Theme::Colored => Style::new().fg(Color::Red).add_modifier(Modifier::BOLD),
             Theme::Plain => Style::new().add_modifier(Modifier::BOLD),

@@ -2,9 +2,10 @@
 //! presses update it, and the screen renders it.
 
 use super::history::{History, Messages};
-use super::report::{Clients, Cluster, Sessions};
 use super::table::{self, Column};
 use super::value::Value;
+use crate::admin_api::client::ClientError;
+use crate::admin_types::cluster::{Clients, Cluster, Sessions};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::BTreeMap;
 
@@ -21,16 +22,16 @@ pub(super) struct State {
     pub(super) history: History<Cluster>,
     clients: History<BTreeMap<(u32, String, String), Messages>>,
     /// The error of the last poll, if it failed.
-    pub(super) trouble: Option<String>,
+    pub(super) poll_error: Option<PollError>,
     /// When the latest response arrived. Like `now_ms`, in milliseconds since the program started.
-    pub(super) answered_ms: u64,
+    pub(super) updated_ms: u64,
     pub(super) now_ms: u64,
     pub(super) view: View,
     sortings: [Sorting; 2],
     pub(super) search: String,
     pub(super) is_typing: bool,
     /// The scroll offset, in rows.
-    pub(super) skipped: usize,
+    pub(super) scroll_offset: usize,
     /// The number of matching rows, including those beyond the row limit.
     pub(super) total: u64,
     /// False if some shards did not respond. `total` is then a lower bound.
@@ -56,7 +57,7 @@ pub(super) struct Sorting {
 
 /// The parameters of the list request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Question {
+pub(super) struct ListRequest {
     pub(super) view: View,
     pub(super) search: String,
     /// The field that the node sorts by before it truncates the list. `None` for the default order.
@@ -65,13 +66,25 @@ pub(super) struct Question {
 
 /// The result of a poll, and its time in milliseconds since the program started.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct PollResult {
     pub(super) at_ms: u64,
-    /// The responses, or an error message.
-    pub(super) said: Result<(Cluster, List), String>,
+    pub(super) result: Result<(Cluster, List), PollError>,
 }
 
-/// The list returned for a [`Question`].
+/// The reason why a poll failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PollError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("{address} did not return a Quorate API response ({cause}); check --url")]
+    InvalidResponse { address: String, cause: serde_json::Error },
+    #[error("{address} requires the token in its `monitoring.token_file`; pass that file with --token-file")]
+    Unauthorized { address: String },
+    #[error("{address} returned {status} for {route}; check --url")]
+    UnexpectedStatus { address: String, route: String, status: u16 },
+}
+
+/// The list returned for a [`ListRequest`].
 #[derive(Debug)]
 pub(super) enum List {
     Clients(Clients),
@@ -80,10 +93,10 @@ pub(super) enum List {
 
 /// The action to take after a key press.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
-    Show,
+pub(super) enum Action {
+    Redraw,
     /// The query has changed, so poll again.
-    Ask,
+    Poll,
     Quit,
 }
 
@@ -111,14 +124,14 @@ impl State {
             address,
             history: History::default(),
             clients: History::default(),
-            trouble: None,
-            answered_ms: 0,
+            poll_error: None,
+            updated_ms: 0,
             now_ms: 0,
             view: View::default(),
             sortings: [by_messages, by_queue],
             search: String::new(),
             is_typing: false,
-            skipped: 0,
+            scroll_offset: 0,
             total: 0,
             is_complete: true,
             rows: Vec::new(),
@@ -129,26 +142,26 @@ impl State {
         self.sortings[self.view as usize]
     }
 
-    pub(super) fn question(&self) -> Question {
+    pub(super) fn request(&self) -> ListRequest {
         let field = self.view.columns()[self.sorting().column].field;
-        Question { view: self.view, search: self.search.clone(), field }
+        ListRequest { view: self.view, search: self.search.clone(), field }
     }
 
     /// Applies the result of a poll. After an error, the previous data stays on the screen.
-    pub(super) fn take(&mut self, answer: Answer) {
-        let (cluster, list) = match answer.said {
-            Ok(said) => said,
-            Err(why) => {
-                self.trouble = Some(why);
+    pub(super) fn apply(&mut self, poll: PollResult) {
+        let (cluster, list) = match poll.result {
+            Ok(responses) => responses,
+            Err(error) => {
+                self.poll_error = Some(error);
                 return;
             }
         };
-        self.trouble = None;
-        self.answered_ms = answer.at_ms;
-        self.history.add(answer.at_ms, cluster);
+        self.poll_error = None;
+        self.updated_ms = poll.at_ms;
+        self.history.add(poll.at_ms, cluster);
         match (self.view, list) {
             (View::Clients, List::Clients(list)) => {
-                self.clients.add_clients(answer.at_ms, &list);
+                self.clients.add_clients(poll.at_ms, &list);
                 (self.total, self.is_complete) = (list.total, true);
                 let row = |client| table::client(client, self.clients.rates(client));
                 self.rows = list.clients.iter().map(row).collect();
@@ -164,22 +177,22 @@ impl State {
     }
 
     /// Handles a key press.
-    pub(super) fn press(&mut self, key: KeyEvent) -> Next {
+    pub(super) fn on_key(&mut self, key: KeyEvent) -> Action {
         let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
-            KeyCode::Char('c') if is_control => return Next::Quit,
-            KeyCode::Char(_) if is_control => return Next::Show,
+            KeyCode::Char('c') if is_control => return Action::Quit,
+            KeyCode::Char(_) if is_control => return Action::Redraw,
             _ => {}
         }
-        let before = self.question();
+        let before = self.request();
         if self.is_typing {
             self.type_key(key.code);
-        } else if self.command(key.code) == Next::Quit {
-            return Next::Quit;
+        } else if self.command(key.code) == Action::Quit {
+            return Action::Quit;
         }
-        match self.question() == before {
-            true => Next::Show,
-            false => Next::Ask,
+        match self.request() == before {
+            true => Action::Redraw,
+            false => Action::Poll,
         }
     }
 
@@ -193,13 +206,13 @@ impl State {
             KeyCode::Esc => (self.is_typing, self.search) = (false, String::new()),
             _ => return,
         }
-        self.skipped = 0;
+        self.scroll_offset = 0;
     }
 
-    fn command(&mut self, key: KeyCode) -> Next {
+    fn command(&mut self, key: KeyCode) -> Action {
         let last = self.rows.len().saturating_sub(1);
         match key {
-            KeyCode::Char('q') => return Next::Quit,
+            KeyCode::Char('q') => return Action::Quit,
             KeyCode::Char('/') => self.is_typing = true,
             KeyCode::Esc => self.search.clear(),
             KeyCode::Char('s') | KeyCode::Right => self.sort_by(1),
@@ -211,24 +224,24 @@ impl State {
             }
             KeyCode::Tab | KeyCode::BackTab => {
                 self.view = if self.view == View::Clients { View::Sessions } else { View::Clients };
-                (self.rows, self.total, self.skipped) = (Vec::new(), 0, 0);
+                (self.rows, self.total, self.scroll_offset) = (Vec::new(), 0, 0);
             }
-            KeyCode::Down => self.skipped = (self.skipped + 1).min(last),
-            KeyCode::Up => self.skipped = self.skipped.saturating_sub(1),
-            KeyCode::PageDown => self.skipped = (self.skipped + PAGE).min(last),
-            KeyCode::PageUp => self.skipped = self.skipped.saturating_sub(PAGE),
-            KeyCode::Home => self.skipped = 0,
-            KeyCode::End => self.skipped = last,
+            KeyCode::Down => self.scroll_offset = (self.scroll_offset + 1).min(last),
+            KeyCode::Up => self.scroll_offset = self.scroll_offset.saturating_sub(1),
+            KeyCode::PageDown => self.scroll_offset = (self.scroll_offset + PAGE).min(last),
+            KeyCode::PageUp => self.scroll_offset = self.scroll_offset.saturating_sub(PAGE),
+            KeyCode::Home => self.scroll_offset = 0,
+            KeyCode::End => self.scroll_offset = last,
             _ => {}
         }
-        Next::Show
+        Action::Redraw
     }
 
-    /// Moves the sort column `further` columns to the right, wrapping around.
-    fn sort_by(&mut self, further: usize) {
-        let column = (self.sorting().column + further) % self.view.columns().len();
+    /// Moves the sort column `columns` columns to the right, wrapping around.
+    fn sort_by(&mut self, columns: usize) {
+        let column = (self.sorting().column + columns) % self.view.columns().len();
         self.sortings[self.view as usize] = Sorting { column, is_reversed: false };
-        self.skipped = 0;
+        self.scroll_offset = 0;
         self.sort();
     }
 
@@ -239,29 +252,33 @@ impl State {
             let order = if is_reversed { order.reverse() } else { order };
             order.then_with(|| one[0].order(&other[0]))
         });
-        self.skipped = self.skipped.min(self.rows.len().saturating_sub(1));
+        self.scroll_offset = self.scroll_offset.min(self.rows.len().saturating_sub(1));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{KeyCode, Next, Question, State, View};
+    use super::{Action, KeyCode, ListRequest, State, View};
     use ratatui::crossterm::event::{KeyEvent, KeyModifiers};
 
     #[test]
     fn key_presses_update_the_query() {
         let mut state = State::new("h:1".to_owned());
-        let mut press = |code| (state.press(KeyEvent::new(code, KeyModifiers::NONE)), state.question());
+        let mut on_key = |code| (state.on_key(KeyEvent::new(code, KeyModifiers::NONE)), state.request());
         let clients =
-            |search: &str, field| Question { view: View::Clients, search: search.to_owned(), field };
+            |search: &str, field| ListRequest { view: View::Clients, search: search.to_owned(), field };
         let received = Some("messages_received");
-        assert_eq!(press(KeyCode::Char('/')), (Next::Show, clients("", received)));
-        assert_eq!(press(KeyCode::Char('q')), (Next::Ask, clients("q", received)), "it is typed");
-        assert_eq!(press(KeyCode::Enter), (Next::Show, clients("q", received)));
-        assert_eq!(press(KeyCode::Esc), (Next::Ask, clients("", received)));
-        assert_eq!(press(KeyCode::Left), (Next::Ask, clients("", None)));
-        assert_eq!(press(KeyCode::Char('s')), (Next::Ask, clients("", received)));
-        assert_eq!(press(KeyCode::Tab).1.view, View::Sessions);
-        assert_eq!(press(KeyCode::Char('q')).0, Next::Quit);
+        assert_eq!(on_key(KeyCode::Char('/')), (Action::Redraw, clients("", received)));
+        assert_eq!(
+            on_key(KeyCode::Char('q')),
+            (Action::Poll, clients("q", received)),
+            "`q` does not quit during a search"
+        );
+        assert_eq!(on_key(KeyCode::Enter), (Action::Redraw, clients("q", received)));
+        assert_eq!(on_key(KeyCode::Esc), (Action::Poll, clients("", received)));
+        assert_eq!(on_key(KeyCode::Left), (Action::Poll, clients("", None)));
+        assert_eq!(on_key(KeyCode::Char('s')), (Action::Poll, clients("", received)));
+        assert_eq!(on_key(KeyCode::Tab).1.view, View::Sessions);
+        assert_eq!(on_key(KeyCode::Char('q')).0, Action::Quit);
     }
 }

@@ -1,16 +1,17 @@
 //! The summary lines that describe the whole cluster.
 
 use super::history::Latency;
-use super::report::{Cluster, Node, Report};
 use super::state::State;
 use super::value::Value;
+use crate::admin_types::cluster::{Cluster, Node};
+use crate::admin_types::node::Report;
 use crate::util::escape::plain;
 use broker_core::view::health::GroupState;
 
 /// The status line: how many nodes are up, and how many shards are unavailable.
-pub(super) fn standing(state: &State) -> Option<String> {
+pub(super) fn status(state: &State) -> Option<String> {
     let cluster = state.history.newest()?;
-    let up = cluster.nodes.iter().filter(|node| node.is_working()).count();
+    let up = cluster.nodes.iter().filter(|node| node.is_healthy()).count();
     let name = cluster.cluster.as_deref().map_or_else(String::new, |name| format!("{}: ", plain(name)));
     let nodes = format!("{name}{up} of {} {} up", cluster.nodes.len(), plural(cluster.nodes.len(), "node"));
     let all = cluster.shards.len();
@@ -42,7 +43,7 @@ pub(super) fn tolerance(state: &State) -> Option<String> {
 /// Whether any node, link or shard is unavailable.
 pub(super) fn is_degraded(state: &State) -> bool {
     state.history.newest().is_some_and(|cluster| {
-        !cluster.nodes.iter().all(Node::is_working)
+        !cluster.nodes.iter().all(Node::is_healthy)
             || !cluster.health.missing_links.is_empty()
             || unusable_shards(cluster).is_some_and(|counts| counts != (0, 0))
     })
@@ -54,15 +55,15 @@ pub(super) fn load(state: &State) -> Option<String> {
     let clients = nodes.iter().filter_map(|node| node.report.as_ref()).map(|report| report.connections).sum();
     let rate = |count: fn(&Report) -> u64| {
         let rates: Vec<f64> = nodes.iter().filter_map(|node| state.history.rate(node.node, count)).collect();
-        if rates.is_empty() { Value::Nothing } else { Value::PerSecond(rates.iter().sum()) }
+        if rates.is_empty() { Value::Missing } else { Value::PerSecond(rates.iter().sum()) }
     };
-    let latency = match state.history.acknowledged() {
+    let latency = match state.history.ack_latency_p99() {
         None => "-".to_owned(),
         Some(Latency::AtMostUs(bound)) => format!("<= {} ms", millis(bound)),
         Some(Latency::OverUs(bound)) => format!("> {} ms", millis(bound)),
     };
     Some(format!(
-        "{} {}, messages in {}/s out {}/s, p99 to acknowledge {latency}",
+        "{} {}, messages in {}/s out {}/s, p99 ack latency {latency}",
         Value::Count(clients),
         if clients == 1 { "client" } else { "clients" },
         rate(|report| report.counters.messages_received),
@@ -90,13 +91,14 @@ pub(super) fn alerts(state: &State) -> Vec<String> {
 }
 
 /// The polling error and the age of the displayed data. `None` if the last poll succeeded.
-pub(super) fn trouble(state: &State) -> Option<String> {
-    let why = plain(state.trouble.as_deref()?);
+pub(super) fn poll_error(state: &State) -> Option<String> {
+    let error = state.poll_error.as_ref()?.to_string();
+    let error = plain(&error);
     Some(match state.history.newest() {
-        None => format!("{why}; trying again"),
+        None => format!("{error}; retrying"),
         Some(_) => {
-            let age = Value::Seconds(state.now_ms.saturating_sub(state.answered_ms) / 1_000);
-            format!("{age} old: {why}; trying again")
+            let age = Value::Seconds(state.now_ms.saturating_sub(state.updated_ms) / 1_000);
+            format!("data is {age} old: {error}; retrying")
         }
     })
 }

@@ -1,8 +1,9 @@
 //! Tables of nodes, clients and sessions, for the screen and for plain text.
 
 use super::history::History;
-use super::report::{Client, Cluster, Node, Report, Session};
 use super::value::Value;
+use crate::admin_types::cluster::{Cluster, FromNode, Node, Session};
+use crate::admin_types::node::{Client, Report};
 
 /// The title and layout of a column.
 #[derive(Debug)]
@@ -30,7 +31,7 @@ const fn number(title: &'static str, width: u16) -> Column {
     Column { title, width, grows: false, is_text: false, field: None }
 }
 
-const fn counted(title: &'static str, width: u16, field: &'static str) -> Column {
+const fn sortable(title: &'static str, width: u16, field: &'static str) -> Column {
     Column { title, width, grows: false, is_text: false, field: Some(field) }
 }
 
@@ -53,10 +54,10 @@ pub(super) const CLIENTS: [Column; 8] = [
     name("user", 7),
     name("address", 15),
     number("node", 4),
-    counted("in/s", 6, "messages_received"),
-    counted("out/s", 6, "messages_sent"),
-    counted("waiting", 7, "bytes_waiting"),
-    counted("online", 6, "connected_s"),
+    sortable("in/s", 6, "messages_received"),
+    sortable("out/s", 6, "messages_sent"),
+    sortable("unsent", 7, "bytes_waiting"),
+    sortable("online", 6, "connected_s"),
 ];
 
 /// The columns of [`session`].
@@ -67,47 +68,47 @@ pub(super) const SESSIONS: [Column; 8] = [
     number("queued", 8),
     number("bytes", 7),
     number("filters", 7),
-    number("ends in", 7),
+    number("expires", 7),
     number("shard", 5),
 ];
 
 /// The table row of a node.
 pub(super) fn node(history: &History<Cluster>, node: &Node) -> Vec<Value> {
     let rate =
-        |count: fn(&Report) -> u64| history.rate(node.node, count).map_or(Value::Nothing, Value::PerSecond);
-    let report = node.report.as_ref();
-    let known = |value: fn(&Report) -> Value| report.map_or(Value::Nothing, value);
+        |count: fn(&Report) -> u64| history.rate(node.node, count).map_or(Value::Missing, Value::PerSecond);
+    let report = node.report.as_deref();
+    let reported = |value: fn(&Report) -> Value| report.map_or(Value::Missing, value);
     // 1,000 ms of CPU time per second is 100% of one core.
     let cpu = history.rate(node.node, |report| report.cpu_ms);
     vec![
         Value::Count(u64::from(node.node)),
-        Value::text(&standing(node)),
-        known(|report| Value::Count(report.connections)),
+        Value::text(&node_state(node)),
+        reported(|report| Value::Count(report.connections)),
         rate(|report| report.counters.messages_received),
         rate(|report| report.counters.messages_sent),
-        cpu.map_or(Value::Nothing, |busy| Value::Percent(busy / 10.0)),
-        known(|report| report.memory_bytes.map_or(Value::Nothing, Value::Bytes)),
-        known(|report| report.disk_free_bytes.map_or(Value::Nothing, Value::Bytes)),
-        known(|report| Value::Count(report.shards_led)),
+        cpu.map_or(Value::Missing, |busy| Value::Percent(busy / 10.0)),
+        reported(|report| report.memory_bytes.map_or(Value::Missing, Value::Bytes)),
+        reported(|report| report.disk_free_bytes.map_or(Value::Missing, Value::Bytes)),
+        reported(|report| Value::Count(report.shards_led)),
     ]
 }
 
 /// The state of a node in one word, followed by its downtime if it is down.
-fn standing(node: &Node) -> String {
-    match (&*node.state, &*node.standing) {
+fn node_state(node: &Node) -> String {
+    match (&*node.state, &*node.member_state) {
         _ if node.is_broken => "broken".to_owned(),
         ("up", "serves" | "") => "up".to_owned(),
-        ("up", standing) => standing.to_owned(),
-        (state, _) => match node.silent_s {
-            Some(silent) => format!("{state} {}", Value::Seconds(silent)),
+        ("up", member_state) => member_state.to_owned(),
+        (state, _) => match node.down_s {
+            Some(seconds) => format!("{state} {}", Value::Seconds(seconds)),
             None => state.to_owned(),
         },
     }
 }
 
 /// The table row of a client. `rates` holds its incoming and outgoing messages per second.
-pub(super) fn client(client: &Client, rates: Option<(f64, f64)>) -> Vec<Value> {
-    let rate = |rate: Option<f64>| rate.map_or(Value::Nothing, Value::PerSecond);
+pub(super) fn client(client: &FromNode<Client>, rates: Option<(f64, f64)>) -> Vec<Value> {
+    let rate = |rate: Option<f64>| rate.map_or(Value::Missing, Value::PerSecond);
     vec![
         Value::text(&client.client),
         Value::text(client.user.as_deref().unwrap_or_default()),
@@ -130,12 +131,12 @@ fn host(address: &str) -> &str {
 pub(super) fn session(session: &Session) -> Vec<Value> {
     vec![
         Value::text(&session.client),
-        Value::text(session.user.as_deref().unwrap_or_default()),
-        session.connected_to.map(u64::from).into(),
+        Value::text(session.home.user.as_deref().unwrap_or_default()),
+        session.home.connected_to.map(u64::from).into(),
         Value::Count(session.messages),
         Value::Bytes(session.bytes),
-        session.subscriptions.into(),
-        session.expires_in_s.map_or(Value::Nothing, Value::Seconds),
-        session.shard.map(u64::from).into(),
+        session.home.subscriptions.into(),
+        session.home.expires_in_s.map_or(Value::Missing, Value::Seconds),
+        session.home.shard.map(u64::from).into(),
     ]
 }

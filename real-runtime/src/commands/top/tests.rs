@@ -1,11 +1,15 @@
+//! Renders recorded API responses, and compares the screens with snapshots.
+
 use super::screen::{Theme, draw};
-use super::state::{Answer, List, State, View};
+use super::state::{List, PollResult, State, View};
 use super::text::text;
+use crate::admin_api::client::{ClientError, HttpError};
 use insta::assert_snapshot;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use serde_json::Value;
+use std::io;
 
 /// API responses at two points in time. One node is down, one shard has no quorum, and some client
 /// identifiers contain characters that could corrupt a terminal.
@@ -15,7 +19,7 @@ const SCENE: &str = include_str!("tests/scene.json");
 fn after(keys: &[KeyCode]) -> State {
     let mut state = State::new("127.0.0.1:9883".to_owned());
     for key in keys {
-        state.press(KeyEvent::new(*key, KeyModifiers::NONE));
+        state.on_key(KeyEvent::new(*key, KeyModifiers::NONE));
     }
     let scene: Vec<Value> = serde_json::from_str(SCENE).expect("JSON");
     for moment in scene {
@@ -26,20 +30,20 @@ fn after(keys: &[KeyCode]) -> State {
             View::Sessions => List::Sessions(serde_json::from_value(part("sessions")).expect("sessions")),
         };
         let at_ms = moment["at_ms"].as_u64().expect("a time");
-        state.take(Answer { at_ms, said: Ok((cluster, list)) });
+        state.apply(PollResult { at_ms, result: Ok((cluster, list)) });
     }
     state
 }
 
 /// Renders `state` to a terminal of the given size and returns its contents.
 fn screen(state: &State, width: u16, height: u16) -> String {
-    let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("it is in memory");
-    terminal.draw(|frame| draw(frame, state, Theme::Colored)).expect("it is in memory");
+    let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("the test backend cannot fail");
+    terminal.draw(|frame| draw(frame, state, Theme::Colored)).expect("the test backend cannot fail");
     terminal.backend().to_string()
 }
 
 #[test]
-fn all_that_matters_fits_on_a_small_terminal() {
+fn overview_fits_on_a_small_terminal() {
     assert_snapshot!(screen(&after(&[]), 80, 24));
 }
 
@@ -49,18 +53,17 @@ fn sessions_are_listed_with_the_longest_queue_first() {
 }
 
 #[test]
-fn a_node_that_is_lost_leaves_what_it_said_with_its_age() {
+fn failed_poll_keeps_the_last_data_and_shows_its_age() {
     let mut state = after(&[KeyCode::Char('/'), KeyCode::Char('x')]);
     state.now_ms = 9_000;
-    state.take(Answer {
-        at_ms: 9_000,
-        said: Err("127.0.0.1:9883 cannot be asked: Connection refused".to_owned()),
-    });
+    let cause = HttpError::Connect(io::Error::other("Connection refused"));
+    let error = ClientError::Request { address: state.address.clone(), cause };
+    state.apply(PollResult { at_ms: 9_000, result: Err(error.into()) });
     assert_snapshot!(screen(&state, 80, 18));
 }
 
 #[test]
-fn text_for_scripts_has_all_in_full() {
+fn plain_text_is_not_truncated() {
     assert_snapshot!(text(&after(&[])));
 }
 
@@ -71,9 +74,12 @@ fn null_fields_are_accepted() {
     let report = r#"{"nodes": [{"node": 1, "state": "up", "silent_s": null, "report":
         {"memory_bytes": null, "disk_free_bytes": null, "disk_total_bytes": null}}]}"#;
     let mut state = State::new("127.0.0.1:9883".to_owned());
-    state.press(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));
+    state.on_key(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));
     let sessions = List::Sessions(serde_json::from_str(session).expect("sessions"));
-    state.take(Answer { at_ms: 0, said: Ok((serde_json::from_str(report).expect("a cluster"), sessions)) });
+    state.apply(PollResult {
+        at_ms: 0,
+        result: Ok((serde_json::from_str(report).expect("a cluster"), sessions)),
+    });
     assert_eq!(
         state.rows[0].iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
         "a - - 3 9 B - - -"
@@ -83,17 +89,20 @@ fn null_fields_are_accepted() {
 /// The plain-text output for a single response, in the sessions view.
 fn text_of(cluster: &str, sessions: &str) -> String {
     let mut state = State::new("127.0.0.1:9883".to_owned());
-    state.press(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));
+    state.on_key(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));
     let sessions = List::Sessions(serde_json::from_str(sessions).expect("sessions"));
-    state.take(Answer { at_ms: 0, said: Ok((serde_json::from_str(cluster).expect("a cluster"), sessions)) });
+    state.apply(PollResult {
+        at_ms: 0,
+        result: Ok((serde_json::from_str(cluster).expect("a cluster"), sessions)),
+    });
     text(&state)
 }
 
 #[test]
 fn architectures_without_quorums_report_no_quorum_loss() {
-    for said in [r#""health": {"has_quorums": false}"#, r#""architecture": "flooding""#] {
+    for fields in [r#""health": {"has_quorums": false}"#, r#""architecture": "flooding""#] {
         let nodes = r#""nodes": [{"node": 1, "state": "up"}, {"node": 2, "state": "down"}]"#;
-        let text = text_of(&format!(r#"{{{said}, {nodes}, "shards": [{{"has_quorum": false}}]}}"#), "{}");
+        let text = text_of(&format!(r#"{{{fields}, {nodes}, "shards": [{{"has_quorum": false}}]}}"#), "{}");
         assert!(text.starts_with("1 of 2 nodes up\n") && !text.to_lowercase().contains("quorum"), "{text}");
     }
 }
@@ -123,8 +132,8 @@ fn any_terminal_size_renders_and_plain_theme_has_no_colour() {
         screen(&state, width, height);
         screen(&State::new(String::new()), width, height);
     }
-    let mut terminal = Terminal::new(TestBackend::new(80, 24)).expect("it is in memory");
-    terminal.draw(|frame| draw(frame, &state, Theme::Plain)).expect("it is in memory");
+    let mut terminal = Terminal::new(TestBackend::new(80, 24)).expect("the test backend cannot fail");
+    terminal.draw(|frame| draw(frame, &state, Theme::Plain)).expect("the test backend cannot fail");
     let is_plain = |cell: &ratatui::buffer::Cell| (cell.fg, cell.bg) == Default::default();
     assert!(terminal.backend().buffer().content().iter().all(is_plain));
 }

@@ -12,27 +12,27 @@ pub(super) fn text(state: &State) -> String {
     let nodes = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes);
     let nodes: Vec<_> = nodes.map(|node| table::node(&state.history, node)).collect();
     let lines =
-        [summary::standing(state), summary::load(state), summary::tolerance(state)].into_iter().flatten();
+        [summary::status(state), summary::load(state), summary::tolerance(state)].into_iter().flatten();
     let mut parts: Vec<String> = lines.collect();
     parts.push(String::new());
-    parts.push(columns_of(&table::NODES, &nodes));
+    parts.push(render_table(&table::NODES, &nodes));
     parts.extend(summary::alerts(state));
     parts.push(String::new());
     parts.push(list_title(state));
-    parts.push(columns_of(state.view.columns(), &state.rows));
+    parts.push(render_table(state.view.columns(), &state.rows));
     parts.join("\n")
 }
 
-fn columns_of(columns: &[Column], rows: &[Vec<Value>]) -> String {
+fn render_table(columns: &[Column], rows: &[Vec<Value>]) -> String {
     let titles = columns.iter().map(|column| column.title.to_owned()).collect::<Vec<_>>();
-    let shown = rows.iter().map(|row| row.iter().map(Value::to_string).collect());
-    let lines: Vec<Vec<String>> = std::iter::once(titles).chain(shown).collect();
-    let width = |place: usize| lines.iter().map(|line| width(&line[place])).max().unwrap_or(0);
+    let cells = rows.iter().map(|row| row.iter().map(Value::to_string).collect());
+    let lines: Vec<Vec<String>> = std::iter::once(titles).chain(cells).collect();
+    let width = |index: usize| lines.iter().map(|line| width(&line[index])).max().unwrap_or(0);
     let widths: Vec<usize> = (0..columns.len()).map(width).collect();
     let padded = |line: &Vec<String>| {
         let cells = line.iter().zip(&widths).zip(columns).map(|((cell, &width), column)| {
-            let room = " ".repeat(width - self::width(cell));
-            if column.is_text { format!("{cell}{room}") } else { format!("{room}{cell}") }
+            let padding = " ".repeat(width - self::width(cell));
+            if column.is_text { format!("{cell}{padding}") } else { format!("{padding}{cell}") }
         });
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };

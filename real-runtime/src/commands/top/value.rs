@@ -11,7 +11,7 @@ const TEXT_MAX: usize = 200;
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Value {
     /// Unknown or absent.
-    Nothing,
+    Missing,
     /// Text in which control characters are escaped.
     Text(String),
     Count(u64),
@@ -26,7 +26,7 @@ impl Value {
     pub(super) fn text(text: &str) -> Self {
         let end = text.char_indices().nth(TEXT_MAX).map_or(text.len(), |(end, _)| end);
         match &text[..end] {
-            "" => Value::Nothing,
+            "" => Value::Missing,
             text => Value::Text(plain(text).into_owned()),
         }
     }
@@ -41,8 +41,8 @@ impl Value {
 
     fn number(&self) -> f64 {
         match self {
-            Value::Nothing => f64::NEG_INFINITY,
-            // A column never mixes text and numbers, so text is only compared with `Nothing` here.
+            Value::Missing => f64::NEG_INFINITY,
+            // A column never mixes text and numbers, so text is only compared with `Missing` here.
             Value::Text(_) => 0.0,
             Value::Count(number) | Value::Bytes(number) | Value::Seconds(number) => *number as f64,
             Value::PerSecond(number) | Value::Percent(number) => *number,
@@ -52,14 +52,14 @@ impl Value {
 
 impl From<Option<u64>> for Value {
     fn from(count: Option<u64>) -> Self {
-        count.map_or(Value::Nothing, Value::Count)
+        count.map_or(Value::Missing, Value::Count)
     }
 }
 
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Value::Nothing => f.write_str("-"),
+            Value::Missing => f.write_str("-"),
             Value::Text(text) => f.write_str(text),
             Value::Count(count) => f.write_str(&thousands(*count)),
             Value::PerSecond(rate) if *rate > 0.0 && *rate < 9.95 => write!(f, "{rate:.1}"),
@@ -87,7 +87,7 @@ fn thousands(number: u64) -> String {
 fn scaled(bytes: u64) -> String {
     let mut scaled = bytes as f64;
     let mut units = ["B", "kB", "MB", "GB", "TB", "PB"].into_iter();
-    let mut unit = units.next().expect("there are some");
+    let mut unit = units.next().expect("the list of units is not empty");
     while let (true, Some(larger)) = (scaled >= 999.5, units.next()) {
         (scaled, unit) = (scaled / 1_000.0, larger);
     }
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn values_are_short_and_have_units() {
         for (value, shown) in [
-            (Value::Nothing, "-"),
+            (Value::Missing, "-"),
             (Value::Count(1_234_567), "1,234,567"),
             (Value::Count(7), "7"),
             (Value::PerSecond(0.0), "0"),
@@ -137,12 +137,12 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_comes_first_and_the_unknown_last() {
-        let mut rates = [Value::Nothing, Value::PerSecond(1.0), Value::PerSecond(2.0)];
+    fn numbers_sort_descending_and_missing_values_last() {
+        let mut rates = [Value::Missing, Value::PerSecond(1.0), Value::PerSecond(2.0)];
         rates.sort_by(Value::order);
-        assert_eq!(rates, [Value::PerSecond(2.0), Value::PerSecond(1.0), Value::Nothing]);
-        let mut names = [Value::Nothing, Value::text("b"), Value::text("a")];
+        assert_eq!(rates, [Value::PerSecond(2.0), Value::PerSecond(1.0), Value::Missing]);
+        let mut names = [Value::Missing, Value::text("b"), Value::text("a")];
         names.sort_by(Value::order);
-        assert_eq!(names, [Value::text("a"), Value::text("b"), Value::Nothing]);
+        assert_eq!(names, [Value::text("a"), Value::text("b"), Value::Missing]);
     }
 }

@@ -5,6 +5,10 @@ pub(crate) mod request;
 mod trace_buffers;
 
 use super::Node;
+use crate::admin_types::node::{
+    Alert, Client, Events, Latencies, LogEvent, NodeStatus, Page, Report, SessionHome, SessionPart, Topics,
+};
+use crate::admin_types::{Verbatim, to_json};
 #[cfg(not(madsim))]
 use crate::observability::alerts::{AlertHost, AlertTracker};
 use crate::observability::log::{Line, recent};
@@ -14,9 +18,9 @@ use crate::transport::Stream;
 use crate::util::clock;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
-use broker_core::view::{LATENCY_BOUNDS_US, Latency, ListQuery, SessionView, TraceFilter, View};
+use broker_core::view::{ListQuery, SessionView, ShardStats, ShardView, TraceFilter, View};
 use request::{ApiRequest, RequestError};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::path::PathBuf;
 use trace_buffers::Traces;
 
@@ -40,8 +44,8 @@ impl<S: Stream> Node<S> {
     pub(crate) fn metrics(&self) -> NodeMetrics {
         NodeMetrics {
             view: self.broker.view().map(View::node).unwrap_or_default(),
-            synced: self.storage.synced(),
-            machine: HostStats::sample(&self.inspect_state.data),
+            fsync_latency: self.storage.synced(),
+            host: HostStats::sample(&self.inspect_state.data),
             uptime_s: self.clock.now().saturating_since(Instant::ZERO).as_secs(),
         }
     }
@@ -61,66 +65,62 @@ impl<S: Stream> Node<S> {
         }
         let Some(view) = self.broker.view() else { return Err(RequestError::NoView) };
         Ok(match request {
-            ApiRequest::Node => self.report(),
-            ApiRequest::Health => json!(self.health()),
-            ApiRequest::Clients(query, order) => json!(view.clients(query, *order)),
-            ApiRequest::Sessions(query) => sessions(view, query),
-            ApiRequest::Topics(query) => json!(view.topics(query)),
-            ApiRequest::Events(after) => events(*after),
+            ApiRequest::Node => to_json(&self.status()),
+            ApiRequest::Health => to_json(&self.health()),
+            ApiRequest::Clients(query, order) => {
+                to_json(&Page::from(view.clients(query, *order).map(Client::from)))
+            }
+            ApiRequest::Sessions(query) => to_json(&sessions(view, query)),
+            ApiRequest::Topics(query) => to_json(&Topics::from(view.topics(query))),
+            ApiRequest::Events(after) => to_json(&events(*after)),
             ApiRequest::Trace(..) => unreachable!("trace requests are handled above"),
         })
     }
 
-    fn report(&self) -> Value {
-        let NodeMetrics { view, synced, machine, uptime_s } = self.metrics();
-        let held = || view.shards.iter().filter_map(|shard| shard.held.as_ref());
-        let sum = |number: fn(&broker_core::view::ShardStats) -> u64| held().map(number).sum::<u64>();
-        let counters = &view.counters;
-        let report = json!({
-            "time_ms": clock::wall().as_millis(),
-            "version": env!("CARGO_PKG_VERSION"),
-            "uptime_s": uptime_s,
-            "connections": view.connections,
-            "connections_max": view.connections_max,
-            "shards_led": held().count(),
-            "sessions": sum(|held| held.sessions),
-            "subscriptions": view.clean_subscriptions + sum(|held| held.subscriptions),
-            "retained": sum(|held| held.retained),
-            "messages_stored": sum(|held| held.messages),
-            "counters": {
-                "messages_received": counters.messages_received,
-                "messages_sent": counters.messages_sent,
-                "messages_dropped": counters.messages_dropped.values().sum::<u64>(),
-                "bytes_received": counters.bytes_received,
-                "bytes_sent": counters.bytes_sent,
-                "packets_received": counters.packets_received,
-                "packets_sent": counters.packets_sent,
-                "connects": counters.connects,
-                "refused": counters.refused.values().sum::<u64>(),
+    fn status(&self) -> NodeStatus<ShardView> {
+        let NodeMetrics { view, fsync_latency, host, uptime_s } = self.metrics();
+        let led = || view.shards.iter().filter_map(|shard| shard.held.as_ref());
+        let sum = |number: fn(&ShardStats) -> u64| led().map(number).sum::<u64>();
+        let report = Report {
+            time_ms: clock::wall().as_millis(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_s,
+            connections: view.connections,
+            connections_max: view.connections_max,
+            shards_led: led().count() as u64,
+            sessions: sum(|stats| stats.sessions),
+            subscriptions: view.clean_subscriptions + sum(|stats| stats.subscriptions),
+            retained: sum(|stats| stats.retained),
+            messages_stored: sum(|stats| stats.messages),
+            counters: (&view.counters).into(),
+            latency: Latencies {
+                acknowledged: (&view.latency.acknowledged).into(),
+                delivered: (&view.latency.delivered).into(),
+                replicated: (&view.latency.replicated).into(),
+                synced: (&fsync_latency).into(),
             },
-            "latency": {
-                "acknowledged": latency(&view.latency.acknowledged),
-                "delivered": latency(&view.latency.delivered),
-                "replicated": latency(&view.latency.replicated),
-                "synced": latency(&synced),
-            },
-            "memory_bytes": machine.memory_bytes,
-            "cpu_ms": machine.cpu_ms,
-            "disk_free_bytes": machine.disk_free_bytes,
-            "disk_total_bytes": machine.disk_total_bytes,
-            "disk_used_bytes": machine.disk_used_bytes,
-        });
-        json!({ "report": report, "shards": view.shards, "health": self.health(), "alerts": self.active_alerts() })
+            memory_bytes: host.memory_bytes,
+            cpu_ms: host.cpu_ms,
+            disk_free_bytes: host.disk_free_bytes,
+            disk_total_bytes: host.disk_total_bytes,
+            disk_used_bytes: host.disk_used_bytes,
+        };
+        NodeStatus {
+            report: Some(report.into()),
+            shards: view.shards,
+            health: Some(self.health()),
+            alerts: self.active_alerts(),
+        }
     }
 
     #[cfg(not(madsim))]
-    fn active_alerts(&self) -> Value {
-        json!(self.inspect_state.alerts.active().collect::<Vec<_>>())
+    fn active_alerts(&self) -> Vec<Verbatim<Alert>> {
+        self.inspect_state.alerts.active().map(Verbatim::from).collect()
     }
 
     #[cfg(madsim)]
-    fn active_alerts(&self) -> Value {
-        json!([])
+    fn active_alerts(&self) -> Vec<Verbatim<Alert>> {
+        Vec::new()
     }
 
     /// The current time on the core's clock.
@@ -133,7 +133,7 @@ impl<S: Stream> Node<S> {
         if is_new {
             self.broker.trace(self.inspect_state.traces.filters());
         }
-        Ok(response)
+        Ok(to_json(&response))
     }
 
     /// Stores the trace events of this turn.
@@ -167,27 +167,29 @@ impl<S: Stream> AlertHost for Node<S> {
 }
 
 /// Lists sessions, each with its user if this node leads the session's shard.
-fn sessions(view: &dyn View, query: &ListQuery) -> Value {
-    let with_user = |session: SessionView| {
-        let mut row = json!(session);
-        if let Some(home) = &session.home {
-            row["home"]["user"] = json!(view.session_user(home.shard, &session.client));
-        }
-        row
+fn sessions(view: &dyn View, query: &ListQuery) -> Page<SessionPart> {
+    let with_user = |session: SessionView| SessionPart {
+        client: session.client.to_string(),
+        home: session.home.map(|home| SessionHome {
+            shard: Some(home.shard.0),
+            user: view.session_user(home.shard, &session.client).map(|user| user.to_string()),
+            connected_to: home.connected_to.map(|node| node.0),
+            subscriptions: Some(home.subscriptions),
+            expires_in_s: home.expires_in_s,
+        }),
+        messages: session.messages,
+        bytes: session.bytes,
     };
-    json!(view.sessions(query).map(with_user))
+    view.sessions(query).map(with_user).into()
 }
 
-fn events(after: u64) -> Value {
-    let line = |line: &Line| json!({ "seq": line.seq, "time_ms": line.time_ms, "level": line.level, "event": line.event, "text": line.text });
+fn events(after: u64) -> Events {
+    let to_event = |Line { seq, time_ms, level, event, text }| {
+        Verbatim::from(LogEvent { seq, time_ms, level: level.to_owned(), event: event.to_owned(), text })
+    };
     // Other threads log concurrently. Lines added after `last` is read are left for the next
     // request.
     let last = recent().last();
-    let lines = recent().after(after);
-    let lines = lines.iter().filter(|line| line.seq <= last);
-    json!({ "events": lines.map(line).collect::<Vec<_>>(), "last": last })
-}
-
-fn latency(latency: &Latency) -> Value {
-    json!({ "bounds_us": LATENCY_BOUNDS_US, "counts": latency.counts, "sum_us": latency.sum_us })
+    let lines = recent().after(after).into_iter().filter(|line| line.seq <= last);
+    Events { events: lines.map(to_event).collect(), last: Some(last) }
 }

@@ -2,9 +2,9 @@
 //! expires after a few seconds without a read.
 
 use super::request::RequestError;
+use crate::admin_types::node::{TimedPacket, TracePage};
 use broker_core::time::{Duration, Instant};
 use broker_core::view::{TraceBatch, TraceFilter, TracedPacket};
-use serde_json::{Value, json};
 use std::collections::VecDeque;
 
 /// Maximum number of concurrent traces.
@@ -80,7 +80,7 @@ impl Traces {
         filter: &TraceFilter,
         after: u64,
         now: Instant,
-    ) -> Result<(Value, bool), RequestError> {
+    ) -> Result<(TracePage<TimedPacket>, bool), RequestError> {
         // On an idle node `add` is not called, so expire the other traces here too.
         self.0.retain(|trace| {
             trace.filter == *filter || now.saturating_since(trace.last_read_at) < TRACE_EXPIRY
@@ -107,16 +107,12 @@ impl Traces {
         let last = trace.next - 1;
         // A cursor from an earlier instance of this trace is reset to the start.
         let after = if after > last { 0 } else { after };
-        let unread = trace.packets.iter().filter(|seen| seen.number > after);
-        let packets: Vec<Value> = unread
-            .map(|seen| {
-                let mut line = json!(seen.packet);
-                line["time_ms"] = json!(seen.time_ms);
-                line
-            })
+        let unread = trace.packets.iter().filter(|buffered| buffered.number > after);
+        let packets: Vec<TimedPacket> = unread
+            .map(|buffered| TimedPacket { packet: buffered.packet.clone(), time_ms: buffered.time_ms })
             .collect();
-        let left_out = last - after - packets.len() as u64;
-        Ok((json!({ "last": last, "left_out": left_out, "packets": packets }), is_new))
+        let dropped = last - after - packets.len() as u64;
+        Ok((TracePage { last: Some(last), dropped, packets }, is_new))
     }
 }
 
@@ -143,21 +139,15 @@ mod tests {
         let at = Instant::from_millis;
         assert!(traces.read(&filter, 0, at(0)).expect("the buffer has space").1, "a new trace");
         traces.add(packets(3), 7, at(1));
-        let (seen, is_new) = traces.read(&filter, 0, at(2)).expect("there");
-        assert_eq!(
-            (seen["last"].as_u64(), seen["packets"].as_array().map(Vec::len), is_new),
-            (Some(3), Some(3), false)
-        );
-        assert_eq!(seen["packets"][0]["time_ms"], 7);
+        let (page, is_new) = traces.read(&filter, 0, at(2)).expect("the trace exists");
+        assert_eq!((page.last, page.packets.len(), is_new), (Some(3), 3, false));
+        assert_eq!(page.packets[0].time_ms, 7);
         traces.add(packets(1_500), 8, at(3));
-        let (seen, _) = traces.read(&filter, 3, at(4)).expect("there");
-        assert_eq!(
-            (seen["left_out"].as_u64(), seen["packets"].as_array().map(Vec::len)),
-            (Some(500), Some(1_000))
-        );
+        let (page, _) = traces.read(&filter, 3, at(4)).expect("the trace exists");
+        assert_eq!((page.dropped, page.packets.len()), (500, 1_000));
         traces.add(TraceBatch { left_out: 9, ..packets(1) }, 8, at(4));
-        let (seen, _) = traces.read(&filter, 1_503, at(4)).expect("there");
-        assert_eq!((seen["left_out"].as_u64(), seen["packets"].as_array().map(Vec::len)), (Some(9), Some(1)));
+        let (page, _) = traces.read(&filter, 1_503, at(4)).expect("the trace exists");
+        assert_eq!((page.dropped, page.packets.len()), (9, 1));
         assert!(
             !traces.add(packets(0), 8, at(5_003)) && traces.add(packets(0), 8, at(5_004)),
             "an unread trace expires"

@@ -1,7 +1,7 @@
 //! Logging of link events. Rate-limited, because a misconfigured member would otherwise repeat the
 //! same line forever.
 
-use crate::observability::log::Seldom;
+use crate::observability::log::LogLimiter;
 use crate::peer::handshake::HandshakeError;
 use crate::peer::links::CloseReason;
 use crate::util::address::Address;
@@ -17,31 +17,34 @@ const CHANGE_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct PeerLog {
-    refusals: Seldom<(Option<NodeId>, &'static str)>,
-    changes: Seldom<(NodeId, &'static str)>,
+    refusals: LogLimiter<(Option<NodeId>, &'static str)>,
+    changes: LogLimiter<(NodeId, &'static str)>,
 }
 
 impl Default for PeerLog {
     fn default() -> Self {
-        PeerLog { refusals: Seldom::every(REFUSAL_LOG_INTERVAL), changes: Seldom::every(CHANGE_LOG_INTERVAL) }
+        PeerLog {
+            refusals: LogLimiter::new(REFUSAL_LOG_INTERVAL),
+            changes: LogLimiter::new(CHANGE_LOG_INTERVAL),
+        }
     }
 }
 
 impl PeerLog {
     pub(super) fn up(&mut self, now: Instant, peer: NodeId) {
-        if let Some(unwritten) = self.changes.admit(now, (peer, "up")) {
+        if let Some(suppressed) = self.changes.admit(now, (peer, "up")) {
             info!(
                 name: "peer_linked", target: "peers",
-                peer = peer.0, unwritten, "linked with a member"
+                peer = peer.0, suppressed, "linked with a member"
             );
         }
     }
 
     pub(super) fn down(&mut self, now: Instant, peer: NodeId, why: &CloseReason) {
-        if let Some(unwritten) = self.changes.admit(now, (peer, "down")) {
+        if let Some(suppressed) = self.changes.admit(now, (peer, "down")) {
             info!(
                 name: "peer_lost", target: "peers",
-                peer = peer.0, unwritten, "lost the link with a member: {why}"
+                peer = peer.0, suppressed, "lost the link with a member: {why}"
             );
         }
     }
@@ -54,20 +57,20 @@ impl PeerLog {
         error: &HandshakeError,
     ) {
         let kind = kind(error);
-        let Some(unwritten) = self.refusals.admit(now, (Some(peer), kind)) else { return };
+        let Some(suppressed) = self.refusals.admit(now, (Some(peer), kind)) else { return };
         let peer = peer.0;
         match error {
             // Common at startup, because members do not start simultaneously.
             HandshakeError::Lost(error) => {
                 info!(
                     name: "peer_unreachable", target: "peers",
-                    peer, %address, unwritten, "cannot reach a member: {error}; retrying"
+                    peer, %address, suppressed, "cannot reach a member: {error}; retrying"
                 );
             }
             error => {
                 warn!(
                     name: "peer_link_refused", target: "peers",
-                    peer, %address, unwritten, "the handshake with a member failed: {error}; retrying"
+                    peer, %address, suppressed, "the handshake with a member failed: {error}; retrying"
                 );
             }
         }
@@ -80,25 +83,25 @@ impl PeerLog {
         from: SocketAddr,
         error: &HandshakeError,
     ) {
-        let Some(unwritten) = self.refusals.admit(now, (member, kind(error))) else { return };
+        let Some(suppressed) = self.refusals.admit(now, (member, kind(error))) else { return };
         match error {
             // Typically a member that was stopped during the handshake, or a port scan.
             HandshakeError::Lost(error) => {
                 info!(
                     name: "peer_connection_lost", target: "peers",
-                    %from, unwritten, "an inbound cluster connection ended during the handshake: {error}"
+                    %from, suppressed, "an inbound cluster connection ended during the handshake: {error}"
                 );
             }
             HandshakeError::Refused { who: Some(claimed), why } => {
                 warn!(
                     name: "peer_turned_away", target: "peers",
-                    %from, claims_to_be = claimed.0, unwritten, "refused an inbound cluster connection: {why}"
+                    %from, claims_to_be = claimed.0, suppressed, "refused an inbound cluster connection: {why}"
                 );
             }
             error => {
                 warn!(
                     name: "peer_turned_away", target: "peers",
-                    %from, unwritten, "refused an inbound cluster connection: {error}"
+                    %from, suppressed, "refused an inbound cluster connection: {error}"
                 );
             }
         }

@@ -2,7 +2,7 @@
 //! resolved.
 //!
 //! ```text
-//!   node, disk, certificate ─► rules: conditions ─► ledger: state changes ─► log, MQTT, webhook
+//!   node, disk, certificate ─► rules: conditions ─► tracker: state changes ─► log, MQTT, webhook
 //! ```
 //! Each node evaluates the rules independently. A condition that all members observe, such as a
 //! node being down, is reported by the reachable node with the lowest ID.
@@ -12,5 +12,5 @@ mod tracker;
 mod watch;
 mod webhook;
 
-pub(crate) use tracker::{AlertTracker, Notice};
+pub(crate) use tracker::AlertTracker;
 pub(crate) use watch::{AlertHost, watch};

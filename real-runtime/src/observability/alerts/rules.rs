@@ -19,7 +19,7 @@ pub(super) struct Condition {
     /// The problem and its remedy.
     pub(super) text: String,
     /// How long the condition must hold before the alert fires.
-    pub(super) patience: Duration,
+    pub(super) delay: Duration,
     /// Whether all members observe the condition, so that only one of them should report it.
     pub(super) is_shared: bool,
 }
@@ -31,7 +31,7 @@ pub(super) struct RuleInput {
     /// Messages dropped at full queues in the last minute.
     pub(super) queue_drops: u64,
     pub(super) view: NodeView,
-    pub(super) machine: HostStats,
+    pub(super) host: HostStats,
     /// The time until the certificate expires.
     pub(super) certificate: Option<Duration>,
     /// Connections refused for bad credentials or missing authorization in the last minute.
@@ -48,13 +48,13 @@ const CLIENT_CHARACTERS_MAX: usize = 64;
 
 /// Evaluates all rules on node `own`, and returns the conditions that hold for it or for other
 /// nodes.
-pub(super) fn judge(own: NodeId, facts: &RuleInput, options: &AlertOptions) -> Vec<Condition> {
-    let mut wrong = Vec::new();
+pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -> Vec<Condition> {
+    let mut conditions = Vec::new();
     let here = || format!("node {own}");
-    let mut add = |alert, about: String, text: String, patience, is_shared| {
-        wrong.push(Condition { alert, about, text, patience, is_shared });
+    let mut add = |alert, about: String, text: String, delay, is_shared| {
+        conditions.push(Condition { alert, about, text, delay, is_shared });
     };
-    let health = &facts.health;
+    let health = &input.health;
     let broken: BTreeSet<NodeId> = health.problems.iter().map(|problem| problem.node).collect();
     for node in &broken {
         let problems: Vec<String> = health.problems_of(*node).map(ToString::to_string).collect();
@@ -63,14 +63,14 @@ pub(super) fn judge(own: NodeId, facts: &RuleInput, options: &AlertOptions) -> V
     // A node that has not joined yet, or has left, does not report outages.
     if health.is_member() {
         for node in health.unreachable().filter(|node| !broken.contains(node) && !broken.contains(&own)) {
-            let text = format!("node {node} cannot be reached; see to its machine and its network");
+            let text = format!("node {node} is unreachable; check its host and its network");
             add("node_down", format!("node {node}"), text, OUTAGE_ALERT_DELAY, true);
         }
         if let Some(text) = leaderless_groups(health) {
             add("no_quorum", String::new(), text, OUTAGE_ALERT_DELAY, true);
         }
     }
-    if facts.queue_drops > 0 {
+    if input.queue_drops > 0 {
         let queue = health
             .queue_drops
             .last_client
@@ -79,66 +79,74 @@ pub(super) fn judge(own: NodeId, facts: &RuleInput, options: &AlertOptions) -> V
         let text = format!(
             "acknowledged messages were dropped at full queues, {} in the last minute, most recently for {queue}; let the subscriber \
              catch up, or raise `limits.queue_messages_max` and `limits.queue_bytes_max`",
-            facts.queue_drops
+            input.queue_drops
         );
         add("messages_dropped", here(), text, Duration::ZERO, false);
     }
-    let shards = &facts.view.shards;
-    let held = || shards.iter().filter_map(|shard| shard.held.as_ref());
+    let shards = &input.view.shards;
+    let led = || shards.iter().filter_map(|shard| shard.held.as_ref());
     let mut behind: BTreeMap<NodeId, u64> = BTreeMap::new();
-    for (node, entries) in held().flat_map(|held| &held.behind) {
-        let most = behind.entry(*node).or_default();
-        *most = entries.unwrap_or_default().max(*most);
+    for (node, entries) in led().flat_map(|stats| &stats.behind) {
+        let max_lag = behind.entry(*node).or_default();
+        *max_lag = entries.unwrap_or_default().max(*max_lag);
     }
     // One alert per replica. With a single alert, two replicas that alternate as the slowest would
     // mask each other.
     for (node, entries) in
-        behind.into_iter().filter(|(_, most)| *most > u64::from(options.replica_behind_max))
+        behind.into_iter().filter(|(_, max_lag)| *max_lag > u64::from(options.replica_behind_max))
     {
-        let text = format!("node {node} is {entries} entries behind; its disk or its network is too slow");
+        let text = format!(
+            "node {node} is {entries} log entries behind the leader; check the speed of its disk and its network"
+        );
         add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, false);
     }
-    if let Some(queue) = held().filter_map(|held| held.fullest.as_ref()).max_by_key(|queue| queue.percent)
+    if let Some(queue) = led().filter_map(|stats| stats.fullest.as_ref()).max_by_key(|queue| queue.percent)
         && queue.percent > options.queue_percent_max
     {
         let percent = queue.percent;
         let text = match node_of(&queue.client) {
             Some(node) => format!(
-                "the queue for node {node} is {percent} % full, and what does not fit will be lost; see to that node and its network"
+                "the queue for node {node} is {percent} % full, and messages beyond its limit will be dropped; check that node and its network"
             ),
             None => format!(
-                "the queue of client {} is {percent} % full, and what does not fit will be lost; bring the client back, or delete its session",
+                "the queue of client {} is {percent} % full, and messages beyond its limit will be dropped; reconnect the client, or delete its session",
                 quoted(&queue.client)
             ),
         };
         add("queue_nearly_full", here(), text, Duration::ZERO, false);
     }
-    if let (Some(free), Some(total @ 1..)) = (facts.machine.disk_free_bytes, facts.machine.disk_total_bytes) {
+    if let (Some(free), Some(total @ 1..)) = (input.host.disk_free_bytes, input.host.disk_total_bytes) {
         let percent = free.saturating_mul(100) / total;
         if percent < u64::from(options.disk_free_percent_min) {
-            let text = format!("{percent} % of the disk is free ({} MiB); free some space", free >> 20);
+            let text =
+                format!("only {percent} % of the data disk is free ({} MiB); free some space", free >> 20);
             add("disk_nearly_full", here(), text, Duration::ZERO, false);
         }
     }
-    if let Some(left) = facts.certificate.filter(|left| *left < DAY * u32::from(options.certificate_days_min))
+    if let Some(left) = input.certificate.filter(|left| *left < DAY * u32::from(options.certificate_days_min))
     {
         let days = left.as_secs() / DAY.as_secs();
         let text = match left.is_zero() {
-            true => "the certificate is not valid; make a new one, and send SIGHUP".to_owned(),
+            true => {
+                "the node's certificate is expired or not yet valid; issue a new certificate and send SIGHUP"
+                    .to_owned()
+            }
             false => {
-                format!("the certificate is valid for {days} more days; make a new one, and send SIGHUP")
+                format!(
+                    "the node's certificate expires in {days} days; issue a new certificate and send SIGHUP"
+                )
             }
         };
         add("certificate_expires", here(), text, Duration::ZERO, false);
     }
-    if facts.failed_logins > u64::from(options.failed_logins_a_minute_max) {
+    if input.failed_logins > u64::from(options.failed_logins_a_minute_max) {
         let text = format!(
-            "{} clients have given a wrong user name or password in the last minute; the log says from where",
-            facts.failed_logins
+            "{} connections were refused for bad credentials or missing authorization in the last minute; see the log for their addresses",
+            input.failed_logins
         );
         add("failed_logins", here(), text, Duration::ZERO, false);
     }
-    wrong
+    conditions
 }
 
 /// Describes the Raft groups without a leader, if there are any.
@@ -151,10 +159,10 @@ fn leaderless_groups(health: &Health) -> Option<String> {
     }
     Some(match health.shards_without_quorum() == leaderless {
         true => format!(
-            "{leaderless} of {all} shards have no quorum, and their clients cannot go on; start the nodes that are down"
+            "{leaderless} of {all} shards have no quorum, so their clients cannot publish or subscribe; start the nodes that are down"
         ),
         false => format!(
-            "{leaderless} of {all} shards have no leader, and their clients cannot go on; `quorate members` shows which nodes and links are missing"
+            "{leaderless} of {all} shards have no leader, so their clients cannot publish or subscribe; `quorate members` shows which nodes and links are missing"
         ),
     })
 }
@@ -182,7 +190,9 @@ fn quoted(client: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{AlertOptions, DAY, Duration, Health, HostStats, NodeId, NodeView, RuleInput, judge, quoted};
+    use super::{
+        AlertOptions, DAY, Duration, Health, HostStats, NodeId, NodeView, RuleInput, evaluate, quoted,
+    };
     use broker_core::ids::ShardId;
     use broker_core::view::{FullestQueue, ShardStats, ShardView};
     use serde_json::{Value, json};
@@ -194,11 +204,11 @@ mod tests {
         for (name, value) in changes.as_object().expect("an object") {
             health[name] = value.clone();
         }
-        serde_json::from_value(health).expect("a health")
+        serde_json::from_value(health).expect("a valid health report")
     }
 
-    fn alerts(facts: &RuleInput) -> Vec<&'static str> {
-        judge(NodeId(1), facts, &AlertOptions::default()).iter().map(|condition| condition.alert).collect()
+    fn alerts(input: &RuleInput) -> Vec<&'static str> {
+        evaluate(NodeId(1), input, &AlertOptions::default()).iter().map(|condition| condition.alert).collect()
     }
 
     #[test]
@@ -210,13 +220,13 @@ mod tests {
             held,
         };
         let with = |shard| NodeView { shards: vec![shard], ..NodeView::default() };
-        let well = || RuleInput {
+        let healthy = || RuleInput {
             health: health(&json!({})),
             view: with(shard(
                 Some(1),
                 Some(ShardStats { behind: [(NodeId(2), Some(10_000))].into(), ..ShardStats::default() }),
             )),
-            machine: HostStats {
+            host: HostStats {
                 disk_free_bytes: Some(10),
                 disk_total_bytes: Some(100),
                 ..HostStats::default()
@@ -225,11 +235,11 @@ mod tests {
             failed_logins: 30,
             ..RuleInput::default()
         };
-        assert_eq!(alerts(&well()), [""; 0]);
+        assert_eq!(alerts(&healthy()), [""; 0]);
         let behind = ShardStats { behind: [(NodeId(2), Some(10_001))].into(), ..ShardStats::default() };
         let full = FullestQueue { client: "a".into(), percent: 81 };
         let full = ShardStats { fullest: Some(full), ..ShardStats::default() };
-        let observing = |changes: Value| RuleInput { health: health(&changes), ..well() };
+        let observing = |changes: Value| RuleInput { health: health(&changes), ..healthy() };
         let cases = [
             ("node_down", observing(json!({ "reachable": [1] }))),
             ("no_quorum", observing(json!({ "groups": [{ "group": 0, "state": "no_quorum" }] }))),
@@ -237,24 +247,24 @@ mod tests {
             ("no_quorum", observing(json!({ "groups": [{ "group": u16::MAX, "state": "no_quorum" }] }))),
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 2 }] }))),
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 1 }] }))),
-            ("messages_dropped", RuleInput { queue_drops: 1, ..well() }),
-            ("replica_behind", RuleInput { view: with(shard(Some(1), Some(behind))), ..well() }),
-            ("queue_nearly_full", RuleInput { view: with(shard(Some(1), Some(full))), ..well() }),
+            ("messages_dropped", RuleInput { queue_drops: 1, ..healthy() }),
+            ("replica_behind", RuleInput { view: with(shard(Some(1), Some(behind))), ..healthy() }),
+            ("queue_nearly_full", RuleInput { view: with(shard(Some(1), Some(full))), ..healthy() }),
             (
                 "disk_nearly_full",
-                RuleInput { machine: HostStats { disk_free_bytes: Some(9), ..well().machine }, ..well() },
+                RuleInput { host: HostStats { disk_free_bytes: Some(9), ..healthy().host }, ..healthy() },
             ),
             (
                 "certificate_expires",
-                RuleInput { certificate: Some(DAY * 14 - Duration::from_secs(1)), ..well() },
+                RuleInput { certificate: Some(DAY * 14 - Duration::from_secs(1)), ..healthy() },
             ),
-            ("failed_logins", RuleInput { failed_logins: 31, ..well() }),
+            ("failed_logins", RuleInput { failed_logins: 31, ..healthy() }),
         ];
-        for (alert, facts) in cases {
-            assert_eq!(alerts(&facts), [alert]);
+        for (alert, input) in cases {
+            assert_eq!(alerts(&input), [alert]);
         }
         let joining = observing(json!({ "members": [], "groups": [{ "group": 0, "state": "no_quorum" }] }));
-        assert_eq!(alerts(&joining), [""; 0], "it waits to be taken in");
+        assert_eq!(alerts(&joining), [""; 0], "a node that has not joined reports no outages");
     }
 
     #[test]
@@ -263,8 +273,9 @@ mod tests {
         let held = Some(ShardStats { behind, ..ShardStats::default() });
         let shard = ShardView { shard: ShardId(0), leader: Some(NodeId(1)), term: 1, held };
         let view = NodeView { shards: vec![shard], ..NodeView::default() };
-        let wrong = judge(NodeId(1), &RuleInput { view, ..RuleInput::default() }, &AlertOptions::default());
-        assert_eq!(wrong.iter().map(|one| &*one.about).collect::<Vec<_>>(), ["node 2", "node 3"]);
+        let conditions =
+            evaluate(NodeId(1), &RuleInput { view, ..RuleInput::default() }, &AlertOptions::default());
+        assert_eq!(conditions.iter().map(|one| &*one.about).collect::<Vec<_>>(), ["node 2", "node 3"]);
     }
 
     #[test]

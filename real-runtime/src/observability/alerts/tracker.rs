@@ -1,41 +1,16 @@
 //! Tracks active alerts, and decides which state changes this node reports.
 
 use super::rules::Condition;
+use crate::admin_types::node::{Alert, AlertState};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a condition must be absent before its alert is resolved. This prevents repeated
 /// notifications for a flapping condition.
 const RESOLVE_DELAY: Duration = Duration::from_secs(10);
 
-/// An alert notification for the administrator.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Notice {
-    /// The name of the alert.
-    pub(crate) alert: &'static str,
-    /// The affected node, or empty if the alert concerns the whole cluster.
-    pub(crate) about: String,
-    /// Whether the alert is active or resolved.
-    pub(crate) state: State,
-    /// The problem and its remedy.
-    pub(crate) text: String,
-    /// When the condition was first seen, in milliseconds since the Unix epoch.
-    pub(crate) since_ms: u64,
-}
-
-/// The state of an alert.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum State {
-    /// The alert is firing.
-    Active,
-    /// The alert is resolved.
-    Over,
-}
-
-/// The conditions that currently hold or have only just cleared, by alert name and subject.
+/// The conditions that hold or have recently cleared, by alert name and subject.
 #[derive(Debug, Default)]
 pub(crate) struct AlertTracker(BTreeMap<(&'static str, String), Entry>);
 
@@ -45,77 +20,78 @@ struct Entry {
     since: Instant,
     since_ms: u64,
     /// The node that reports this alert. `None` until the alert is active.
-    teller: Option<NodeId>,
+    reporter: Option<NodeId>,
     /// When the condition cleared.
-    gone_at: Option<Instant>,
+    cleared_at: Option<Instant>,
 }
 
 impl AlertTracker {
     /// The active alerts.
-    pub(crate) fn active(&self) -> impl Iterator<Item = Notice> {
-        self.0.values().filter(|entry| entry.teller.is_some()).map(|entry| entry.notice(State::Active))
+    pub(crate) fn active(&self) -> impl Iterator<Item = Alert> {
+        self.0.values().filter(|entry| entry.reporter.is_some()).map(|entry| entry.alert(AlertState::Active))
     }
 
-    /// Updates the ledger with the current conditions, and returns the notifications that this node
+    /// Records the current conditions, and returns the notifications that this node
     /// must send. A condition that all members observe is reported by the lowest node ID in `up`.
     /// If that node fails, the next one takes over.
-    pub(super) fn judge(
+    pub(super) fn update(
         &mut self,
-        wrong: Vec<Condition>,
+        conditions: Vec<Condition>,
         own: NodeId,
         up: &BTreeSet<NodeId>,
         (now, now_ms): (Instant, u64),
-    ) -> Vec<Notice> {
-        let first = up.first().copied().unwrap_or(own);
-        let mut news = Vec::new();
+    ) -> Vec<Alert> {
+        let lowest = up.first().copied().unwrap_or(own);
+        let mut changes = Vec::new();
         for entry in self.0.values_mut() {
-            entry.gone_at.get_or_insert(now);
+            entry.cleared_at.get_or_insert(now);
         }
-        for condition in wrong {
+        for condition in conditions {
             let key = (condition.alert, condition.about.clone());
             let entry = self.0.entry(key).or_insert_with(|| Entry {
                 condition: condition.clone(),
                 since: now,
                 since_ms: now_ms,
-                teller: None,
-                gone_at: None,
+                reporter: None,
+                cleared_at: None,
             });
-            (entry.condition, entry.gone_at) = (condition, None);
-            if entry.teller.is_none() && now.saturating_since(entry.since) >= entry.condition.patience {
-                entry.teller = Some(if entry.condition.is_shared { first } else { own });
-                news.push((entry.notice(State::Active), entry.teller));
+            (entry.condition, entry.cleared_at) = (condition, None);
+            if entry.reporter.is_none() && now.saturating_since(entry.since) >= entry.condition.delay {
+                entry.reporter = Some(if entry.condition.is_shared { lowest } else { own });
+                changes.push((entry.alert(AlertState::Active), entry.reporter));
             }
         }
         self.0.retain(|_, entry| {
-            let goes_on = |teller| if up.contains(&teller) || teller == own { teller } else { first };
-            entry.teller = entry.teller.map(goes_on);
-            let Some(gone_at) = entry.gone_at else { return true };
-            if entry.teller.is_some() && now.saturating_since(gone_at) < RESOLVE_DELAY {
+            let surviving_reporter =
+                |reporter| if up.contains(&reporter) || reporter == own { reporter } else { lowest };
+            entry.reporter = entry.reporter.map(surviving_reporter);
+            let Some(cleared_at) = entry.cleared_at else { return true };
+            if entry.reporter.is_some() && now.saturating_since(cleared_at) < RESOLVE_DELAY {
                 return true;
             }
-            if entry.teller.is_some() {
-                news.push((entry.notice(State::Over), entry.teller));
+            if entry.reporter.is_some() {
+                changes.push((entry.alert(AlertState::Resolved), entry.reporter));
             }
             false
         });
-        news.into_iter().filter(|(_, teller)| *teller == Some(own)).map(|(notice, _)| notice).collect()
+        changes.into_iter().filter(|(_, reporter)| *reporter == Some(own)).map(|(alert, _)| alert).collect()
     }
 }
 
 impl Entry {
-    fn notice(&self, state: State) -> Notice {
+    fn alert(&self, state: AlertState) -> Alert {
         let Condition { alert, about, text, .. } = &self.condition;
         let text = match state {
-            State::Active => text.clone(),
-            State::Over => format!("over: {text}"),
+            AlertState::Active => text.clone(),
+            AlertState::Resolved => format!("resolved: {text}"),
         };
-        Notice { alert, about: about.clone(), state, text, since_ms: self.since_ms }
+        Alert { alert: (*alert).to_owned(), about: about.clone(), state, text, since_ms: self.since_ms }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{AlertTracker, Condition, Duration, Instant, NodeId, Notice, State};
+    use super::{Alert, AlertState, AlertTracker, Condition, Duration, Instant, NodeId};
 
     fn down(node: u32) -> Condition {
         let about = format!("node {node}");
@@ -123,37 +99,46 @@ mod tests {
             alert: "node_down",
             text: about.clone(),
             about,
-            patience: Duration::from_secs(10),
+            delay: Duration::from_secs(10),
             is_shared: true,
         }
     }
 
-    fn told(notices: &[Notice]) -> Vec<(&str, State)> {
-        notices.iter().map(|notice| (&*notice.about, notice.state)).collect()
+    fn summarize(alerts: &[Alert]) -> Vec<(&str, AlertState)> {
+        alerts.iter().map(|alert| (&*alert.about, alert.state)).collect()
     }
 
     #[test]
     fn alert_is_reported_once_when_firing_and_once_when_resolved() {
-        let mut ledger = AlertTracker::default();
-        let mut at = |seconds: u64, wrong: &[Condition], up: [u32; 2]| {
+        let mut tracker = AlertTracker::default();
+        let mut at = |seconds: u64, conditions: &[Condition], up: [u32; 2]| {
             let now = (Instant::from_millis(seconds * 1_000), seconds);
-            let notices = ledger.judge(wrong.to_vec(), NodeId(4), &up.map(NodeId).into(), now);
-            told(&notices).into_iter().map(|(about, state)| (about.to_owned(), state)).collect::<Vec<_>>()
+            let alerts = tracker.update(conditions.to_vec(), NodeId(4), &up.map(NodeId).into(), now);
+            summarize(&alerts).into_iter().map(|(about, state)| (about.to_owned(), state)).collect::<Vec<_>>()
         };
-        let news = |node: u32, state| vec![(format!("node {node}"), state)];
-        assert!(at(0, &[down(2)], [4, 5]).is_empty(), "it may be a restart");
-        assert!(at(5, &[], [4, 5]).is_empty() && at(6, &[down(2)], [4, 5]).is_empty(), "it was one");
-        assert_eq!(at(16, &[down(2)], [4, 5]), news(2, State::Active));
+        let changes = |node: u32, state| vec![(format!("node {node}"), state)];
+        assert!(at(0, &[down(2)], [4, 5]).is_empty(), "a short outage may be a restart");
+        assert!(
+            at(5, &[], [4, 5]).is_empty() && at(6, &[down(2)], [4, 5]).is_empty(),
+            "the delay starts again after the node was up"
+        );
+        assert_eq!(at(16, &[down(2)], [4, 5]), changes(2, AlertState::Active));
         assert!(at(17, &[down(2)], [4, 5]).is_empty());
-        assert!(at(18, &[], [4, 5]).is_empty() && at(20, &[down(2)], [4, 5]).is_empty(), "it comes and goes");
+        assert!(
+            at(18, &[], [4, 5]).is_empty() && at(20, &[down(2)], [4, 5]).is_empty(),
+            "a flapping condition is not reported again"
+        );
         assert!(at(21, &[down(3)], [4, 5]).is_empty());
-        assert_eq!(at(31, &[down(3)], [4, 5]), [news(3, State::Active), news(2, State::Over)].concat());
+        assert_eq!(
+            at(31, &[down(3)], [4, 5]),
+            [changes(3, AlertState::Active), changes(2, AlertState::Resolved)].concat()
+        );
         // Node 1 comes back unaware of the alert, so node 4 remains the reporter.
         assert!(at(32, &[], [1, 4]).is_empty());
-        assert_eq!(at(45, &[], [1, 4]), news(3, State::Over));
+        assert_eq!(at(45, &[], [1, 4]), changes(3, AlertState::Resolved));
         // Node 1 reports the next alert and then fails, so node 4 takes over.
         assert!(at(50, &[down(3)], [1, 4]).is_empty() && at(60, &[down(3)], [1, 4]).is_empty());
         assert!(at(61, &[down(3)], [4, 5]).is_empty() && at(62, &[], [4, 5]).is_empty());
-        assert_eq!(at(72, &[], [1, 4]), news(3, State::Over));
+        assert_eq!(at(72, &[], [1, 4]), changes(3, AlertState::Resolved));
     }
 }

@@ -1,9 +1,10 @@
 //! Evaluates the alert rules periodically and sends the notifications.
 
-use super::rules::{RuleInput, judge};
-use super::tracker::State;
-use super::webhook::Webhook;
-use super::{AlertTracker, Notice};
+use super::rules::{RuleInput, evaluate};
+use super::tracker::AlertTracker;
+use super::webhook::{Webhook, WebhookError};
+use crate::admin_types::node::{Alert, AlertState};
+use crate::admin_types::to_json;
 use crate::config::Config;
 use crate::os::host_stats::HostStats;
 use crate::transport::tls::Keys;
@@ -13,14 +14,13 @@ use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use broker_core::view::NodeView;
 use broker_core::view::health::Health;
-use serde_json::json;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use tokio::time::sleep;
 
 /// The evaluation interval. An evaluation visits every queue, so it is not free.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const EVALUATION_INTERVAL: Duration = Duration::from_secs(5);
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// The node on which the alert rules are evaluated.
@@ -42,7 +42,7 @@ pub(crate) trait AlertHost {
 pub(crate) fn watch<H: AlertHost>(
     config: &Config,
     keys: Keys,
-) -> Result<impl AsyncFnOnce(Rc<RefCell<H>>) + use<H>, String> {
+) -> Result<impl AsyncFnOnce(Rc<RefCell<H>>) + use<H>, WebhookError> {
     let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
     let sender = match &config.cluster {
         Some(cluster) => format!("quorate {}, node {own}", cluster.name),
@@ -53,37 +53,37 @@ pub(crate) fn watch<H: AlertHost>(
     Ok(async move |node: Rc<RefCell<H>>| {
         let (mut refusals, mut drops) = (RecentCount::new(), RecentCount::new());
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(EVALUATION_INTERVAL).await;
             let mut node = node.borrow_mut();
             let (view, health) = node.alert_metrics();
             let now = node.now();
             let codes = [ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized];
             let refused = codes.iter().filter_map(|code| view.counters.refused.get(&code.code()));
-            let facts = RuleInput {
+            let input = RuleInput {
                 queue_drops: drops.in_last_minute(health.queue_drops.count, now),
-                machine: HostStats::sample_disk(&data),
+                host: HostStats::sample_disk(&data),
                 certificate: keys.time_left(),
                 failed_logins: refusals.in_last_minute(refused.sum(), now),
                 view,
                 health,
             };
-            let up = &facts.health.reachable;
+            let up = &input.health.reachable;
             let times = (now, clock::wall().as_millis());
-            let news = node.alert_tracker().judge(judge(own, &facts, &options), own, up, times);
-            for notice in &news {
-                tell(notice);
-                node.announce(&format!("$SYS/alerts/{}", notice.alert), json!(notice).to_string());
-                webhook.iter().for_each(|webhook| webhook.post(notice));
+            let changes = node.alert_tracker().update(evaluate(own, &input, &options), own, up, times);
+            for alert in &changes {
+                log_alert(alert);
+                node.announce(&format!("$SYS/alerts/{}", alert.alert), to_json(alert).to_string());
+                webhook.iter().for_each(|webhook| webhook.post(alert));
             }
         }
     })
 }
 
-fn tell(notice: &Notice) {
-    let Notice { alert, text, .. } = notice;
-    match notice.state {
-        State::Active => tracing::warn!(name: "alert", target: "alerts", alert, "{text}"),
-        State::Over => tracing::info!(name: "alert_over", target: "alerts", alert, "{text}"),
+fn log_alert(alert: &Alert) {
+    let Alert { alert, text, state, .. } = alert;
+    match state {
+        AlertState::Active => tracing::warn!(name: "alert", target: "alerts", alert, "{text}"),
+        AlertState::Resolved => tracing::info!(name: "alert_over", target: "alerts", alert, "{text}"),
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) struct ClientLogLimiter {
     written: BTreeSet<(String, String, String)>,
     addresses: BTreeMap<(String, bool), u32>,
     lines: u32,
-    unwritten: u64,
+    suppressed: u64,
 }
 
 impl ClientLogLimiter {
@@ -33,32 +33,35 @@ impl ClientLogLimiter {
     pub(super) fn admit(
         &mut self,
         now: Instant,
-        trouble: IncidentKind,
+        kind: IncidentKind,
         peer: &str,
         client: &str,
         user: &str,
-        why: &str,
+        reason: &str,
     ) -> Option<u64> {
         if now.saturating_since(self.since) >= PERIOD {
-            *self = ClientLogLimiter { since: now, unwritten: self.unwritten, ..ClientLogLimiter::default() };
+            *self =
+                ClientLogLimiter { since: now, suppressed: self.suppressed, ..ClientLogLimiter::default() };
         }
         let address = peer.rsplit_once(':').map_or(peer, |(address, _)| address);
-        let whose = if client.is_empty() && user.is_empty() { address } else { client };
+        let subject = if client.is_empty() && user.is_empty() { address } else { client };
         // A client can trigger denials for arbitrarily many topics, so all denials count as one
         // cause.
-        let cause = if trouble == IncidentKind::Denied { "" } else { why };
-        let key = (whose.to_owned(), user.to_owned(), cause.to_owned());
-        let was_let_in = trouble != IncidentKind::Refused;
-        let of_address = self.addresses.get(&(address.to_owned(), was_let_in)).copied().unwrap_or(0);
-        if self.written.contains(&key) || of_address >= LINES_PER_ADDRESS_MAX || self.lines >= LINES_TOTAL_MAX
+        let cause = if kind == IncidentKind::Denied { "" } else { reason };
+        let key = (subject.to_owned(), user.to_owned(), cause.to_owned());
+        let was_accepted = kind != IncidentKind::Refused;
+        let address_lines = self.addresses.get(&(address.to_owned(), was_accepted)).copied().unwrap_or(0);
+        if self.written.contains(&key)
+            || address_lines >= LINES_PER_ADDRESS_MAX
+            || self.lines >= LINES_TOTAL_MAX
         {
-            self.unwritten += 1;
+            self.suppressed += 1;
             return None;
         }
         self.written.insert(key);
-        self.addresses.insert((address.to_owned(), was_let_in), of_address + 1);
+        self.addresses.insert((address.to_owned(), was_accepted), address_lines + 1);
         self.lines += 1;
-        Some(std::mem::take(&mut self.unwritten))
+        Some(std::mem::take(&mut self.suppressed))
     }
 }
 
@@ -68,25 +71,25 @@ mod tests {
 
     #[test]
     fn flood_is_limited_without_suppressing_other_clients() {
-        let mut troubles = ClientLogLimiter::default();
+        let mut limiter = ClientLogLimiter::default();
         let at = Instant::from_millis;
         let mut written = 0;
         for guess in 0..10_000 {
             let (peer, user) = (format!("10.0.0.1:{guess}"), format!("user {guess}"));
             let line =
-                troubles.admit(at(guess), IncidentKind::Refused, &peer, "guesser", &user, "a wrong password");
+                limiter.admit(at(guess), IncidentKind::Refused, &peer, "guesser", &user, "a wrong password");
             written += u32::from(line.is_some());
         }
         assert_eq!(written, LINES_PER_ADDRESS_MAX);
-        let lamp = |troubles: &mut ClientLogLimiter, ms, why| {
-            troubles.admit(at(ms), IncidentKind::CutOff, "10.0.0.1:7", "lamp", "home", why)
+        let lamp = |limiter: &mut ClientLogLimiter, ms, reason| {
+            limiter.admit(at(ms), IncidentKind::CutOff, "10.0.0.1:7", "lamp", "home", reason)
         };
-        assert_eq!(lamp(&mut troubles, 10_000, "silent"), Some(9_940), "behind the same address");
-        assert_eq!(lamp(&mut troubles, 11_000, "silent"), None, "that was said");
-        assert_eq!(lamp(&mut troubles, 12_000, "taken over"), Some(1), "this was not");
-        assert_eq!(lamp(&mut troubles, 70_000, "silent"), Some(0), "a minute later");
-        let door =
-            troubles.admit(at(71_000), IncidentKind::Refused, "10.0.0.2:7", "door", "", "a wrong password");
-        assert_eq!(door, Some(0));
+        assert_eq!(lamp(&mut limiter, 10_000, "silent"), Some(9_940), "behind the same address");
+        assert_eq!(lamp(&mut limiter, 11_000, "silent"), None, "a repeated cause is suppressed");
+        assert_eq!(lamp(&mut limiter, 12_000, "taken over"), Some(1), "a new cause is logged");
+        assert_eq!(lamp(&mut limiter, 70_000, "silent"), Some(0), "a minute later");
+        let other =
+            limiter.admit(at(71_000), IncidentKind::Refused, "10.0.0.2:7", "door", "", "a wrong password");
+        assert_eq!(other, Some(0));
     }
 }

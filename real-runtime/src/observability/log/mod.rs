@@ -30,36 +30,36 @@ const PROBLEM_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// prevent log injection.
 #[derive(Debug)]
 pub struct EventLog {
-    limits: Seldom<&'static str>,
-    troubles: ClientLogLimiter,
-    peers: Seldom<NodeId>,
-    other_shape: Seldom<()>,
-    old_programs: Seldom<NodeId>,
-    own_program: Seldom<()>,
-    accepts: Seldom<&'static str>,
-    has_no_room: bool,
+    limits: LogLimiter<&'static str>,
+    client_incidents: ClientLogLimiter,
+    invalid_frames: LogLimiter<NodeId>,
+    topology_mismatch: LogLimiter<()>,
+    outdated_peers: LogLimiter<NodeId>,
+    outdated_self: LogLimiter<()>,
+    accepts: LogLimiter<&'static str>,
+    is_disk_full: bool,
 }
 
 /// A rate limiter that allows one log line per key and interval.
 #[derive(Debug)]
-pub(crate) struct Seldom<K> {
-    every: Duration,
+pub(crate) struct LogLimiter<K> {
+    interval: Duration,
     /// For each key, the time of the last line and the number of lines suppressed since.
     lines: BTreeMap<K, (Instant, u64)>,
 }
 
 impl Default for EventLog {
     fn default() -> Self {
-        let (limits, troubles, peers) = Default::default();
+        let (limits, client_incidents, invalid_frames) = Default::default();
         EventLog {
             limits,
-            troubles,
-            peers,
-            other_shape: Seldom::every(PROBLEM_LOG_INTERVAL),
-            old_programs: Seldom::every(PROBLEM_LOG_INTERVAL),
-            own_program: Seldom::every(PROBLEM_LOG_INTERVAL),
-            accepts: Seldom::every(PROBLEM_LOG_INTERVAL),
-            has_no_room: false,
+            client_incidents,
+            invalid_frames,
+            topology_mismatch: LogLimiter::new(PROBLEM_LOG_INTERVAL),
+            outdated_peers: LogLimiter::new(PROBLEM_LOG_INTERVAL),
+            outdated_self: LogLimiter::new(PROBLEM_LOG_INTERVAL),
+            accepts: LogLimiter::new(PROBLEM_LOG_INTERVAL),
+            is_disk_full: false,
         }
     }
 }
@@ -71,49 +71,50 @@ impl EventLog {
             Event::Recovered { entries, last, sessions, messages } => {
                 info!(
                     name: "recovered", target: "storage",
-                    entries, last = last.0, sessions, messages, "recovered"
+                    entries, last = last.0, sessions, messages, "recovered the state from the write-ahead log"
                 );
             }
             Event::Connected { conn, client_id, protocol, session_present } => {
                 debug!(
                     name: "client_connected", target: "clients",
-                    conn = conn.0, client = &**client_id, protocol, session_present, "connected"
+                    conn = conn.0, client = &**client_id, protocol, session_present, "client connected"
                 );
             }
             Event::Refused { conn, peer, code, why } => {
                 let (conn, code_text) = (conn.0, format_args!("{code:#04x}"));
                 debug!(
                     name: "connection_refused", target: "clients",
-                    conn, peer, code = code_text, why, "refused"
+                    conn, peer, code = code_text, why, "connection refused"
                 );
             }
             Event::ClientTrouble { conn, who, trouble, code, why } => {
                 // The `disk_full` line has already explained these refusals.
-                if self.has_no_room && *code == ReasonCode::QuotaExceeded.code() {
+                if self.is_disk_full && *code == ReasonCode::QuotaExceeded.code() {
                     return;
                 }
                 let peer = &*who.peer;
                 let (client, user) =
                     (who.client_id.as_deref().unwrap_or_default(), who.user.as_deref().unwrap_or_default());
-                if let Some(unwritten) = self.troubles.admit(now, *trouble, peer, client, user, why) {
+                if let Some(suppressed) = self.client_incidents.admit(now, *trouble, peer, client, user, why)
+                {
                     let (conn, code) = (conn.0, format_args!("{code:#04x}"));
                     match trouble {
                         IncidentKind::Refused => {
                             info!(
                                 name: "client_refused", target: "clients",
-                                conn, peer, client, user, code, why, unwritten, "refused"
+                                conn, peer, client, user, code, why, suppressed, "client refused"
                             );
                         }
                         IncidentKind::CutOff => {
                             info!(
                                 name: "client_cut_off", target: "clients",
-                                conn, peer, client, user, code, why, unwritten, "cut off"
+                                conn, peer, client, user, code, why, suppressed, "client disconnected by the broker"
                             );
                         }
                         IncidentKind::Denied => {
                             info!(
                                 name: "client_denied", target: "clients",
-                                conn, peer, client, user, code, why, unwritten, "denied"
+                                conn, peer, client, user, code, why, suppressed, "client request denied"
                             );
                         }
                     }
@@ -123,7 +124,7 @@ impl EventLog {
                 let client = client_id.as_deref().unwrap_or_default();
                 debug!(
                     name: "client_disconnected", target: "clients",
-                    conn = conn.0, client, code = format_args!("{code:#04x}"), why, "disconnected"
+                    conn = conn.0, client, code = format_args!("{code:#04x}"), why, "client disconnected"
                 );
             }
             Event::Dropped { client_id, topic, payload, reason } => {
@@ -133,7 +134,7 @@ impl EventLog {
                 let bytes = payload.len();
                 debug!(
                     name: "message_dropped", target: "clients",
-                    client, topic = &**topic, bytes, %begins, reason = ?reason, "not delivered"
+                    client, topic = &**topic, bytes, %begins, reason = ?reason, "message dropped"
                 );
             }
             Event::LimitReached { limit, client_id } => {
@@ -148,64 +149,64 @@ impl EventLog {
             Event::WillSent { client_id } => {
                 debug!(
                     name: "will_sent", target: "clients",
-                    client = &**client_id, "will sent"
+                    client = &**client_id, "will message published"
                 );
             }
             Event::Leading { shard, term } => {
                 debug!(
                     name: "leading", target: "shards",
-                    shard = shard.0, term, "leading"
+                    shard = shard.0, term, "became the shard leader"
                 );
             }
             Event::HandingOver { shard, to } => {
                 debug!(
                     name: "handing_over", target: "shards",
-                    shard = shard.0, to = to.0, "handing over"
+                    shard = shard.0, to = to.0, "transferring shard leadership"
                 );
             }
             Event::LeaderKnown { shard, leader, term } => {
                 debug!(
                     name: "leader_known", target: "shards",
-                    shard = shard.0, leader = leader.0, term, "leader known"
+                    shard = shard.0, leader = leader.0, term, "shard leader known"
                 );
             }
             Event::GatewayDropped { shard, node } => {
                 debug!(
                     name: "gateway_dropped", target: "shards",
                     shard = shard.0, gateway = node.0,
-                    "gateway dropped: not heard of for the length of its lease"
+                    "gateway dropped: its lease has expired"
                 );
             }
             Event::ReplicaBegun { shard } => {
                 info!(
                     name: "replica_begun", target: "shards",
-                    shard = shard.0, "holds a replica from now on"
+                    shard = shard.0, "added a shard replica to this node"
                 );
             }
             Event::ReplicaGivenUp { shard } => {
                 info!(
                     name: "replica_given_up", target: "shards",
-                    shard = shard.0, "gave its replica up"
+                    shard = shard.0, "removed a shard replica from this node"
                 );
             }
             Event::OtherShape { cluster, own } => {
-                if let Some(unwritten) = self.other_shape.admit(now, ()) {
+                if let Some(suppressed) = self.topology_mismatch.admit(now, ()) {
                     let ((shards, replicas), (own_shards, own_replicas)) = (cluster, own);
                     error!(
                         name: "other_shape", target: "peers",
-                        unwritten,
+                        suppressed,
                         "the cluster has {shards} shards of {replicas} replicas, and this node is configured for {own_shards} of \
                          {own_replicas}, so it cannot be a member: set `cluster.shards = {shards}` and `cluster.replicas = {replicas}`, \
-                         and start it on an empty data folder"
+                         and restart it with an empty data directory"
                     );
                 }
             }
             Event::PeerFrameRefused { peer } => {
-                if let Some(unwritten) = self.peers.admit(now, *peer) {
+                if let Some(suppressed) = self.invalid_frames.admit(now, *peer) {
                     warn!(
                         name: "peer_frame_refused", target: "peers",
-                        peer = peer.0, unwritten,
-                        "another member said something that cannot be; does it run the same version?"
+                        peer = peer.0, suppressed,
+                        "rejected an invalid frame from node {peer}; check that all members run the same version, and report a bug if they do"
                     );
                 }
             }
@@ -213,16 +214,16 @@ impl EventLog {
                 error!(
                     name: "stranger_refused", target: "peers",
                     peer = peer.0,
-                    "the node that says it is this member is refused: {why}; replace it with `quorate members replace` by one with another number \
-                     and an empty data folder"
+                    "refused the node that claims to be member {peer}: {why}; use `quorate members replace` to \
+                     replace it with a node that has a new ID and an empty data directory"
                 );
             }
             Event::TakenForStranger { peer, why } => {
                 error!(
                     name: "taken_for_stranger", target: "peers",
                     peer = peer.0,
-                    "the member refuses this node, saying: {why}; bring the data folder back, or replace this node with `quorate members replace` by \
-                     one with another number and an empty data folder"
+                    "node {peer} refuses this node: {why}; restore the original data directory, or use \
+                     `quorate members replace` to replace this node with a new ID and an empty data directory"
                 );
             }
             Event::EmptyMemberFenced { by } => recovery::empty_member_fenced(*by),
@@ -234,82 +235,84 @@ impl EventLog {
                 info!(
                     name: "level_risen", target: "peers",
                     level = level.number(),
-                    "the cluster uses this level now: all members know it, and older programs cannot be members any more"
+                    "the cluster raised its feature version: all members support it, and older releases can no \
+                     longer join"
                 );
             }
             Event::PeerProgramTooOld { peer, level, newest } => {
-                if let Some(unwritten) = self.old_programs.admit(now, *peer) {
+                if let Some(suppressed) = self.outdated_peers.admit(now, *peer) {
                     error!(
                         name: "peer_program_too_old", target: "peers",
-                        peer = peer.0, unwritten,
-                        "the program of this member is too old: the cluster uses level {level}, and it knows levels up to {newest}; start the newer \
-                         program there"
+                        peer = peer.0, suppressed,
+                        "node {peer} runs an outdated release: the cluster uses feature version {level}, but \
+                         that node supports only up to {newest}; upgrade that node"
                     );
                 }
             }
             Event::ProgramTooOld { level, newest } => {
-                if let Some(unwritten) = self.own_program.admit(now, ()) {
+                if let Some(suppressed) = self.outdated_self.admit(now, ()) {
                     error!(
                         name: "program_too_old", target: "peers",
-                        unwritten,
-                        "this program is too old, and the node has no part in the cluster: that uses level {level}, and this program knows levels up \
-                         to {newest}; start the newer program that the other members run"
+                        suppressed,
+                        "this release is too old to take part in the cluster: the cluster uses feature version \
+                         {level}, but this node supports only up to {newest}; upgrade to the release that the other members run"
                     );
                 }
             }
             Event::StateTaken { shard, from } => {
                 debug!(
                     name: "state_taken", target: "shards",
-                    shard = shard.0, from = from.0, "took the state of a shard from its leader"
+                    shard = shard.0, from = from.0, "installed a shard snapshot from the leader"
                 );
             }
             Event::Durable { write } => {
                 trace!(
                     name: "written", target: "storage",
-                    write = write.0, "durable"
+                    write = write.0, "write is durable"
                 );
             }
             Event::Snapshot { upto } => {
                 debug!(
                     name: "snapshot_taken", target: "storage",
-                    upto = upto.0, "snapshot"
+                    upto = upto.0, "starting a snapshot"
                 );
             }
             Event::NoRoom => {
-                self.has_no_room = true;
+                self.is_disk_full = true;
                 warn!(
                     name: "disk_full", target: "storage",
-                    "the disk has no room: messages, subscriptions and sessions that would have to be kept are refused with 0x97 until there is \
-                     some; free some space"
+                    "the disk is full: messages, subscriptions and sessions that must be stored are refused \
+                     with 0x97 (Quota exceeded); free some disk space"
                 );
             }
             Event::RoomAgain => {
-                self.has_no_room = false;
+                self.is_disk_full = false;
                 info!(
                     name: "disk_has_room", target: "storage",
-                    "the disk has room again"
+                    "the disk has free space again; writes are accepted"
                 );
             }
         }
     }
 
-    /// Logs a failed `accept`, rate-limited. `whose` names the listener, for example "clients".
-    pub(crate) fn cannot_accept(&mut self, now: Instant, whose: &'static str, error: &io::Error) {
-        if let Some(unwritten) = self.accepts.admit(now, whose) {
+    /// Logs a failed `accept`, rate-limited. `listener` names the listener, for example "clients".
+    pub(crate) fn cannot_accept(&mut self, now: Instant, listener: &'static str, error: &io::Error) {
+        if let Some(suppressed) = self.accepts.admit(now, listener) {
             error!(
                 name: "cannot_accept", target: "clients",
-                %error, unwritten, "cannot accept connections of {whose}; trying again and again"
+                %error, suppressed, "cannot accept connections for {listener}; check the open file limit (`ulimit -n`); retrying"
             );
         }
     }
 
     /// Logs, rate-limited, why a connection ended before it was handed to the core.
-    pub(crate) fn unserved(&mut self, now: Instant, unserved: &RejectedConnection) {
-        let (peer, why) = (unserved.peer.to_string(), &*unserved.why);
-        if let Some(unwritten) = self.troubles.admit(now, IncidentKind::Refused, &peer, "", "", why) {
+    pub(crate) fn connection_rejected(&mut self, now: Instant, rejected: &RejectedConnection) {
+        let (peer, why) = (rejected.peer.to_string(), &*rejected.why);
+        if let Some(suppressed) = self.client_incidents.admit(now, IncidentKind::Refused, &peer, "", "", why)
+        {
             info!(
                 name: "client_refused", target: "clients",
-                peer, why, unwritten, "refused"
+                peer, why, suppressed, "client refused"
             );
         }
     }
@@ -317,54 +320,54 @@ impl EventLog {
     /// Logs that `client` reached `limit` at `now`. `client` is a client identifier or a peer
     /// address.
     pub fn limit_reached(&mut self, now: Instant, limit: &'static str, client: &str) {
-        if let Some(unwritten) = self.limits.admit(now, limit) {
+        if let Some(suppressed) = self.limits.admit(now, limit) {
             warn!(
                 name: "limit_reached", target: "clients",
-                limit, client, unwritten, "limit reached"
+                limit, client, suppressed, "limit reached"
             );
         }
     }
 }
 
-impl<K: Ord> Seldom<K> {
-    /// Creates a limiter that allows one line per key in each interval `every`.
-    pub(crate) fn every(every: Duration) -> Self {
-        Seldom { every, lines: BTreeMap::new() }
+impl<K: Ord> LogLimiter<K> {
+    /// Creates a limiter that allows one line per key in each `interval`.
+    pub(crate) fn new(interval: Duration) -> Self {
+        LogLimiter { interval, lines: BTreeMap::new() }
     }
 
-    /// Returns `None` if a line for `kind` must be suppressed. Otherwise returns the number of
+    /// Returns `None` if a line for `key` must be suppressed. Otherwise returns the number of
     /// lines suppressed since the last one.
-    pub(crate) fn admit(&mut self, now: Instant, kind: K) -> Option<u64> {
-        match self.lines.get_mut(&kind) {
-            Some((at, unwritten)) if now.saturating_since(*at) < self.every => {
-                *unwritten += 1;
+    pub(crate) fn admit(&mut self, now: Instant, key: K) -> Option<u64> {
+        match self.lines.get_mut(&key) {
+            Some((at, suppressed)) if now.saturating_since(*at) < self.interval => {
+                *suppressed += 1;
                 None
             }
             last => {
-                let unwritten = last.map_or(0, |(_, unwritten)| *unwritten);
-                self.lines.insert(kind, (now, 0));
-                Some(unwritten)
+                let suppressed = last.map_or(0, |(_, suppressed)| *suppressed);
+                self.lines.insert(key, (now, 0));
+                Some(suppressed)
             }
         }
     }
 }
 
-impl<K: Ord> Default for Seldom<K> {
+impl<K: Ord> Default for LogLimiter<K> {
     fn default() -> Self {
-        Seldom::every(EVENT_LOG_INTERVAL)
+        LogLimiter::new(EVENT_LOG_INTERVAL)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, Seldom};
+    use super::{Instant, LogLimiter};
 
     #[test]
     fn flood_is_limited_to_one_line_per_second_with_a_suppressed_count() {
-        let mut lines = Seldom::default();
+        let mut lines = LogLimiter::default();
         let at = Instant::from_millis;
         assert_eq!(lines.admit(at(0), "a"), Some(0));
-        assert_eq!(lines.admit(at(1), "b"), Some(0), "of another kind");
+        assert_eq!(lines.admit(at(1), "b"), Some(0), "each key has its own limit");
         for ms in 1..1_000 {
             assert_eq!(lines.admit(at(ms), "a"), None);
         }

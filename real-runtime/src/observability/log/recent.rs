@@ -112,7 +112,7 @@ mod tests {
         assert_eq!((RECENT.last(), RECENT.after(0)), (0, Vec::new()));
         with_default(registry().with(&RECENT), || {
             warn!(name: "limit_reached", limit = "receive_max", client = "a\nb", "limit reached");
-            debug!("nothing to keep");
+            debug!("below the buffered level");
             info!("plain");
         });
         let lines = RECENT.after(0);

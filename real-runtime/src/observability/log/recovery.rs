@@ -7,8 +7,8 @@ pub(super) fn empty_member_fenced(by: NodeId) {
     error!(
         name: "empty_member_fenced", target: "peers",
         peer = by.0,
-        "this node started with an empty data directory, but node {by} knows it with other data, so it neither votes nor serves. \
-         Put the original data directory back, or replace this node under a new number with `quorate members replace`. If a \
+        "this node started with an empty data directory, but node {by} has seen it with different data, so it neither votes nor serves. \
+         Restore the original data directory, or replace this node under a new ID with `quorate members replace`. If a \
          majority of the disks is lost, keep the data directory of node {by}: see docs/guide/recovery.md"
     );
 }

@@ -7,6 +7,7 @@ use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{Format, Full, Json, Writer};
@@ -43,7 +44,7 @@ pub fn start(options: &LogOptions) {
         .with_writer(io::stderr)
         .with_ansi(false)
         .log_internal_errors(false)
-        .event_format(Lines::new(is_json.clone()));
+        .event_format(LineFormat::new(is_json.clone()));
     tracing_subscriber::registry()
         .with(lines.with_filter(filter))
         .with(recent().with_filter(LevelFilter::INFO))
@@ -67,16 +68,16 @@ fn targets(level: LogLevel) -> Targets {
 
 /// Formats an event as text or JSON, depending on the current setting.
 #[derive(Debug)]
-struct Lines {
+struct LineFormat {
     is_json: Arc<AtomicBool>,
     text: Format<Full>,
     json: Format<Json>,
 }
 
-impl Lines {
+impl LineFormat {
     fn new(is_json: Arc<AtomicBool>) -> Self {
         let json = format().json().with_target(false);
-        Lines {
+        LineFormat {
             is_json,
             text: format().with_target(false),
             json: json.flatten_event(true).with_current_span(false).with_span_list(false),
@@ -84,7 +85,7 @@ impl Lines {
     }
 }
 
-impl<S, N> FormatEvent<S, N> for Lines
+impl<S, N> FormatEvent<S, N> for LineFormat
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -103,28 +104,49 @@ where
         }
         self.json.format_event(context, Writer::new(&mut line), event)?;
         let line = escape_json(line.trim_end_matches('\n'));
+        let Some(fields) = line.strip_suffix('}') else { return writeln!(writer, "{line}") };
+        write!(writer, "{fields}")?;
+        // Released versions call the field `suppressed` by the name `unwritten`, so JSON has both.
+        let mut suppressed = SuppressedField(None);
+        event.record(&mut suppressed);
+        if let Some(count) = suppressed.0 {
+            write!(writer, ",\"unwritten\":{count}")?;
+        }
         // The JSON formatter of tracing-subscriber omits the event name, so append it.
-        match (name_of(event.metadata()), line.strip_suffix('}')) {
-            (Some(name), Some(members)) => writeln!(writer, "{members},\"event\":\"{name}\"}}"),
-            _ => writeln!(writer, "{line}"),
+        if let Some(name) = name_of(event.metadata()) {
+            write!(writer, ",\"event\":\"{name}\"")?;
+        }
+        writeln!(writer, "}}")
+    }
+}
+
+/// Extracts the field `suppressed` from an event.
+struct SuppressedField(Option<u64>);
+
+impl Visit for SuppressedField {
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        if field.name() == "suppressed" {
+            self.0 = Some(value);
         }
     }
+
+    fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Arc, AtomicBool, Lines, LogFormat, layer};
+    use super::{Arc, AtomicBool, LineFormat, LogFormat, layer};
     use std::io::{self, Write};
     use std::sync::Mutex;
     use tracing::{info, subscriber::with_default};
     use tracing_subscriber::layer::SubscriberExt as _;
 
     #[derive(Clone, Default)]
-    struct Kept(Arc<Mutex<Vec<u8>>>);
+    struct Buffer(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Kept {
+    impl Write for Buffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().expect("nobody panics with it").write(bytes)
+            self.0.lock().expect("the mutex is not poisoned").write(bytes)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -134,12 +156,13 @@ mod tests {
 
     /// Runs `log` and returns the output that follows the timestamp.
     fn written(format: LogFormat, log: impl FnOnce()) -> String {
-        let kept = Kept::default();
-        let writer = kept.clone();
+        let buffer = Buffer::default();
+        let writer = buffer.clone();
         let is_json = Arc::new(AtomicBool::new(format == LogFormat::Json));
         let lines = layer().with_writer(move || writer.clone()).with_ansi(false);
-        with_default(tracing_subscriber::registry().with(lines.event_format(Lines::new(is_json))), log);
-        let text = String::from_utf8(kept.0.lock().expect("nobody panics with it").clone()).expect("text");
+        with_default(tracing_subscriber::registry().with(lines.event_format(LineFormat::new(is_json))), log);
+        let text =
+            String::from_utf8(buffer.0.lock().expect("the mutex is not poisoned").clone()).expect("text");
         text.split_once('Z').expect("the time is in UTC").1.to_owned()
     }
 
@@ -151,6 +174,13 @@ mod tests {
             assert!(line.is_ascii() && line.lines().count() == 1, "{line:?}");
             assert_eq!(line.matches("202e").count(), 3, "{line:?}");
         }
+    }
+
+    #[test]
+    fn json_lines_keep_the_released_name_of_the_suppressed_count() {
+        let log = || info!(suppressed = 13_u64, "limited");
+        assert_eq!(written(LogFormat::Text, log), "  INFO limited suppressed=13\n");
+        assert!(written(LogFormat::Json, log).ends_with(",\"suppressed\":13,\"unwritten\":13}\n"));
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Sends one alert by HTTP, and classifies the outcome. No error shows the URL.
 
-use crate::config::webhook_url::WebhookUrl;
-use crate::transport::tls::{provider, trust};
+use super::proxy::InvalidProxy;
+use crate::config::webhook_url::{UrlError, WebhookUrl};
+use crate::transport::tls::{TlsConfigError, provider, trust};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use http::{Response, StatusCode};
 use std::time::{Duration, Instant};
@@ -16,9 +17,32 @@ const REDIRECTS_MAX: usize = 5;
 #[derive(Debug)]
 pub(super) enum PostError {
     /// The same request would fail again.
-    Permanent(String),
+    Permanent(AttemptError),
     /// A later attempt may succeed. `retry_after` is zero unless the server asks for a pause.
-    Temporary { why: String, retry_after: Duration },
+    Temporary { cause: AttemptError, retry_after: Duration },
+}
+
+/// The cause of a failed attempt to post an alert.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AttemptError {
+    #[error(transparent)]
+    Proxy(InvalidProxy),
+    #[error(transparent)]
+    NoRootCertificates(TlsConfigError),
+    #[error("the URL is invalid; check `alerts.webhook`")]
+    InvalidUrl,
+    #[error("the request to {host}{} failed: {cause}", if *.is_proxied { " through the proxy" } else { "" })]
+    Request { host: String, is_proxied: bool, cause: Box<ureq::Error> },
+    #[error("the server returned {0}")]
+    Unavailable(StatusCode),
+    #[error("the server returned {0}; check `alerts.webhook`")]
+    Rejected(StatusCode),
+    #[error("the server returned {0}, and the redirect is not followed: {1}")]
+    InvalidRedirect(StatusCode, UrlError),
+    #[error("the server redirected more than {REDIRECTS_MAX} times; check `alerts.webhook`")]
+    TooManyRedirects,
+    #[error(transparent)]
+    Task(tokio::task::JoinError),
 }
 
 /// Posts the JSON text `body`, through the proxy that `proxy_for` selects. Blocks the thread.
@@ -28,34 +52,34 @@ pub(super) enum PostError {
 pub(super) fn post(
     mut url: WebhookUrl,
     body: &str,
-    proxy_for: impl Fn(&WebhookUrl) -> Result<Option<Proxy>, String>,
+    proxy_for: impl Fn(&WebhookUrl) -> Result<Option<Proxy>, InvalidProxy>,
 ) -> Result<(), PostError> {
     let deadline = Instant::now() + ATTEMPT_MAX;
     for _ in 0..=REDIRECTS_MAX {
         let response = proxy_for(&url)
+            .map_err(AttemptError::Proxy)
             .and_then(|proxy| send(&url, body, proxy, deadline.saturating_duration_since(Instant::now())))
-            .map_err(|why| PostError::Temporary { why, retry_after: Duration::ZERO })?;
+            .map_err(|cause| PostError::Temporary { cause, retry_after: Duration::ZERO })?;
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
         let status = response.status();
-        let why = format!("it answers {status}");
         match (status.as_u16(), header(LOCATION)) {
             (200..=299, _) => return Ok(()),
             (301 | 302 | 307 | 308, Some(location)) => {
-                url = url.redirected(location).map_err(|defect| {
-                    PostError::Permanent(format!("{why}, and the redirect is not followed: {defect}"))
-                })?;
+                url = url
+                    .redirected(location)
+                    .map_err(|defect| PostError::Permanent(AttemptError::InvalidRedirect(status, defect)))?;
             }
             _ if is_temporary(status) => {
                 let seconds = header(RETRY_AFTER).and_then(|seconds| seconds.parse().ok());
                 return Err(PostError::Temporary {
-                    why,
+                    cause: AttemptError::Unavailable(status),
                     retry_after: Duration::from_secs(seconds.unwrap_or(0)),
                 });
             }
-            _ => return Err(PostError::Permanent(format!("{why}; check `alerts.webhook`"))),
+            _ => return Err(PostError::Permanent(AttemptError::Rejected(status))),
         }
     }
-    Err(PostError::Permanent(format!("it redirects more than {REDIRECTS_MAX} times; check `alerts.webhook`")))
+    Err(PostError::Permanent(AttemptError::TooManyRedirects))
 }
 
 fn is_temporary(status: StatusCode) -> bool {
@@ -72,14 +96,14 @@ fn send(
     body: &str,
     proxy: Option<Proxy>,
     timeout: Duration,
-) -> Result<Response<Body>, String> {
+) -> Result<Response<Body>, AttemptError> {
     let needs_tls =
         url.is_encrypted() || proxy.as_ref().is_some_and(|proxy| proxy.uri().scheme_str() == Some("https"));
     let roots =
-        if needs_tls { trust::system_roots().map_err(|error| error.to_string())? } else { Vec::new() };
+        if needs_tls { trust::system_roots().map_err(AttemptError::NoRootCertificates)? } else { Vec::new() };
     let roots = roots.iter().map(|root| Certificate::from_der(root).to_owned());
     let tls = TlsConfig::builder().root_certs(roots.into()).unversioned_rustls_crypto_provider(provider());
-    let route = if proxy.is_some() { " through the proxy" } else { "" };
+    let is_proxied = proxy.is_some();
     let config = Agent::config_builder()
         .tls_config(tls.build())
         .proxy(proxy)
@@ -93,7 +117,7 @@ fn send(
     }
     request.send(body).map_err(|error| match error {
         // The text of this error contains the URL.
-        ureq::Error::BadUri(_) => "its URL is invalid".to_owned(),
-        error => format!("the request to {}{route} failed: {error}", url.host()),
+        ureq::Error::BadUri(_) => AttemptError::InvalidUrl,
+        error => AttemptError::Request { host: url.host().to_owned(), is_proxied, cause: Box::new(error) },
     })
 }

@@ -4,12 +4,13 @@ mod client;
 mod proxy;
 mod queue;
 
-use super::Notice;
-use crate::config::webhook_url::WebhookUrl;
-use crate::transport::tls::trust;
-use client::PostError;
+use crate::admin_types::node::Alert;
+use crate::admin_types::to_json;
+use crate::config::webhook_url::{InvalidWebhook, WebhookUrl};
+use crate::transport::tls::{TlsConfigError, trust};
+use client::{AttemptError, PostError};
 use queue::{Delivery, Queue};
-use serde_json::json;
+use serde::Serialize;
 use std::cell::RefCell;
 use std::rc::Rc;
 use tokio::sync::Notify;
@@ -26,35 +27,51 @@ pub(super) struct Webhook {
     enqueued: Notify,
 }
 
+/// The reason why the configured webhook is unusable.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WebhookError {
+    #[error(transparent)]
+    InvalidUrl(InvalidWebhook),
+    #[error("cannot post alerts to `alerts.webhook`: {0}")]
+    NoRootCertificates(TlsConfigError),
+}
+
+/// The JSON body of a webhook request.
+#[derive(Serialize)]
+struct Payload<'a> {
+    #[serde(flatten)]
+    alert: Alert,
+    sender: &'a str,
+}
+
 impl Webhook {
     /// Creates a webhook that posts to `url` on behalf of `sender`. Starts no task and opens no
     /// connection.
     ///
     /// # Errors
     /// If `url` is invalid, or needs TLS on a host without trusted root certificates.
-    pub(super) fn new(url: &str, sender: String) -> Result<Rc<Self>, String> {
-        let url = WebhookUrl::from_option(url).map_err(|error| error.to_string())?;
+    pub(super) fn new(url: &str, sender: String) -> Result<Rc<Self>, WebhookError> {
+        let url = WebhookUrl::from_option(url).map_err(WebhookError::InvalidUrl)?;
         if url.is_encrypted() {
-            trust::system_roots().map_err(|why| format!("cannot post alerts to `alerts.webhook`: {why}"))?;
+            trust::system_roots().map_err(WebhookError::NoRootCertificates)?;
         }
         Ok(Rc::new(Webhook { url, sender, queue: RefCell::default(), enqueued: Notify::new() }))
     }
 
     /// Queues an alert for delivery.
-    pub(super) fn post(self: &Rc<Self>, notice: &Notice) {
-        let mut body = json!(notice);
-        // Chat services display the `text` field.
-        body["text"] = json!(format!("{}: {}", self.sender, notice.text));
-        body["sender"] = json!(self.sender);
+    pub(super) fn post(self: &Rc<Self>, alert: &Alert) {
+        // Chat services display only the `text` field, so the sender is repeated there.
+        let text = format!("{}: {}", self.sender, alert.text);
+        let body = to_json(&Payload { alert: Alert { text, ..alert.clone() }, sender: &self.sender });
         let mut queue = self.queue.borrow_mut();
         // The delivery task runs exactly as long as the queue has entries.
         if queue.is_empty() {
             spawn_local(self.clone().deliver_all());
         }
-        if !queue.push(format!("{} {}", notice.alert, notice.about), body.to_string(), Instant::now()) {
+        if !queue.push(format!("{} {}", alert.alert, alert.about), body.to_string(), Instant::now()) {
             tracing::error!(
                 name: "alert_not_posted", target: "alerts",
-                alert = notice.alert, "too many alerts wait for the webhook; this one is not posted"
+                alert = alert.alert, "dropped an alert notification: the webhook queue is full; check that `alerts.webhook` is reachable"
             );
         }
         self.enqueued.notify_one();
@@ -77,24 +94,25 @@ impl Webhook {
         let proxy_for = |url: &WebhookUrl| proxy::select(url, |name| std::env::var(name).ok());
         let posted = spawn_blocking(move || client::post(url, &body, proxy_for)).await;
         let mut queue = self.queue.borrow_mut();
-        let why = match posted.unwrap_or_else(|error| Err(PostError::Permanent(error.to_string()))) {
+        let cause = match posted.unwrap_or_else(|error| Err(PostError::Permanent(AttemptError::Task(error))))
+        {
             Ok(()) => return queue.remove(delivery),
-            Err(PostError::Permanent(why)) => why,
-            Err(PostError::Temporary { why, retry_after }) => {
+            Err(PostError::Permanent(cause)) => cause,
+            Err(PostError::Temporary { cause, retry_after }) => {
                 if let Some(pause) = queue.retry(delivery, retry_after, Instant::now()) {
                     tracing::warn!(
                         name: "webhook_fails", target: "alerts",
-                        again_in_s = pause.as_secs(), "the webhook of `alerts.webhook` does not take an alert: {why}"
+                        again_in_s = pause.as_secs(), "cannot post an alert to `alerts.webhook`: {cause}; retrying"
                     );
                     return;
                 }
-                why
+                cause
             }
         };
         queue.remove(delivery);
         tracing::error!(
             name: "alert_not_posted", target: "alerts",
-            alert = delivery.body, "an alert is given up, because the webhook does not take it: {why}"
+            alert = delivery.body, "dropped an alert notification that cannot be posted to the webhook: {cause}"
         );
     }
 }

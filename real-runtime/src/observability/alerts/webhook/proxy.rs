@@ -8,6 +8,15 @@ use crate::config::webhook_url::WebhookUrl;
 use std::net::IpAddr;
 use ureq::{Proxy, ProxyProtocol};
 
+/// A proxy variable whose value is not the URL of an HTTP proxy.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the environment variable {variable} is not the URL of an HTTP proxy; write it like http://proxy.example:3128"
+)]
+pub(super) struct InvalidProxy {
+    variable: String,
+}
+
 /// The proxy for `url`, or `None` for a direct connection. `environment` looks up a variable.
 ///
 /// # Errors
@@ -16,18 +25,18 @@ use ureq::{Proxy, ProxyProtocol};
 pub(super) fn select(
     url: &WebhookUrl,
     environment: impl Fn(&str) -> Option<String>,
-) -> Result<Option<Proxy>, String> {
+) -> Result<Option<Proxy>, InvalidProxy> {
     let lookup = |name: &str| {
         [name.to_owned(), name.to_ascii_uppercase()]
             .into_iter()
             .find_map(|name| Some((environment(&name).filter(|value| !value.is_empty())?, name)))
     };
     let exempt = lookup("no_proxy").map(|(hosts, _)| hosts).unwrap_or_default();
-    let own = if url.is_encrypted() { "https_proxy" } else { "http_proxy" };
-    match lookup(own).or_else(|| lookup("all_proxy")) {
-        Some((value, name)) if !is_direct(url.host(), &exempt) => parse(&value).map(Some).ok_or_else(|| {
-            format!("the environment variable {name} names no usable proxy; write it like http://proxy.example:3128")
-        }),
+    let scheme_variable = if url.is_encrypted() { "https_proxy" } else { "http_proxy" };
+    match lookup(scheme_variable).or_else(|| lookup("all_proxy")) {
+        Some((value, name)) if !is_direct(url.host(), &exempt) => {
+            parse(&value).map(Some).ok_or(InvalidProxy { variable: name })
+        }
         _ => Ok(None),
     }
 }
@@ -59,9 +68,9 @@ fn parse(value: &str) -> Option<Proxy> {
 
 #[cfg(test)]
 mod tests {
-    use super::{WebhookUrl, select};
+    use super::{InvalidProxy, WebhookUrl, select};
 
-    fn proxy_host(url: &str, variables: &[(&str, &str)]) -> Result<Option<String>, String> {
+    fn proxy_host(url: &str, variables: &[(&str, &str)]) -> Result<Option<String>, InvalidProxy> {
         let lookup =
             |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).into());
         let proxy = select(&WebhookUrl::from_option(url).expect(url), lookup)?;
@@ -94,8 +103,9 @@ mod tests {
     #[test]
     fn an_unusable_proxy_is_an_error_that_hides_its_password() {
         for value in ["socks5://bot:SECRET@proxy.example", "SECRET b"] {
-            let why = proxy_host("http://chat.example/", &[("http_proxy", value)]).expect_err(value);
-            assert!(why.contains("http_proxy") && !why.contains("SECRET"), "{why}");
+            let cause =
+                proxy_host("http://chat.example/", &[("http_proxy", value)]).expect_err(value).to_string();
+            assert!(cause.contains("http_proxy") && !cause.contains("SECRET"), "{cause}");
         }
     }
 }

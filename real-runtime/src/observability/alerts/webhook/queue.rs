@@ -12,7 +12,7 @@ const RETRY_DELAYS_S: [u64; 7] = [1, 5, 15, 60, 300, 900, 1_800];
 /// Upper bound on the `Retry-After` delay that a server can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1_800);
 /// Maximum number of queued deliveries. Further deliveries are rejected.
-const WAITING_MAX: usize = 100;
+const QUEUED_MAX: usize = 100;
 
 /// A notification that is queued for the webhook.
 #[derive(Clone, Debug)]
@@ -36,11 +36,11 @@ impl Queue {
 
     /// Adds a delivery. Returns false if the queue is full.
     pub(super) fn push(&mut self, key: String, body: String, now: Instant) -> bool {
-        let has_room = self.0.len() < WAITING_MAX;
-        if has_room {
+        let has_capacity = self.0.len() < QUEUED_MAX;
+        if has_capacity {
             self.0.push(Delivery { key, body, due: now, failures: 0 });
         }
-        has_room
+        has_capacity
     }
 
     /// The delivery that is due first. It stays in the queue.
@@ -52,7 +52,7 @@ impl Queue {
 
     /// Removes a delivery that [`Queue::next`] returned.
     pub(super) fn remove(&mut self, delivery: &Delivery) {
-        if let Some(index) = self.0.iter().position(|waiting| waiting.key == delivery.key) {
+        if let Some(index) = self.0.iter().position(|queued| queued.key == delivery.key) {
             self.0.remove(index);
         }
     }
@@ -65,21 +65,21 @@ impl Queue {
         retry_after: Duration,
         now: Instant,
     ) -> Option<Duration> {
-        let waiting = self.0.iter_mut().find(|waiting| waiting.key == delivery.key)?;
+        let queued = self.0.iter_mut().find(|queued| queued.key == delivery.key)?;
         let pause =
-            Duration::from_secs(*RETRY_DELAYS_S.get(waiting.failures)?).max(retry_after.min(RETRY_AFTER_MAX));
-        waiting.failures += 1;
-        waiting.due = now + pause;
+            Duration::from_secs(*RETRY_DELAYS_S.get(queued.failures)?).max(retry_after.min(RETRY_AFTER_MAX));
+        queued.failures += 1;
+        queued.due = now + pause;
         Some(pause)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Instant, Queue, RETRY_AFTER_MAX, RETRY_DELAYS_S, WAITING_MAX};
+    use super::{Duration, Instant, QUEUED_MAX, Queue, RETRY_AFTER_MAX, RETRY_DELAYS_S};
 
     #[test]
-    fn a_failing_alert_delays_only_its_own_later_notices() {
+    fn a_failing_alert_delays_only_its_own_later_notifications() {
         let (mut queue, mut now) = (Queue::default(), Instant::now());
         for (key, body) in [("disk", "disk active"), ("disk", "disk over"), ("node", "node active")] {
             assert!(queue.push(key.to_owned(), body.to_owned(), now));
@@ -99,9 +99,8 @@ mod tests {
     #[test]
     fn retry_after_and_the_queue_are_bounded() {
         let (mut queue, now) = (Queue::default(), Instant::now());
-        let accepted =
-            (0..=WAITING_MAX).filter(|key| queue.push(key.to_string(), String::new(), now)).count();
-        assert_eq!(accepted, WAITING_MAX);
+        let accepted = (0..=QUEUED_MAX).filter(|key| queue.push(key.to_string(), String::new(), now)).count();
+        assert_eq!(accepted, QUEUED_MAX);
         let delivery = queue.next().expect("the queue is full");
         let minute = Duration::from_secs(60);
         assert_eq!(queue.retry(&delivery, minute, now), Some(minute));

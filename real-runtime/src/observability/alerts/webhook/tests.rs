@@ -1,8 +1,8 @@
 //! Posts to scripted HTTP servers on loopback.
 
 use super::client::{PostError, post};
-use super::{Notice, Webhook, WebhookUrl};
-use crate::observability::alerts::tracker::State;
+use super::{Alert, Webhook, WebhookUrl};
+use crate::admin_types::node::AlertState;
 use crate::util::tasks::run;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
@@ -15,7 +15,7 @@ use ureq::Proxy;
 /// the address and the requests.
 fn server(responses: &[&str]) -> (SocketAddr, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = listener.local_addr().expect("it is bound");
+    let address = listener.local_addr().expect("the listener is bound");
     let responses: Vec<String> = responses.iter().map(ToString::to_string).collect();
     let (sender, requests) = channel();
     thread::spawn(move || {
@@ -25,7 +25,7 @@ fn server(responses: &[&str]) -> (SocketAddr, Receiver<String>) {
                 tunnel.take().unwrap_or_else(|| BufReader::new(listener.accept().expect("a client").0));
             let mut request = String::new();
             while !request.ends_with("\r\n\r\n") {
-                assert!(stream.read_line(&mut request).expect("a line") > 0, "cut off: {request}");
+                assert!(stream.read_line(&mut request).expect("a line") > 0, "truncated request: {request}");
             }
             let length = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
             stream.by_ref().take(length.unwrap_or(0)).read_to_string(&mut request).expect("a body");
@@ -50,7 +50,13 @@ fn a_refused_alert_is_posted_once_and_a_failing_one_delays_no_other() {
         let webhook = Webhook::new(&format!("http://{address}/"), "quorate".to_owned()).expect("a URL");
         for alert in ["refused", "failing", "accepted"] {
             let (about, text) = Default::default();
-            webhook.post(&Notice { alert, about, state: State::Active, text, since_ms: 0 });
+            webhook.post(&Alert {
+                alert: alert.to_owned(),
+                about,
+                state: AlertState::Active,
+                text,
+                since_ms: 0,
+            });
         }
         let delivered = async {
             while !webhook.queue.borrow().is_empty() {
@@ -83,7 +89,8 @@ fn only_temporary_failures_are_retried_and_no_error_shows_a_secret() {
         let (address, _requests) = server(&[response]);
         let error =
             post_to(&format!("http://SECRET:SECRET@{address}/SECRET?SECRET"), None).expect_err(response);
-        assert!(!format!("{error:?}").contains("SECRET"), "{error:?}");
+        let (PostError::Permanent(cause) | PostError::Temporary { cause, .. }) = &error;
+        assert!(!format!("{cause} {error:?}").contains("SECRET"), "{error:?}");
         let pause = match error {
             PostError::Permanent(_) => None,
             PostError::Temporary { retry_after, .. } => Some(retry_after.as_secs()),
