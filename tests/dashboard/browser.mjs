@@ -71,7 +71,7 @@ class Tab {
 
   hear({ id, result, error, method, params }) {
     if (!id) {
-      // A dialog would hold everything up.
+      // An open dialog would block the page.
       if (method === "Page.javascriptDialogOpening")
         this.tell("Page.handleJavaScriptDialog", { accept: true });
       return this.events.push([method, params]);
@@ -126,7 +126,7 @@ class Tab {
     throw new Error(`not within ${PATIENCE_MS / 1000} s: ${what}${fault}`);
   }
 
-  /** Puts a text into a field in place of what it holds. */
+  /** Replaces the contents of an input field. */
   async type(selector, text) {
     await this.value(`document.querySelector(${JSON.stringify(selector)}).select()`);
     await this.tell("Input.insertText", { text });
@@ -144,7 +144,7 @@ class Tab {
     await this.tell("Input.dispatchKeyEvent", { type: "keyUp", key, windowsVirtualKeyCode: code });
   }
 
-  /** The size of the window. A narrow one is a phone's. */
+  /** Resizes the window. A narrow window emulates a phone. */
   resize(width, height) {
     return this.tell("Emulation.setDeviceMetricsOverride", {
       width,
@@ -154,7 +154,7 @@ class Tab {
     });
   }
 
-  /** What the window shows, as PNG. */
+  /** Takes a screenshot, as PNG. */
   async picture() {
     return Buffer.from((await this.tell("Page.captureScreenshot", { format: "png" })).data, "base64");
   }

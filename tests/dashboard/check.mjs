@@ -3,16 +3,16 @@
 // Opens the dashboard in Chromium, and fails unless it
 // - names exactly these nodes as down, and these shards (or `all`) as without quorum,
 // - finds a client with this identifier (or several), and shows that as text,
-// - runs no script but its own, and asks no other host for anything,
+// - runs no script but its own, and sends no request to another host,
 // - fits a wide window and a phone.
-// It waits for what it expects, so a node may have died just before.
+// It waits for the expected state, so it can run right after a node has failed.
 
 import { writeFile } from "node:fs/promises";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { open } from "./browser.mjs";
 
-/** Checks the dashboard at `url`. Throws what is wrong. */
+/** Checks the dashboard at `url`. Throws if a check fails. */
 export async function check(
   url,
   { down = "", "no-quorum": lost = "", client: clients = [], token, screenshot } = {},
@@ -21,7 +21,7 @@ export async function check(
   try {
     await tab.go(url);
     if (token !== undefined) {
-      await tab.until(`document.querySelector("#token")?.hidden === false`, "the page asks for a token");
+      await tab.until(`document.querySelector("#token")?.hidden === false`, "the page shows the token form");
       await tab.type("#token input", token);
       await tab.press("Enter");
     }
@@ -29,17 +29,17 @@ export async function check(
       `/^(good|warn|bad)$/.test(document.documentElement.dataset.state) && !document.querySelector("#picture").hidden`,
       "the page shows a cluster",
     );
-    await names(tab, down.split(",").filter(Boolean), lost);
+    await checkOutages(tab, down.split(",").filter(Boolean), lost);
     for (const client of clients) await showsAsText(tab, client);
     await fits(tab);
     if (screenshot) await writeFile(screenshot, await tab.picture());
-    keepsToItself(tab, url);
+    checkIsolation(tab, url);
   } finally {
     await tab.close();
   }
 }
 
-async function names(tab, down, lost) {
+async function checkOutages(tab, down, lost) {
   const read = await tab.until(
     `(() => {
     const texts = selector => [...document.querySelectorAll(selector)].map(element => element.textContent);
@@ -59,13 +59,13 @@ async function names(tab, down, lost) {
 
 async function showsAsText(tab, client) {
   await tab.value(`document.querySelector("#tab-clients").click()`);
-  // A field of one line takes no line breaks.
+  // A single-line input cannot hold line breaks.
   const [longest] = client.split(/\p{Cc}/u).sort((a, b) => b.length - a.length);
   await tab.type("#panel-clients input", longest);
-  // Characters that nobody sees are written as escapes, so the comparison is with what the page makes of them.
+  // The page escapes invisible characters, so compare with the page's own rendering of the identifier.
   await tab.until(
-    `import(new URL("page/dom.js", document.baseURI)).then(({ foreign }) =>
-    [...document.querySelectorAll("#panel-clients td:first-child")].some(cell => cell.textContent === foreign(${JSON.stringify(client)}).textContent))`,
+    `import(new URL("page/dom.js", document.baseURI)).then(({ untrusted }) =>
+    [...document.querySelectorAll("#panel-clients td:first-child")].some(cell => cell.textContent === untrusted(${JSON.stringify(client)}).textContent))`,
     `client ${JSON.stringify(client.slice(0, 60))} is listed`,
   );
   const strange = await tab.value(
@@ -82,7 +82,7 @@ async function fits(tab) {
   }
 }
 
-function keepsToItself(tab, url) {
+function checkIsolation(tab, url) {
   const { origin } = new URL(url);
   const faults = [];
   for (const [method, event] of tab.events) {
@@ -91,13 +91,13 @@ function keepsToItself(tab, url) {
       !event.request.url.startsWith("data:") &&
       new URL(event.request.url).origin !== origin
     )
-      faults.push(`asks ${event.request.url}`);
+      faults.push(`requested ${event.request.url}`);
     if (method === "Runtime.exceptionThrown")
       faults.push(event.exceptionDetails.exception?.description ?? event.exceptionDetails.text);
     if (method === "Page.javascriptDialogOpening") faults.push(`a script ran: ${event.message}`);
     if (method === "Audits.issueAdded" && event.issue.code === "ContentSecurityPolicyIssue")
       faults.push(
-        `is against its own policy: ${JSON.stringify(event.issue.details.contentSecurityPolicyIssueDetails)}`,
+        `violated its content security policy: ${JSON.stringify(event.issue.details.contentSecurityPolicyIssueDetails)}`,
       );
   }
   if (faults.length) throw new Error(faults.join("\n"));
@@ -116,7 +116,7 @@ if (import.meta.url === pathToFileURL(process.argv[1]).href) {
     values,
     positionals: [url],
   } = parseArgs({ options, allowPositionals: true });
-  if (!url) throw new Error("which URL?");
+  if (!url) throw new Error("missing argument: the dashboard's URL");
   await check(url, values);
   console.log("ok");
 }

@@ -1,6 +1,6 @@
-// Usage: mock.mjs SCENE [PORT]. Serves the dashboard, with answers as a cluster would give them in that scene.
+// Usage: mock.mjs SCENE [PORT]. Serves the dashboard, with mock API responses for that scene.
 //
-// It says `listening URL`. Scenes are in scenes.mjs.
+// Prints `listening URL`. Scenes are in scenes.mjs.
 
 import { createServer } from "node:http";
 import { readFile } from "node:fs/promises";

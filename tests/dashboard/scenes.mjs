@@ -1,4 +1,4 @@
-// What the nodes of a cluster would answer in situations that a dashboard has to show.
+// Mock API responses for the cluster states that the dashboard must display.
 
 /** Bounds of the histograms, in microseconds. */
 const BOUNDS_US = [
@@ -32,7 +32,7 @@ const TEN_NAMES = [
   "panel",
 ];
 
-/** Each scene is what differs from three nodes that are well. */
+/** Each scene lists its differences from a healthy three-node cluster. */
 export const SCENES = {
   healthy: {},
   "node-down": { down: { 2: 2520 } },
@@ -44,7 +44,7 @@ export const SCENES = {
   hostile: { hostile: true },
   single: { nodes: 1, shards: 1, alone: true },
   drained: { drained: [3] },
-  /** A node has just gone, and its shards have no new leader yet. */
+  /** A node has just failed, and its shards have no new leader yet. */
   electing: { down: { 2: 1 }, electing: [2, 5, 7] },
   /** A node runs, but the others refuse it. */
   broken: { broken: [3] },
@@ -53,7 +53,7 @@ export const SCENES = {
   token: { token: "correct horse" },
 };
 
-/** The numbers of a cluster. They grow by a second with each call of `tick`. */
+/** The statistics of a mock cluster. Each call of `tick` advances them by one second. */
 export class Scene {
   constructor(name) {
     const scene = SCENES[name];
@@ -81,7 +81,7 @@ export class Scene {
     this.tick();
   }
 
-  /** The same numbers each time, so that pictures of two versions of the page can be compared. */
+  /** Deterministic random numbers, so that screenshots of two versions of the page can be compared. */
   random() {
     this.seed = (this.seed * 48271) % 2147483647;
     return this.seed / 2147483647;
@@ -132,7 +132,7 @@ export class Scene {
     }
   }
 
-  /** Who holds a shard: three neighbours on the ring, or all nodes there are. */
+  /** The replicas of a shard: three neighbours on the ring, or all nodes of a smaller cluster. */
   replicas(shard) {
     const first = this.led[shard % Math.max(this.led.length, 1)] ?? ((shard * 7) % this.nodes) + 1;
     const step = (Math.floor(shard / this.nodes) % 2) + 1;
@@ -259,7 +259,7 @@ export class Scene {
     const alerts = Object.keys(this.down).map(node => ({
       alert: "node_down",
       about: `node ${node}`,
-      text: `node ${node} cannot be reached`,
+      text: `node ${node} is unreachable`,
       since_ms: this.now - this.silent(node) * 1000,
       node: 1,
     }));
@@ -351,7 +351,7 @@ export class Scene {
     };
   }
 
-  /** What was logged: sixty lines before the page came, and now and then a new one. */
+  /** The log: sixty initial lines, and an occasional new one. */
   eventsAfter(after) {
     const texts = [
       ["info", "connected", 'client connected client="logger" address=192.0.2.77:50211'],

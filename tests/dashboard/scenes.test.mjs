@@ -1,4 +1,4 @@
-// Usage: node --test tests/dashboard. The dashboard in each scene, and what people do with it.
+// Usage: node --test tests/dashboard. Tests the dashboard in each scene, and its interactions.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -21,7 +21,7 @@ const EXPECTED = {
 };
 
 for (const [name, expected] of Object.entries(EXPECTED)) {
-  test(`it tells what is the matter: ${name}`, async () => {
+  test(`the dashboard reports the cluster state: ${name}`, async () => {
     const server = await serve(name);
     try {
       await check(server.url, expected);
@@ -31,7 +31,7 @@ for (const [name, expected] of Object.entries(EXPECTED)) {
   });
 }
 
-test("it shows the health that the node reports, and unknown numbers as unknown", async () => {
+test("the dashboard shows the health that the node reports, and unknown numbers as unknown", async () => {
   const tab = await open();
   try {
     for (const [name, selector, wanted, unwanted] of [
@@ -40,9 +40,9 @@ test("it shows the health that the node reports, and unknown numbers as unknown"
       ["no-quorum", "#shards tbody", /unknown/, /\b0 B/],
       ["some-without-quorum", "#totals", /at least [\d,]+ sessions/, /unknown/],
       ["broken", "header", /Node 3 cannot serve[^]*<img src=x/, / down/],
-      ["missing-link", "header", /No link between nodes 1 and 3/, /All 3 nodes serve/],
+      ["missing-link", "header", /No link between nodes 1 and 3/, /All 3 nodes are up/],
       ["flooding", "body", /Node 3 is down/, /quorum|Tolerates/i],
-      ["single", "body", /The node serves/, /quorum|Tolerates/i],
+      ["single", "body", /The node is up/, /quorum|Tolerates/i],
     ]) {
       const server = await serve(name);
       try {
@@ -60,7 +60,7 @@ test("it shows the health that the node reports, and unknown numbers as unknown"
   }
 });
 
-test("texts of clients stay texts", async () => {
+test("client-supplied text is never interpreted as markup", async () => {
   const server = await serve("hostile");
   try {
     await check(server.url, { client: HOSTILE.filter(text => text.length < 1000) });
@@ -69,7 +69,7 @@ test("texts of clients stay texts", async () => {
   }
 });
 
-test("they stay texts in every list and in a trace, on a phone too", async () => {
+test("client-supplied text is escaped in every list and in a trace, at phone width", async () => {
   const server = await serve("hostile");
   const tab = await open({ width: 390, height: 844 });
   try {
@@ -94,7 +94,7 @@ test("they stay texts in every list and in a trace, on a phone too", async () =>
   }
 });
 
-test("people use it", async t => {
+test("user interactions", async t => {
   const server = await serve("healthy");
   const tab = await open();
   after(() => server.close());
@@ -120,7 +120,7 @@ test("people use it", async t => {
     );
   });
 
-  await t.test("arrow keys lead from tab to tab", async () => {
+  await t.test("arrow keys switch tabs", async () => {
     await tab.value(`document.querySelector("#tab-clients").focus()`);
     await tab.press("ArrowRight");
     await tab.until(`document.querySelectorAll("#panel-sessions tbody tr").length === 50`);
@@ -128,7 +128,7 @@ test("people use it", async t => {
     assert.equal(await tab.value(`document.activeElement.id`), "tab-clients");
   });
 
-  await t.test("a client is traced, paused, cleared and left", async () => {
+  await t.test("a trace can be started, paused, stopped and cleared", async () => {
     await tab.value(`document.querySelector("#panel-clients tbody button").click()`);
     await tab.until(`document.querySelectorAll("#trace-rows tr").length > 5`);
     await tab.value(`document.querySelector("#trace-pause").click()`);
@@ -142,7 +142,7 @@ test("people use it", async t => {
     await tab.until(`document.querySelector("#trace-stop").disabled`);
   });
 
-  await t.test("a hidden page asks nothing", async () => {
+  await t.test("a hidden page sends no requests", async () => {
     const hide = hidden =>
       tab.value(
         `Object.defineProperty(document, "hidden", { value: ${hidden}, configurable: true }), document.dispatchEvent(new Event("visibilitychange")), 0`,
@@ -157,15 +157,15 @@ test("people use it", async t => {
     assert.ok(cluster() > before);
   });
 
-  await t.test("when its node dies, the page says so and keeps the picture", async () => {
+  await t.test("the page reports that its node failed, and keeps the last data", async () => {
     server.close();
     await tab.until(
-      `/Node 1, which serves this page, does not answer/.test(document.querySelector("#headline").textContent)`,
+      `/Node 1, which serves this page, is not responding/.test(document.querySelector("#headline").textContent)`,
     );
     assert.ok((await tab.value(`document.querySelectorAll("#ring .shard").length`)) > 0);
     const back = await serve("healthy", Number(new URL(server.url).port));
     await tab
-      .until(`document.querySelector("#headline").textContent === "All 3 nodes serve"`)
+      .until(`document.querySelector("#headline").textContent === "All 3 nodes are up"`)
       .finally(() => back.close());
   });
 });

@@ -5,7 +5,7 @@ x-node: &node
   # Where the image looks for quorate.toml.
   working_dir: /etc/quorate
   restart: unless-stopped
-  # Longer than a node takes to hand over what it leads, and to say goodbye to its clients.
+  # Long enough for a node to transfer its shard leaderships and disconnect its clients.
   stop_grace_period: 30s
   read_only: true
   cap_drop: [ALL]

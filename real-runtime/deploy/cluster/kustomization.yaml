@@ -1,5 +1,5 @@
 # Three nodes of Quorate: kubectl apply -k real-runtime/deploy/cluster
-# The files below secrets/ are made first: docs/guide/operations.md.
+# Create the files in secrets/ first; see docs/guide/operations.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [services.yaml, statefulset.yaml]
@@ -10,7 +10,7 @@ images:
     newName: registry.example/quorate
     newTag: latest
 
-# Their names end in a hash of what is in them. So a change restarts the nodes, one after the other.
+# Generated names end in a content hash, so a change triggers a rolling restart.
 configMapGenerator:
   - name: quorate
     files: [quorate.toml]

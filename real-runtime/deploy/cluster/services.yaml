@@ -6,7 +6,7 @@ metadata:
   labels: { app.kubernetes.io/name: quorate }
 spec:
   clusterIP: None
-  # Members find each other before they are ready, because only together they are.
+  # Members must resolve each other before they are ready, because readiness needs a quorum.
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: quorate }
   ports:
@@ -24,7 +24,7 @@ spec:
   ports:
     - { name: mqtts, port: 8883 }
 ---
-# Machines can be emptied one after the other while the cluster goes on.
+# Hosts can be drained one at a time while the cluster stays available.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -34,7 +34,7 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: quorate }
 ---
-# Only members may connect to members. Clients need a password or a certificate, and who watches needs the token.
+# Only members may connect to members. Clients need a password or a certificate, and monitoring needs the token.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

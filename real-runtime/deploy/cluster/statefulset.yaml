@@ -5,11 +5,11 @@ metadata:
   labels: { app.kubernetes.io/name: quorate }
 spec:
   serviceName: quorate
-  # `kubectl apply` ends the pods beyond this number, whatever they hold. Before it is lowered, their nodes leave: docs/guide/operations.md.
+  # `kubectl apply` deletes the pods beyond this number, even if they hold replicas. Remove their nodes from the cluster first; see docs/guide/operations.md.
   replicas: 3
   # Pod quorate-1 is node 1. Needs Kubernetes 1.27.
   ordinals: { start: 1 }
-  # A single node never gets ready, so none can wait for the one before. Updates still go from one to the next.
+  # A node is not ready without a quorum, so the pods must start in parallel. Updates are still rolling.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -30,7 +30,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
-          # What is acknowledged is on two machines only if no two nodes share one. To try a cluster on a single machine, leave this out.
+          # Acknowledged messages are on two hosts only if no two nodes share a host. Remove this rule to try a cluster on one host.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -44,7 +44,7 @@ spec:
             - { name: mqtts, containerPort: 8883 }
             - { name: members, containerPort: 7001 }
             - { name: monitoring, containerPort: 9883 }
-          # Reading a long log again may take minutes.
+          # Replaying a long write-ahead log may take minutes.
           startupProbe:
             httpGet: { path: /health, port: monitoring }
             periodSeconds: 2
@@ -59,7 +59,7 @@ spec:
             failureThreshold: 6
           resources:
             requests: { cpu: 250m, memory: 512Mi }
-            # New work is refused when three quarters of this are taken.
+            # New work is refused when three quarters of this limit are in use.
             limits: { memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false

@@ -1,4 +1,4 @@
-# Where Grafana of ../cluster/compose.yaml gets its figures.
+# The Prometheus data source for the Grafana in ../cluster/compose.yaml.
 apiVersion: 1
 datasources:
   - { name: Prometheus, type: prometheus, url: "http://prometheus:9090", isDefault: true }

@@ -1,4 +1,4 @@
-# Tries each alert of alerts.yml with made-up metrics: once shortly before it is due, once after.
+# Tests each alert of alerts.yml with synthetic metrics: shortly before it must fire, and afterwards.
 rule_files: [alerts.yml]
 evaluation_interval: 30s
 
@@ -13,8 +13,8 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", severity: "critical" }
             exp_annotations:
-              summary: "quorate-1:9883 does not answer"
-              description: "Its clients have gone to other nodes. See whether the machine and the process run; the end of the node's log says why it ended."
+              summary: "quorate-1:9883 is not responding"
+              description: "Its clients must reconnect to other nodes. Check that the host and the process are running; the last lines of the node's log give the cause of an exit."
 
   - interval: 1m
     input_series:
@@ -26,8 +26,8 @@ tests:
         exp_alerts:
           - exp_labels: { job: "quorate", severity: "critical" }
             exp_annotations:
-              summary: "Shards that serve nobody: 5"
-              description: "Too few of their replicas can be reached. `quorate members` says which nodes are missing: bring one back."
+              summary: "Shards without a leader: 5"
+              description: "Too few of their replicas are reachable. Restart the nodes that `quorate members` lists as unreachable."
 
   - interval: 1m
     input_series:
@@ -39,8 +39,8 @@ tests:
         exp_alerts:
           - exp_labels: { job: "quorate", severity: "warning" }
             exp_annotations:
-              summary: "Members that others cannot reach: 1"
-              description: "The next failure may stop part of the cluster. If the node itself runs, look at the network between members."
+              summary: "Unreachable members: 1"
+              description: "Another failure may make shards unavailable. If the node is running, check the network between the members."
 
   - interval: 1m
     input_series:
@@ -53,7 +53,7 @@ tests:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", shard: "4", member: "2", severity: "warning" }
             exp_annotations:
               summary: "Member 2 is 20000 entries behind in shard 4"
-              description: "Its disk or its network is too slow. Until it has caught up, messages are on fewer machines."
+              description: "The member's disk or network is too slow. Until the member catches up, messages have fewer replicas."
 
   - interval: 1m
     input_series:
@@ -66,8 +66,8 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", severity: "critical" }
             exp_annotations:
-              summary: "quorate-1:9883 has 5% of its disk left"
-              description: "A node whose disk is full refuses messages. Make room, or see who has long queues: `quorate top`."
+              summary: "quorate-1:9883 has 5% free disk space"
+              description: "A node whose disk is full refuses messages. Free some space, or find sessions with long queues in `quorate top`."
 
   - interval: 1m
     input_series:
@@ -80,8 +80,8 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", severity: "warning" }
             exp_annotations:
-              summary: "The disk of quorate-1:9883 is full within a day, if it goes on like this"
-              description: "Look for clients that are away and whose queues grow."
+              summary: "The disk of quorate-1:9883 will be full within a day at the current rate"
+              description: "Look for offline clients with growing queues."
 
   - interval: 1m
     input_series:
@@ -94,8 +94,8 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", severity: "warning" }
             exp_annotations:
-              summary: "quorate-1:9883 has 95% of the connections that it accepts"
-              description: "Raise `limits.connections_max` and the limit of open files, or add a node."
+              summary: "quorate-1:9883 has 95% of its maximum number of connections"
+              description: "Raise `limits.connections_max` and the open file limit, or add a node."
 
   - interval: 1m
     input_series:
@@ -108,7 +108,7 @@ tests:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", severity: "warning" }
             exp_annotations:
               summary: "quorate-1:9883 refuses 10 connections a second"
-              description: "The log of the node names the clients, and says why."
+              description: "The node's log lists the clients and the reasons."
 
   - interval: 1m
     input_series:
@@ -121,7 +121,7 @@ tests:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", reason: "queue_full", severity: "warning" }
             exp_annotations:
               summary: "quorate-1:9883 drops 1 messages a second: queue_full"
-              description: "Some client reads too slowly, or is away for too long for the length of its queue."
+              description: "A client reads too slowly, or has been offline long enough to fill its queue."
 
   - interval: 1m
     input_series:
@@ -134,7 +134,7 @@ tests:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", alert: "failed_logins", severity: "warning" }
             exp_annotations:
               summary: "quorate-1:9883 reports failed_logins"
-              description: "`quorate top` and the log of the node say which client it is about, and what to do."
+              description: "`quorate top` and the node's log name the affected client and the remedy."
 
   - interval: 1m
     input_series:
@@ -148,8 +148,8 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", severity: "warning" }
             exp_annotations:
-              summary: "One message in a hundred waits 2.98s for its acknowledgement at quorate-1:9883"
-              description: "Compare `quorate_sync_seconds` (the disk) with `quorate_replicate_seconds` (the other members)."
+              summary: "The p99 acknowledgement latency is 2.98s at quorate-1:9883"
+              description: "Compare `quorate_sync_seconds` (fsync latency) with `quorate_replicate_seconds` (replication latency)."
 
   - interval: 1m
     input_series:
@@ -162,7 +162,7 @@ tests:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", file: "node.crt", severity: "warning" }
             exp_annotations:
               summary: "node.crt of quorate-1:9883 expires in 13d 23h 56m 0s"
-              description: "Make a new one with `quorate certs`, and send the process SIGHUP."
+              description: "Issue a new certificate with `quorate certs`, and send SIGHUP to the process."
 
   - interval: 1m
     input_series:
@@ -174,8 +174,8 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", severity: "warning" }
             exp_annotations:
-              summary: "Starts of quorate-1:9883 within half an hour: 3"
-              description: "The end of its log before each start says why."
+              summary: "Restarts of quorate-1:9883 within half an hour: 3"
+              description: "The last log lines before each restart give the cause."
 
   - interval: 1m
     input_series:
@@ -191,7 +191,7 @@ tests:
           - exp_labels: { job: "quorate", severity: "warning" }
             exp_annotations:
               summary: "The cluster tolerates no further node failure"
-              description: "`quorate members` says which nodes are unreachable or broken."
+              description: "Repair the nodes that `quorate members` lists as unreachable or broken."
 
   - interval: 1m
     input_series:

@@ -1,33 +1,33 @@
-// Prepares an answer of `api/cluster` for display. The node has made all judgements.
+// Prepares a response of `api/cluster` for display. The node has already evaluated the cluster's health.
 
-const CLOSE_MS = 5000;
-const began = new Map(); // node to when it went down
+const JITTER_MS = 5000;
+const downTimes = new Map(); // the time at which each node went down
 
 const SHARD_STATES = { led: "led", no_quorum: "lost" };
 
 /**
- * The answer with these additional fields:
- * - nodes have `isUp`, and if they are down `since`, where it is known. A node with a problem counts
+ * The response with these additional fields:
+ * - nodes have `isUp`, and if they are down `since`, if that is known. A node with a problem counts
  *   as up, because it runs, and has the `standing` "broken";
  * - shards have a `state`: `led`, `electing` (a quorum, but no leader) or `lost` (no quorum).
  */
-export function understood(answer) {
-  const nodes = answer.nodes.map(node => ({
+export function normalize(response) {
+  const nodes = response.nodes.map(node => ({
     ...node,
     isUp: node.state !== "down" || node.is_broken,
     standing: node.is_broken ? "broken" : node.standing,
-    since: downSince(node, answer.time_ms),
+    since: downSince(node, response.time_ms),
   }));
-  const shards = answer.shards.map(shard => ({ ...shard, state: SHARD_STATES[shard.state] ?? "electing" }));
-  // Nodes that share nothing have a shard each.
-  const isShared = answer.health.has_quorums || nodes.length === 1;
-  return { ...answer, nodes, shards: isShared ? shards : [] };
+  const shards = response.shards.map(shard => ({ ...shard, state: SHARD_STATES[shard.state] ?? "electing" }));
+  // Architectures without quorums report one pseudo-shard per node, which is not displayed.
+  const isShared = response.health.has_quorums || nodes.length === 1;
+  return { ...response, nodes, shards: isShared ? shards : [] };
 }
 
-/** Successive answers differ by their rounding, so the first one counts. */
+/** When a node went down. `silent_s` is rounded, so the first estimate is kept to avoid jitter. */
 function downSince({ node, state, silent_s }, now) {
   const at = now - silent_s * 1000;
-  if (state !== "down" || !Number.isFinite(silent_s)) began.delete(node);
-  else if (!(Math.abs(at - began.get(node)) < CLOSE_MS)) began.set(node, at);
-  return began.get(node);
+  if (state !== "down" || !Number.isFinite(silent_s)) downTimes.delete(node);
+  else if (!(Math.abs(at - downTimes.get(node)) < JITTER_MS)) downTimes.set(node, at);
+  return downTimes.get(node);
 }

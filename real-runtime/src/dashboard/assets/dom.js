@@ -1,17 +1,17 @@
-// Elements of the page, and texts that others chose.
+// DOM helpers, and safe rendering of untrusted text.
 
 export const $ = id => document.getElementById(id);
 
-/** An element of attributes (`{ name: value }`, functions are listeners), texts and other elements. */
+/** Creates an element from attributes (`{ name: value }`; functions become listeners), text and children. */
 export const make = (tag, ...parts) => fill(document.createElement(tag), parts);
 
-/** The same for pictures. */
+/** Like `make`, for SVG elements. */
 export const draw = (tag, ...parts) =>
   fill(document.createElementNS("http://www.w3.org/2000/svg", tag), parts);
 
 function fill(element, parts) {
   for (const part of parts) {
-    // A string becomes a text, never markup.
+    // A string becomes a text node, never markup.
     if (typeof part === "string" || part instanceof Node) element.append(part);
     else for (const [name, value] of Object.entries(part)) set(element, name, value);
   }
@@ -24,25 +24,25 @@ function set(element, name, value) {
   else if (value !== false && value !== null && value !== undefined) element.setAttribute(name, value);
 }
 
-/** Changes a text only if it differs, so that selections survive and screen readers stay silent. */
-export function say(element, text) {
+/** Sets an element's text only if it differs, so that selections survive and screen readers stay silent. */
+export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-/** Characters that would move or hide the text around them. */
-const UNSEEN = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/g;
+/** Control and bidirectional formatting characters, which could reorder or hide adjacent text. */
+const INVISIBLE = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/g;
 const ESCAPES = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
-const LONGEST = 400; // characters: what nobody reads to its end need not be laid out
+const TEXT_MAX = 400; // characters; longer text is truncated to keep layout fast
 
-/** Text from a client, on its own: its direction and length do not reach its neighbours. */
-export function foreign(text) {
+/** Renders client-supplied text in isolation, so that its direction and length cannot affect other content. */
+export function untrusted(text) {
   text = String(text ?? "");
-  if (!text.trim()) text = `"${text}"`; // or nobody would see that there is one
+  if (!text.trim()) text = `"${text}"`; // quotes make blank text visible
   const whole = readable(text.slice(0, 4000));
   const shown =
-    text.length > LONGEST ? `${readable([...text.slice(0, LONGEST)].slice(0, -1).join(""))}…` : whole;
+    text.length > TEXT_MAX ? `${readable([...text.slice(0, TEXT_MAX)].slice(0, -1).join(""))}…` : whole;
   return make("bdi", { class: "foreign", title: shown.length > 24 ? whole : null }, shown);
 }
 
 const readable = text =>
-  text.replace(UNSEEN, c => ESCAPES[c] ?? `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  text.replace(INVISIBLE, c => ESCAPES[c] ?? `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);

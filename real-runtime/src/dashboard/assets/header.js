@@ -1,48 +1,48 @@
-// The top of the page: the state of the cluster, or why it is not known.
+// The page header: the cluster status, or the reason why the status is unknown.
 
-import { $, make, say } from "./dom.js";
-import { lasting, time } from "./numbers.js";
-import { elsewhere, judge, totals } from "./status.js";
+import { $, make, setText } from "./dom.js";
+import { duration, time } from "./numbers.js";
+import { otherDashboards, describeStatus, totals } from "./status.js";
 
-const root = document.documentElement; // `data-state` and `data-stale` are for the style
+const root = document.documentElement; // `data-state` and `data-stale` are read by the style sheet
 
-export function showStatus(answer) {
-  const { grave, headline, rest } = judge(answer);
-  const name = answer.cluster ?? "Quorate";
+export function showStatus(response) {
+  const { severity, headline, rest } = describeStatus(response);
+  const name = response.cluster ?? "Quorate";
   delete root.dataset.stale;
-  tell(grave, headline, rest, grave === "good" ? name : `${headline} – ${name}`);
-  const versions = new Set(answer.nodes.map(node => node.report?.version).filter(Boolean));
-  const facts = [answer.cluster, answer.architecture, [...versions].join(" and ")];
-  say(
+  setHeadline(severity, headline, rest, severity === "good" ? name : `${headline} – ${name}`);
+  const versions = new Set(response.nodes.map(node => node.report?.version).filter(Boolean));
+  const facts = [response.cluster, response.architecture, [...versions].join(" and ")];
+  setText(
     $("facts"),
-    [...facts, `seen by node ${answer.asked}`, time(answer.time_ms)].filter(Boolean).join(" · "),
+    [...facts, `served by node ${response.asked}`, time(response.time_ms)].filter(Boolean).join(" · "),
   );
-  say($("totals"), totals(answer));
+  setText($("totals"), totals(response));
 }
 
-/** `last` is the last answer and when it came, or null. Its picture stays, and the age of it is told. */
-export function showNoAnswer(last) {
-  say($("facts"), last ? `${lasting((Date.now() - last.at) / 1000)} old` : "");
+/** Reports an unresponsive node. `last` is the latest response, or null; its data stays, marked with its age. */
+export function showUnreachable(last) {
+  setText($("facts"), last ? `${duration((Date.now() - last.at) / 1000)} old` : "");
   if ("stale" in root.dataset) return;
   root.dataset.stale = "";
-  say($("totals"), "");
-  const keepsTrying = "This page keeps trying.";
-  if (!last) return tell("bad", "The node that serves this page does not answer", keepsTrying, "No answer");
-  const { asked } = last.answer;
-  const rest = `Below is what it knew at ${time(last.at)}. ${keepsTrying}`;
-  tell("bad", `Node ${asked}, which serves this page, does not answer`, rest, "No answer");
-  const others = elsewhere(last.answer, location).map(([node, href]) => make("a", { href }, `node ${node}`));
+  setText($("totals"), "");
+  const keepsTrying = "Retrying.";
+  if (!last) return setHeadline("bad", "The node that serves this page is not responding", keepsTrying, "No response");
+  const { asked } = last.response;
+  const rest = `The data below is from ${time(last.at)}. ${keepsTrying}`;
+  setHeadline("bad", `Node ${asked}, which serves this page, is not responding`, rest, "No response");
+  const others = otherDashboards(last.response, location).map(([node, href]) => make("a", { href }, `node ${node}`));
   if (others.length)
     $("rest").append(" Try ", ...others.flatMap((link, i) => (i ? [" or ", link] : [link])), ".");
 }
 
-export function showFault(error) {
-  tell("bad", `This page has a fault: ${error.message}`, "", "Fault");
+export function showError(error) {
+  setHeadline("bad", `Dashboard error: ${error.message}`, "", "Error");
 }
 
-export function tell(grave, headline, rest, title = headline) {
-  root.dataset.state = grave;
+export function setHeadline(severity, headline, rest, title = headline) {
+  root.dataset.state = severity;
   document.title = title;
-  say($("headline"), headline);
-  say($("rest"), rest);
+  setText($("headline"), headline);
+  setText($("rest"), rest);
 }

@@ -1,21 +1,21 @@
-// What successive answers of `api/cluster` say together: counters only grow, and their differences
-// are rates.
+// Derives rates and latency percentiles from the cumulative counters in successive responses of
+// `api/cluster`.
 
 export const WINDOW_MS = 5 * 60 * 1000;
-const CALM_MS = 5000; // rates of nodes are of this time, so that they can be read
-const GAP_MS = 5000; // after a longer silence the difference would be no moment's rate
-export const WAYS = ["acknowledged", "delivered", "replicated", "synced"]; // the histograms of a report
+const RATE_WINDOW_MS = 5000; // per-node rates are averaged over this time, to keep them readable
+const GAP_MS = 5000; // reports that are further apart yield no sample
+export const HISTOGRAMS = ["acknowledged", "delivered", "replicated", "synced"]; // the histograms of a report
 
-/** The last minutes. `moments` are of the whole cluster, oldest first. */
+/** The history of the last minutes. `samples` are cluster-wide, oldest first. */
 export class History {
   constructor() {
-    this.reports = new Map(); // node to its latest reports, oldest first
-    this.moments = [];
+    this.reports = new Map(); // each node's latest reports, oldest first
+    this.samples = [];
   }
 
-  add(answer) {
+  add(response) {
     const steps = [];
-    for (const { node, report, isUp } of answer.nodes) {
+    for (const { node, report, isUp } of response.nodes) {
       if (!report || !isUp) {
         this.reports.delete(node);
         continue;
@@ -24,17 +24,17 @@ export class History {
       const before = kept.at(-1);
       if (before && report.time_ms <= before.time_ms) continue; // the same report again
       if (before && report.uptime_s < before.uptime_s)
-        kept.length = 0; // started anew, from 0
+        kept.length = 0; // the node restarted, so its counters were reset
       else if (before && report.time_ms - before.time_ms <= GAP_MS) steps.push([before, report]);
       kept.push(report);
-      while (kept.length > 2 && report.time_ms - kept[0].time_ms > CALM_MS) kept.shift();
+      while (kept.length > 2 && report.time_ms - kept[0].time_ms > RATE_WINDOW_MS) kept.shift();
       this.reports.set(node, kept);
     }
-    if (steps.length) this.moments.push({ time: answer.time_ms, ...together(steps) });
-    while (this.moments.length && answer.time_ms - this.moments[0].time > WINDOW_MS) this.moments.shift();
+    if (steps.length) this.samples.push({ time: response.time_ms, ...aggregate(steps) });
+    while (this.samples.length && response.time_ms - this.samples[0].time > WINDOW_MS) this.samples.shift();
   }
 
-  /** Messages a second and the part of a processor that a node uses; undefined until known. */
+  /** A node's messages per second and CPU usage in cores; undefined until there are two reports. */
   load(node) {
     const kept = this.reports.get(node) ?? [];
     const first = kept[0];
@@ -49,8 +49,8 @@ export class History {
   }
 }
 
-/** What all nodes did from one report to the next. */
-function together(steps) {
+/** Sums the changes between two consecutive reports of each node into one sample. */
+function aggregate(steps) {
   const perSecond = read => {
     const rates = steps.map(([before, after]) => {
       const grown = Math.max((read(after) ?? 0) - (read(before) ?? 0), 0);
@@ -59,30 +59,30 @@ function together(steps) {
     return rates.reduce((sum, rate) => sum + rate, 0);
   };
   const all = histogram => histogram?.counts?.reduce((sum, count) => sum + count, 0);
-  const moment = {
+  const sample = {
     received: perSecond(report => report.counters?.messages_received),
     sent: perSecond(report => report.counters?.messages_sent),
     dropped: perSecond(report => report.counters?.messages_dropped),
-    answered: perSecond(report => all(report.latency?.acknowledged)),
+    acknowledgements: perSecond(report => all(report.latency?.acknowledged)),
   };
-  for (const way of WAYS) {
-    // Bound to how many were as long at most. Nodes of other versions may have other bounds.
+  for (const kind of HISTOGRAMS) {
+    // The count per upper bucket bound. Nodes of other versions may use different bounds.
     const buckets = new Map();
     for (const [before, after] of steps) {
-      const { bounds_us = [], counts = [] } = after.latency?.[way] ?? {};
-      const earlier = before.latency?.[way]?.counts ?? [];
+      const { bounds_us = [], counts = [] } = after.latency?.[kind] ?? {};
+      const earlier = before.latency?.[kind]?.counts ?? [];
       counts.forEach((count, i) => {
         const bound = bounds_us[i] ?? Infinity;
         buckets.set(bound, (buckets.get(bound) ?? 0) + Math.max(count - (earlier[i] ?? 0), 0));
       });
     }
     const sorted = [...buckets].sort(([a], [b]) => a - b);
-    moment[way] = { p50: quantile(sorted, 0.5), p99: quantile(sorted, 0.99) };
+    sample[kind] = { p50: quantile(sorted, 0.5), p99: quantile(sorted, 0.99) };
   }
-  return moment;
+  return sample;
 }
 
-/** In microseconds, as if times were spread evenly within a bucket; null without any. */
+/** A quantile in microseconds, interpolated linearly within its bucket; null for an empty histogram. */
 export function quantile(buckets, part) {
   const total = buckets.reduce((sum, [, count]) => sum + count, 0);
   let rest = total * part;

@@ -1,24 +1,24 @@
-// A searchable list: some rows of what the nodes know, never all.
+// A searchable, sortable list that fetches a limited number of rows.
 
-import { ask, NoAnswer } from "./api.js";
-import { make, say } from "./dom.js";
+import { fetchJson, RequestError } from "./api.js";
+import { make, setText } from "./dom.js";
 import { count } from "./numbers.js";
 
-const FIRST = 50;
-const MOST = 1000; // rows
-const PAUSE_MS = 250; // after a keystroke
+const LIMIT_INITIAL = 50;
+const LIMIT_MAX = 1000; // rows
+const DEBOUNCE_MS = 250; // after a keystroke
 
 /**
- * `tables` say what an answer of `api/PATH` holds: `rows` and `total` are names of its fields, and
- * `columns` have a `name` and a `cell(row)`. Those with `sort` can be sorted by that field.
+ * `tables` describe the response of `api/PATH`: `rows` and `total` are names of its fields, and
+ * `columns` have a `name` and a `cell(row)`. A column with `sort` can be sorted by that field.
  */
 export class Listing {
   constructor(panel, { path, hint, tables }) {
-    Object.assign(this, { path, search: "", sort: "", limit: FIRST, asked: 0 });
+    Object.assign(this, { path, search: "", sort: "", limit: LIMIT_INITIAL, requestId: 0 });
     this.note = make("output");
     this.more = make(
       "button",
-      { type: "button", hidden: true, click: () => this.change({ limit: Math.min(this.limit * 4, MOST) }) },
+      { type: "button", hidden: true, click: () => this.change({ limit: Math.min(this.limit * 4, LIMIT_MAX) }) },
       "Show more",
     );
     panel.append(make("div", { class: "tools" }, this.field(hint), this.note));
@@ -44,42 +44,42 @@ export class Listing {
     let typing;
     input.addEventListener("input", () => {
       clearTimeout(typing);
-      typing = setTimeout(() => this.change({ search: input.value, limit: FIRST }), PAUSE_MS);
+      typing = setTimeout(() => this.change({ search: input.value, limit: LIMIT_INITIAL }), DEBOUNCE_MS);
     });
     return input;
   }
 
-  header({ name, title, sort, look = {} }) {
-    if (sort === undefined) return make("th", { scope: "col", title }, look, name);
-    const button = make("button", { type: "button", click: () => this.change({ sort, limit: FIRST }) }, name);
-    return make("th", { scope: "col", title, "data-sort": sort }, look, button);
+  header({ name, title, sort, attributes = {} }) {
+    if (sort === undefined) return make("th", { scope: "col", title }, attributes, name);
+    const button = make("button", { type: "button", click: () => this.change({ sort, limit: LIMIT_INITIAL }) }, name);
+    return make("th", { scope: "col", title, "data-sort": sort }, attributes, button);
   }
 
-  /** Asks for other rows. */
-  change(wish) {
-    Object.assign(this, wish);
+  /** Changes the search, sort order or limit, and fetches the rows. */
+  change(changes) {
+    Object.assign(this, changes);
     this.refresh("polite");
   }
 
-  /** Asks again. Screen readers tell only what somebody asked for: `live` is the note's aria-live. */
+  /** Fetches the rows. `live` is the note's aria-live, so that screen readers announce only user actions. */
   async refresh(live = "off") {
     this.note.setAttribute("aria-live", live);
-    const asked = ++this.asked;
+    const requestId = ++this.requestId;
     const { search, sort, limit } = this;
-    let answer;
+    let response;
     try {
-      answer = await ask(this.path, { search, sort, limit });
+      response = await fetchJson(this.path, { search, sort, limit });
     } catch (error) {
-      if (!(error instanceof NoAnswer)) throw error;
-      if (asked === this.asked) say(this.note, "No answer; these rows are older.");
+      if (!(error instanceof RequestError)) throw error;
+      if (requestId === this.requestId) setText(this.note, "The node is not responding; these rows are stale.");
       return;
     }
-    if (asked !== this.asked) return; // a later question is under way
+    if (requestId !== this.requestId) return; // a newer request is in flight
     const found = this.tables.map(table => {
-      const rows = answer[table.rows] ?? [];
-      const total = answer[table.total] ?? rows.length;
+      const rows = response[table.rows] ?? [];
+      const total = response[table.total] ?? rows.length;
       this.fill(table, rows);
-      const isPartial = answer.is_complete === false;
+      const isPartial = response.is_complete === false;
       const all = isPartial ? (total ? `at least ${count(total)}` : "unknown number of") : count(total);
       return {
         isAll: rows.length >= total,
@@ -87,11 +87,11 @@ export class Listing {
       };
     });
     const isAll = found.every(({ isAll }) => isAll);
-    const isMost = limit >= MOST;
+    const isMost = limit >= LIMIT_MAX;
     this.more.hidden = isAll || isMost;
-    say(
+    setText(
       this.note,
-      `${found.map(({ text }) => text).join(", ")}${!isAll && isMost ? "; search for the others" : ""}`,
+      `${found.map(({ text }) => text).join(", ")}${!isAll && isMost ? "; use the search to find the rest" : ""}`,
     );
   }
 
@@ -101,9 +101,9 @@ export class Listing {
       else th.removeAttribute("aria-sort");
     }
     const selection = getSelection();
-    if (!selection.isCollapsed && body.contains(selection.anchorNode)) return; // somebody is copying
+    if (!selection.isCollapsed && body.contains(selection.anchorNode)) return; // keep the user's text selection
     const focused = body.contains(document.activeElement) ? document.activeElement.dataset.key : null;
-    const cells = row => columns.map(({ cell, look = {} }) => make("td", look, cell(row) ?? "–"));
+    const cells = row => columns.map(({ cell, attributes = {} }) => make("td", attributes, cell(row) ?? "–"));
     body.replaceChildren(...rows.map(row => make("tr", ...cells(row))));
     if (focused) [...body.querySelectorAll("button")].find(button => button.dataset.key === focused)?.focus();
   }

@@ -1,7 +1,7 @@
-// Which columns the lists of clients, sessions and topics have.
+// The columns of the client, session and topic lists.
 
-import { foreign, make } from "./dom.js";
-import { bytes, count, lasting } from "./numbers.js";
+import { untrusted, make } from "./dom.js";
+import { bytes, count, duration } from "./numbers.js";
 
 const NUMBER = { class: "number" };
 
@@ -16,37 +16,37 @@ export const lists = trace => ({
         total: "total",
         what: "connected",
         columns: [
-          { name: "Client", sort: "", cell: row => foreign(row.client) },
+          { name: "Client", sort: "", cell: row => untrusted(row.client) },
           { name: "Node", cell: row => `${row.node}` },
-          { name: "User", cell: row => (row.user ? foreign(row.user) : null) },
-          { name: "Address", cell: row => foreign(row.address) },
+          { name: "User", cell: row => (row.user ? untrusted(row.user) : null) },
+          { name: "Address", cell: row => untrusted(row.address) },
           { name: "MQTT", cell: row => row.protocol },
-          { name: "Connected", sort: "connected_s", look: NUMBER, cell: row => lasting(row.connected_s) },
+          { name: "Connected", sort: "connected_s", attributes: NUMBER, cell: row => duration(row.connected_s) },
           {
             name: "Subscriptions",
             sort: "subscriptions",
-            look: NUMBER,
+            attributes: NUMBER,
             cell: row => count(row.subscriptions),
           },
           {
             name: "Received",
             title: "messages from the client",
             sort: "messages_received",
-            look: NUMBER,
+            attributes: NUMBER,
             cell: row => count(row.messages_received),
           },
           {
             name: "Sent",
             title: "messages to the client",
             sort: "messages_sent",
-            look: NUMBER,
+            attributes: NUMBER,
             cell: row => count(row.messages_sent),
           },
           {
-            name: "Waiting",
-            title: "bytes that the client has not taken yet",
+            name: "Unsent",
+            title: "bytes buffered for the client and not yet written to its socket",
             sort: "bytes_waiting",
-            look: NUMBER,
+            attributes: NUMBER,
             cell: row => bytes(row.bytes_waiting),
           },
           tracing(row => ({ client: row.client }), trace),
@@ -63,24 +63,24 @@ export const lists = trace => ({
         total: "total",
         what: "sessions, longest queues first",
         columns: [
-          { name: "Client", cell: row => foreign(row.client) },
-          { name: "User", cell: row => (row.user ? foreign(row.user) : null) },
-          // Without a shard its leader did not answer, and the rest is not known either.
+          { name: "Client", cell: row => untrusted(row.client) },
+          { name: "User", cell: row => (row.user ? untrusted(row.user) : null) },
+          // `shard` is null if the home shard's leader did not respond. `connected_to` is then unknown too.
           { name: "Shard", cell: row => (row.shard === null ? null : `${row.shard}`) },
           {
             name: "Connected to",
             cell: row => {
               if (row.shard === null) return null;
-              return row.connected_to === null ? "away" : `node ${row.connected_to}`;
+              return row.connected_to === null ? "offline" : `node ${row.connected_to}`;
             },
           },
-          { name: "Queued", look: NUMBER, cell: row => count(row.messages) },
-          { name: "Size", look: NUMBER, cell: row => bytes(row.bytes) },
-          { name: "Subscriptions", look: NUMBER, cell: row => count(row.subscriptions) },
+          { name: "Queued", attributes: NUMBER, cell: row => count(row.messages) },
+          { name: "Size", attributes: NUMBER, cell: row => bytes(row.bytes) },
+          { name: "Subscriptions", attributes: NUMBER, cell: row => count(row.subscriptions) },
           {
             name: "Expires",
-            look: NUMBER,
-            cell: row => (row.expires_in_s === null ? null : `in ${lasting(row.expires_in_s)}`),
+            attributes: NUMBER,
+            cell: row => (row.expires_in_s === null ? null : `in ${duration(row.expires_in_s)}`),
           },
         ],
       },
@@ -88,7 +88,7 @@ export const lists = trace => ({
   },
   topics: {
     path: "topics",
-    hint: "Search topics, also $SYS",
+    hint: "Search topics, including $SYS",
     tables: [
       {
         rows: "retained",
@@ -96,10 +96,10 @@ export const lists = trace => ({
         what: "retained messages",
         caption: "Retained messages",
         columns: [
-          { name: "Topic", cell: row => foreign(row.topic) },
-          { name: "Message", cell: row => (row.text === null ? null : foreign(row.text)) },
-          { name: "Size", look: NUMBER, cell: row => bytes(row.bytes) },
-          { name: "Publisher", cell: row => (row.publisher ? foreign(row.publisher) : null) },
+          { name: "Topic", cell: row => untrusted(row.topic) },
+          { name: "Message", cell: row => (row.text === null ? null : untrusted(row.text)) },
+          { name: "Size", attributes: NUMBER, cell: row => bytes(row.bytes) },
+          { name: "Publisher", cell: row => (row.publisher ? untrusted(row.publisher) : null) },
           tracing(row => ({ topic: row.topic }), trace),
         ],
       },
@@ -109,8 +109,8 @@ export const lists = trace => ({
         what: "filters",
         caption: "Subscriptions",
         columns: [
-          { name: "Filter", cell: row => foreign(row.filter) },
-          { name: "Subscribers", look: NUMBER, cell: row => count(row.subscribers) },
+          { name: "Filter", cell: row => untrusted(row.filter) },
+          { name: "Subscribers", attributes: NUMBER, cell: row => count(row.subscribers) },
           tracing(row => ({ topic: row.filter }), trace),
         ],
       },
@@ -129,7 +129,7 @@ const tracing = (subject, trace) => ({
         type: "button",
         class: "small",
         "data-key": key,
-        title: "Show its packets as they come",
+        title: "Start a live packet trace",
         click: () => trace(what),
       },
       "Trace",

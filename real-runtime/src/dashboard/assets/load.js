@@ -1,38 +1,38 @@
-// The balance of load: every node's part beside the others', with what an even share would be.
+// The load table: each node's load, compared with an even share.
 
-import { make, say } from "./dom.js";
-import { bytes, count, lasting, percent, rate, since } from "./numbers.js";
+import { make, setText } from "./dom.js";
+import { bytes, count, duration, percent, rate, since } from "./numbers.js";
 
-// `slight` is a difference to the even share that does not matter.
+// `tolerance` is the excess over an even share that is too small to highlight.
 const MEASURES = [
   {
     name: "Messages",
     title: "received and sent, over the last 5 s",
     show: rate,
-    slight: 100,
+    tolerance: 100,
     read: (node, load) => load.messages,
   },
-  { name: "Connections", show: count, slight: 20, read: node => node.report?.connections },
-  { name: "Shards led", show: count, slight: 1, read: (node, _, led) => led },
+  { name: "Connections", show: count, tolerance: 20, read: node => node.report?.connections },
+  { name: "Shards led", show: count, tolerance: 1, read: (node, _, led) => led },
   {
     name: "CPU",
-    title: "100 % is one processor",
+    title: "100 % is one core",
     show: percent,
-    slight: 0.1,
+    tolerance: 0.1,
     read: (node, load) => load.cpu,
   },
 ];
 const FACTS = [
   { name: "Memory", read: report => bytes(report.memory_bytes) },
   { name: "Disk free", read: report => bytes(report.disk_free_bytes) },
-  { name: "Up", read: report => lasting(report.uptime_s) },
+  { name: "Uptime", read: report => duration(report.uptime_s) },
 ];
 const UNEVEN = 1.5; // times the even share
-const isUneven = (value, share, { slight }) => share > 0 && value > share * UNEVEN && value - share > slight;
+const isUneven = (value, share, { tolerance }) => share > 0 && value > share * UNEVEN && value - share > tolerance;
 
-/** Shows the nodes of an answer in `table`, and what stands out in `remark`. */
-export function showLoad(table, remark, answer, history) {
-  const { nodes, shards } = answer;
+/** Renders the nodes of `response` into `table`, and names an overloaded node in `remark`. */
+export function showLoad(table, remark, response, history) {
+  const { nodes, shards } = response;
   const led = node =>
     shards.length ? shards.filter(shard => shard.leader === node.node).length : node.report?.shards_led;
   const rows = nodes.map(node => ({
@@ -46,8 +46,8 @@ export function showLoad(table, remark, answer, history) {
     table.dataset.shape = shape;
     table.replaceChildren(head(), make("tbody", {}, ...rows.map(emptyRow)));
   }
-  rows.forEach((row, i) => fillRow(table.tBodies[0].rows[i], row, rows, shares, answer));
-  say(remark, standsOut(rows, shares));
+  rows.forEach((row, i) => fillRow(table.tBodies[0].rows[i], row, rows, shares, response));
+  setText(remark, describeImbalance(rows, shares));
 }
 
 function head() {
@@ -66,27 +66,27 @@ function emptyRow({ down }) {
 }
 
 function fillRow(tr, { node, down, values }, rows, shares) {
-  say(tr.cells[0].firstChild, `node ${node.node}`);
-  say(tr.cells[0].lastChild, node.standing === "serves" || down ? "" : node.standing);
+  setText(tr.cells[0].firstChild, `node ${node.node}`);
+  setText(tr.cells[0].lastChild, node.standing === "serves" || down ? "" : node.standing);
   if (down) {
-    const text = node.since ? `down since ${since(node.since)}, for ${lasting(node.silent_s)}` : "down";
-    return say(tr.cells[1].firstChild, text);
+    const text = node.since ? `down since ${since(node.since)}, for ${duration(node.silent_s)}` : "down";
+    return setText(tr.cells[1].firstChild, text);
   }
   MEASURES.forEach((measure, i) => {
     const [text, bar] = tr.cells[i + 1].children;
     const [part, even] = bar.children;
     const share = shares[i].get(node.node) ?? 0;
     const most = Math.max(...rows.map(row => row.values[i] || 0), ...shares[i].values()) * 1.02 || 1;
-    say(text, measure.show(values[i]));
+    setText(text, measure.show(values[i]));
     part.style.width = `${((values[i] || 0) / most) * 100}%`;
     even.style.left = `${(share / most) * 100}%`;
     even.hidden = rows.length < 2 || !share;
     bar.classList.toggle("over", rows.length > 1 && isUneven(values[i], share, measure));
   });
-  FACTS.forEach(({ read }, i) => say(tr.cells[MEASURES.length + 1 + i], read(node.report ?? {})));
+  FACTS.forEach(({ read }, i) => setText(tr.cells[MEASURES.length + 1 + i], read(node.report ?? {})));
 }
 
-/** What each serving node would have by its weight. */
+/** Each serving node's share of measure `i` if the load were proportional to the weights. */
 function evenShares(rows, i) {
   const serving = rows.filter(({ node, down }) => !down && node.standing === "serves");
   const total = rows.reduce((sum, row) => sum + (row.values[i] || 0), 0);
@@ -94,8 +94,8 @@ function evenShares(rows, i) {
   return new Map(serving.map(({ node }) => [node.node, (total * node.weight) / weights]));
 }
 
-/** The node that carries the most by its weight, if that is much. */
-function standsOut(rows, [shares]) {
+/** Describes the node with the highest message rate relative to its weight, if the load is uneven. */
+function describeImbalance(rows, [shares]) {
   if (rows.length < 2) return "";
   const total = rows.reduce((sum, { values: [messages] }) => sum + (messages || 0), 0);
   const parts = rows.map(({ node: { node }, values: [messages] }) => ({
@@ -106,5 +106,5 @@ function standsOut(rows, [shares]) {
   const top = parts.reduce((a, b) => (b.messages / b.share > a.messages / a.share ? b : a));
   if (!isUneven(top.messages, top.share, MEASURES[0])) return "The marks show an even share.";
   const times = (top.messages / top.share).toFixed(1);
-  return `Node ${top.node} carries ${percent(top.messages / total)} of all messages, ${times} times an even share.`;
+  return `Node ${top.node} handles ${percent(top.messages / total)} of all messages, ${times} times an even share.`;
 }

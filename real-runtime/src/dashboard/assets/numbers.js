@@ -1,11 +1,11 @@
-// Numbers with their units, and times of this computer's time zone.
+// Formats numbers with units, and times in the browser's time zone.
 
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const two = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
 const three = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 
 export const count = n => (Number.isFinite(n) ? whole.format(n) : "–");
-export const many = (n, what) => `${count(n)} ${what}${n === 1 ? "" : "s"}`;
+export const plural = (n, what) => `${count(n)} ${what}${n === 1 ? "" : "s"}`;
 export const rate = n => (Number.isFinite(n) ? `${n < 10 ? three.format(n) : short(n)}/s` : "–");
 export const percent = part =>
   Number.isFinite(part)
@@ -23,7 +23,7 @@ export function short(n) {
 }
 
 const compact = new Intl.NumberFormat("en", { notation: "compact" });
-/** A round number on a scale, such as 2.5k. */
+/** An axis label, such as 2.5k. */
 export const mark = n => compact.format(n).replace("K", "k");
 
 export function bytes(n) {
@@ -37,7 +37,7 @@ export function bytes(n) {
   return `${three.format(n)} ${units[unit]}`;
 }
 
-/** A short time, as of an answer. */
+/** Formats a latency given in microseconds. */
 export function latency(us) {
   if (!Number.isFinite(us)) return "–";
   return us < 995
@@ -47,8 +47,8 @@ export function latency(us) {
       : `${two.format(us / 1e6)} s`;
 }
 
-/** A long time, as of a connection. */
-export function lasting(s) {
+/** Formats a duration given in seconds. */
+export function duration(s) {
   if (!Number.isFinite(s)) return "–";
   const [size, unit] = [
     [86400, "d"],
@@ -69,7 +69,7 @@ const day = new Intl.DateTimeFormat("en-GB", {
 });
 
 export const time = ms => seconds.format(ms);
-/** When something began: the time of day, and the date if that was another day. */
+/** Formats a start time: the time of day, with the date unless that is today. */
 export const since = ms =>
   (new Date(ms).toDateString() === new Date().toDateString() ? clock : day).format(ms);
 

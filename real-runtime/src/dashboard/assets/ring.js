@@ -1,34 +1,33 @@
-// The ring: who leads which shards, who has copies, and what is missing.
+// The ring diagram: the leader and the replicas of each shard, and the nodes that are down.
 //
-// Each node has an arc that is as long as the number of shards that it leads. Under each shard are
-// its other replicas, by the number of their node. Shards that nobody leads have an arc of their
-// own.
+// Each node has an arc whose length is proportional to the number of shards that it leads. Below
+// each shard are its followers, labelled with their node IDs. Leaderless shards have a separate arc.
 
 import { draw } from "./dom.js";
-import { many, short, since } from "./numbers.js";
+import { plural, short, since } from "./numbers.js";
 
-// Radii, in units of the picture.
+// Radii, in SVG user units.
 const BAND = [236, 242];
 const SHARD = [208, 233];
 const COPY = { outer: 204, height: 16, gap: 2 };
 const LABEL = 250;
-// Lengths on the ring of the shards.
+// Arc lengths, measured along the shard ring.
 const GAP = 9;
 const ARC_MIN = 44;
-const DOWN_MIN = 110; // a node that is down leads nothing, and must not be overlooked
+const DOWN_MIN = 110; // a node that is down leads no shard, but must stay prominent
 const TILE_MAX = 160;
-/** Entries: a replica that lacks fewer is up to date but for what is on its way. */
+/** The lag, in entries, from which a replica is shown as lagging. Less is normal for entries in flight. */
 export const BEHIND = 100;
 
 const radius = (SHARD[0] + SHARD[1]) / 2;
 const at = (r, angle) => `${(r * Math.sin(angle)).toFixed(2)} ${(-r * Math.cos(angle)).toFixed(2)}`;
 
-/** Draws the answer of `api/cluster` into `svg`. `point` is told the shard under the pointer. */
-export function drawRing(svg, answer, point) {
-  // Drawn anew only if it would look different.
+/** Draws the response of `api/cluster` into `svg`. `point` is called with the shard under the pointer. */
+export function drawRing(svg, response, point) {
+  // Redraw only if the diagram would change.
   const compact = svg.clientWidth < 440;
-  const nodes = answer.nodes.map(({ node, isUp, standing, since }) => [node, isUp, standing, since]);
-  const shards = answer.shards.map(({ leader, state, replicas }) => [
+  const nodes = response.nodes.map(({ node, isUp, standing, since }) => [node, isUp, standing, since]);
+  const shards = response.shards.map(({ leader, state, replicas }) => [
     leader,
     state,
     replicas.map(({ node, behind }) => [node, behind >= BEHIND && behind]),
@@ -36,18 +35,18 @@ export function drawRing(svg, answer, point) {
   const shape = JSON.stringify([compact, nodes, shards]);
   if (svg.dataset.shape === shape) return;
   svg.dataset.shape = shape;
-  const down = new Set(answer.nodes.filter(node => !node.isUp).map(node => node.node));
+  const down = new Set(response.nodes.filter(node => !node.isUp).map(node => node.node));
   const picture = draw("g", { class: compact ? "compact" : "roomy" });
-  for (const arc of arcs(answer)) {
+  for (const arc of arcs(response)) {
     picture.append(draw("path", { d: sector(...BAND, arc.from, arc.until), class: `band ${arc.kind}` }));
     if (arc.kind === "down")
       picture.append(draw("path", { d: sector(...SHARD, arc.from, arc.until), class: "gone" }));
     arc.shards.forEach((shard, i) =>
       picture.append(column(shard, arc.first + i * arc.tile, arc.tile, down, point)),
     );
-    picture.append(label(arc, answer, compact));
+    picture.append(label(arc, response, compact));
   }
-  picture.append(...middle(answer));
+  picture.append(...middle(response));
   svg.replaceChildren(svg.querySelector("defs"), picture);
   for (const box of svg.querySelectorAll(".label.down, .label.lost")) frame(box);
   const { x, y, width, height } = picture.getBBox();
@@ -55,7 +54,7 @@ export function drawRing(svg, answer, point) {
   svg.setAttribute("viewBox", `${-half} ${y - 2} ${2 * half} ${height + 4}`);
 }
 
-/** Divides the ring among nodes, and shards that nobody leads. */
+/** Divides the ring among nodes, and the leaderless shards. */
 function arcs({ nodes, shards }) {
   const groups = nodes.map(node => ({
     node,
@@ -67,7 +66,7 @@ function arcs({ nodes, shards }) {
     { kind: "lost", shards: shards.filter(shard => shard.state === "lost") },
   ];
   groups.push(...rest.filter(group => group.shards.length));
-  // One size for all tiles; arcs with few of them keep room for their name.
+  // All tiles have one size. An arc with few tiles keeps a minimum length for its label.
   const room = 2 * Math.PI * radius - groups.length * GAP;
   const least = group => (group.kind === "down" ? Math.min(DOWN_MIN, room / groups.length) : ARC_MIN);
   const width = (group, tile) => Math.max(group.shards.length * tile, least(group));
@@ -95,22 +94,22 @@ function arcs({ nodes, shards }) {
   });
 }
 
-/** A ring's piece between two radii and two angles. */
+/** The path of an annular sector between two radii and two angles. */
 function sector(inner, outer, from, until) {
   const large = until - from > Math.PI ? 1 : 0;
   const [there, back] = [`A${outer} ${outer} 0 ${large} 1`, `A${inner} ${inner} 0 ${large} 0`];
   return `M${at(outer, from)}${there} ${at(outer, until)}L${at(inner, until)}${back} ${at(inner, from)}Z`;
 }
 
-/** A shard and, further in, its replicas that do not lead. */
+/** A shard's tile and, further inward, the tiles of its followers. */
 function column(shard, from, width, down, point) {
   const space = 0.75 / radius;
   const until = from + width - space;
   const centre = (from + until) / 2;
   const narrow = width * radius < 24 ? " narrow" : "";
-  const text = (r, said, kind) => {
+  const text = (r, content, kind) => {
     const [x, y] = at(r, centre).split(" ");
-    return draw("text", { x, y, class: kind + narrow }, `${said}`);
+    return draw("text", { x, y, class: kind + narrow }, `${content}`);
   };
   const column = draw("g", {
     class: "shard",
@@ -136,14 +135,14 @@ function column(shard, from, width, down, point) {
   return column;
 }
 
-/** The name of an arc, outside the ring. */
-function label(arc, answer, compact) {
+/** The label of an arc, outside the ring. */
+function label(arc, response, compact) {
   const boxed = arc.kind === "down" || arc.kind === "lost";
   const angle = (arc.from + arc.until) / 2;
   const side = Math.sin(angle);
-  const leads = answer.shards.length ? `leads ${arc.shards.length}` : "";
+  const leads = response.shards.length ? `leads ${arc.shards.length}` : "";
   const [name, ...more] = !arc.node
-    ? [arc.kind === "lost" ? "no quorum" : "no leader", many(arc.shards.length, "shard")]
+    ? [arc.kind === "lost" ? "no quorum" : "no leader", plural(arc.shards.length, "shard")]
     : arc.kind === "down"
       ? [`node ${arc.node.node}`, "is down", ...(arc.node.since ? [`since ${since(arc.node.since)}`] : [])]
       : [`node ${arc.node.node}`, arc.kind === "aside" ? arc.node.standing : leads];
@@ -165,18 +164,18 @@ function label(arc, answer, compact) {
   );
 }
 
-/** A box around a label that must not be missed. */
+/** Draws a box around a label to highlight it. */
 function frame(label) {
   const { x, y, width, height } = label.getBBox();
   label.prepend(draw("rect", { x: x - 7, y: y - 4, width: width + 14, height: height + 8, rx: 4 }));
 }
 
-/** The sum of it all. */
+/** The summary in the centre of the ring. */
 function middle({ shards, nodes, health }) {
   const lines = [...summary(health.has_quorums ? shards : [], nodes), ...furthestBehind(shards)];
-  return lines.map(([kind, said], i) => {
+  return lines.map(([kind, content], i) => {
     const y = (i ? 10 + i * 18 : 0) - lines.length * 6;
-    return draw("text", { x: 0, y, class: `middle ${kind}` }, `${said}`);
+    return draw("text", { x: 0, y, class: `middle ${kind}` }, `${content}`);
   });
 }
 
@@ -186,7 +185,7 @@ function summary(shards, nodes) {
   if (!shards.length) {
     return [
       ["huge", up],
-      ["", `of ${many(nodes.length, "node")} up`],
+      ["", `of ${plural(nodes.length, "node")} up`],
     ];
   }
   if (!lost)
@@ -196,7 +195,7 @@ function summary(shards, nodes) {
     ];
   return [
     ["huge bad", lost],
-    ["", `of ${many(shards.length, "shard")}`],
+    ["", `of ${plural(shards.length, "shard")}`],
     ["", lost === 1 ? "has no quorum" : "have no quorum"],
   ];
 }

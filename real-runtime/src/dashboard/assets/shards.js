@@ -1,6 +1,6 @@
-// All shards in words: what the ring shows, and how much is in them.
+// The shard table: the ring diagram as text, with each shard's statistics.
 
-import { make, say } from "./dom.js";
+import { make, setText } from "./dom.js";
 import { bytes, count } from "./numbers.js";
 import { BEHIND } from "./ring.js";
 
@@ -11,40 +11,40 @@ const COLUMNS = [
   { name: "Shard", read: shard => `${shard.shard}` },
   { name: "Leader", read: leader },
   { name: "Replicas on nodes", read: replicas },
-  { name: "Sessions", look: NUMBER, read: known("sessions", count) },
-  { name: "Queued", look: NUMBER, title: "messages in queues", read: known("messages", count) },
-  { name: "Size", look: NUMBER, title: "of these messages", read: known("bytes", bytes) },
+  { name: "Sessions", attributes: NUMBER, read: known("sessions", count) },
+  { name: "Queued", attributes: NUMBER, title: "queued messages", read: known("messages", count) },
+  { name: "Size", attributes: NUMBER, title: "total size of the queued messages", read: known("bytes", bytes) },
 ];
 
-/** Every shard of an answer, those without a quorum or a leader first. */
-export function showShards(table, answer) {
+/** Renders all shards of `response`. Shards without a quorum or a leader come first. */
+export function showShards(table, response) {
   if (!table.tHead) table.append(head(), make("tbody"));
   const body = table.tBodies[0];
-  const shards = [...answer.shards].sort((a, b) => urgency(b) - urgency(a) || a.shard - b.shard);
+  const shards = [...response.shards].sort((a, b) => urgency(b) - urgency(a) || a.shard - b.shard);
   while (body.rows.length > shards.length) body.lastChild.remove();
   while (body.rows.length < shards.length) body.append(emptyRow());
   shards.forEach((shard, i) => {
     const row = body.rows[i];
     row.classList.toggle("lost", shard.state === "lost");
     row.dataset.shard = shard.shard;
-    COLUMNS.forEach(({ read }, column) => say(row.cells[column], read(shard)));
+    COLUMNS.forEach(({ read }, column) => setText(row.cells[column], read(shard)));
   });
 }
 
 function head() {
-  const cells = COLUMNS.map(({ name, title, look = {} }) => make("th", { scope: "col", title }, look, name));
+  const cells = COLUMNS.map(({ name, title, attributes = {} }) => make("th", { scope: "col", title }, attributes, name));
   return make("thead", make("tr", ...cells));
 }
 
 function emptyRow() {
   const [, ...others] = COLUMNS;
-  return make("tr", make("th", { scope: "row" }), ...others.map(({ look = {} }) => make("td", look)));
+  return make("tr", make("th", { scope: "row" }), ...others.map(({ attributes = {} }) => make("td", attributes)));
 }
 
 const urgency = shard => ["led", "electing", "lost"].indexOf(shard.state);
 
 /** Marks the row of a shard, and scrolls the table to it. */
-export function pointOut(table, number) {
+export function highlightShard(table, number) {
   for (const row of table.tBodies[0]?.rows ?? []) {
     const isIt = row.dataset.shard === `${number}`;
     row.classList.toggle("pointed", isIt);
@@ -56,7 +56,7 @@ function leader(shard) {
   return { led: `node ${shard.leader}`, electing: "no leader", lost: "no quorum" }[shard.state];
 }
 
-/** "2, 3 (unreachable)": those that follow the leader, by their nodes. */
+/** The node IDs of a shard's followers, such as "2, 3 (unreachable)". */
 function replicas(shard) {
   const state = ({ behind }) => {
     if (shard.sessions === null) return ""; // no leader has reported

@@ -1,52 +1,51 @@
-// What is the matter, in words.
+// Describes the cluster's health in sentences.
 
-import { listed, many, since } from "./numbers.js";
+import { listed, plural, since } from "./numbers.js";
 
 /**
- * The state of the cluster: how grave it is (`bad`, `warn` or `good`), a headline, and what
- * follows from it.
+ * The cluster status: its severity (`bad`, `warn` or `good`), a headline, and the consequences.
  */
-export function judge(answer) {
-  const { nodes, health } = answer;
-  const shards = health.has_quorums ? answer.shards : [];
+export function describeStatus(response) {
+  const { nodes, health } = response;
+  const shards = health.has_quorums ? response.shards : [];
   const down = nodes.filter(node => !node.isUp);
   const aside = nodes.filter(node => node.isUp && !node.is_broken && node.standing !== "serves");
   const lost = shards.filter(shard => shard.state === "lost").length;
   const electing = shards.filter(shard => shard.state === "electing").length;
   const isDown = down.length ? `${downs(down)}.` : "";
   const isAside = aside.map(node => `Node ${node.node} is ${node.standing}.`).join(" ");
-  const elects = electing ? `${many(electing, "shard")} ${electing === 1 ? "has" : "have"} no leader` : "";
+  const elects = electing ? `${plural(electing, "shard")} ${electing === 1 ? "has" : "have"} no leader` : "";
   const problems = health.problems.map(({ node, text }) => `Node ${node}: ${text}.`).join(" ");
   const links = health.missing_links.map(([one, other]) => `${one} and ${other}`).join(", ");
   const noLinks = links && `No link between nodes ${links}`;
   const meta = health.meta_group === "no_quorum" ? "The meta group has no quorum: the membership cannot change." : "";
-  const judged = (grave, headline, ...rest) => ({
-    grave,
+  const status = (severity, headline, ...rest) => ({
+    severity,
     headline,
     rest: [...rest, isAside !== `${headline}.` && isAside, tolerance(health)].filter(Boolean).join(" "),
   });
   const others = [problems, noLinks && `${noLinks}.`, !lost && meta];
 
-  if (lost) return judged("bad", `${withoutQuorum(lost, shards)} clients cannot publish or subscribe`, isDown, ...others);
+  if (lost) return status("bad", `${withoutQuorum(lost, shards)} clients cannot publish or subscribe`, isDown, ...others);
   if (problems) {
     const broken = [...new Set(health.problems.map(({ node }) => node))];
     const headline = `${broken.length > 1 ? "Nodes" : "Node"} ${listed(broken)} cannot serve`;
-    return judged("bad", headline, ...others, isDown, elects && `${elects}.`);
+    return status("bad", headline, ...others, isDown, elects && `${elects}.`);
   }
   if (down.length) {
     const left = shards.length ? allHaveQuorum(shards, "still ") : `${down.length > 1 ? "Their" : "Its"} sessions are unavailable.`;
-    return judged("bad", downs(down), left, elects && `${elects}.`, ...others);
+    return status("bad", downs(down), left, elects && `${elects}.`, ...others);
   }
-  if (noLinks) return judged("bad", noLinks, elects && `${elects}.`, meta);
-  if (electing) return judged("warn", elects, "Their clients wait until one is elected.", meta);
-  if (aside.length) return judged("warn", isAside.replace(/\.$/, ""), shards.length && allHaveQuorum(shards));
+  if (noLinks) return status("bad", noLinks, elects && `${elects}.`, meta);
+  if (electing) return status("warn", elects, "Their clients wait until a leader is elected.", meta);
+  if (aside.length) return status("warn", isAside.replace(/\.$/, ""), shards.length && allHaveQuorum(shards));
   if (nodes.length === 1)
-    return judged("good", "The node serves", "It stands alone: nobody takes over if it fails.");
-  return judged("good", `All ${nodes.length} nodes serve`, shards.length && allHaveQuorum(shards));
+    return status("good", "The node is up", "A standalone node has no failover.");
+  return status("good", `All ${nodes.length} nodes are up`, shards.length && allHaveQuorum(shards));
 }
 
 function tolerance({ tolerated_failures: tolerated }) {
-  return tolerated && `Tolerates ${many(tolerated.configured, "node failure")} as configured, ${tolerated.now} right now.`;
+  return tolerated && `Tolerates ${plural(tolerated.configured, "node failure")} as configured, ${tolerated.now} right now.`;
 }
 
 function allHaveQuorum({ length }, still = "") {
@@ -59,25 +58,25 @@ function withoutQuorum(lost, shards) {
   return lost === 1 ? "1 shard has no quorum: its" : `${lost} shards have no quorum: their`;
 }
 
-/** How much there is of everything, in a line. Only leaders report sessions and their subscriptions. */
-export function totals(answer) {
-  const sum = name => answer.nodes.reduce((sum, { report }) => sum + (report?.[name] ?? 0), 0);
+/** The cluster-wide totals in one line. Only leaders report sessions and their subscriptions. */
+export function totals(response) {
+  const sum = name => response.nodes.reduce((sum, { report }) => sum + (report?.[name] ?? 0), 0);
   const total = (name, isComplete) => {
     const count = sum(`${name}s`);
-    if (isComplete) return many(count, name);
-    return count ? `at least ${many(count, name)}` : `${name}s unknown`;
+    if (isComplete) return plural(count, name);
+    return count ? `at least ${plural(count, name)}` : `${name}s unknown`;
   };
-  const allAnswer = answer.nodes.every(node => node.report || !node.isUp);
-  const { is_complete } = answer.health;
-  return [total("connection", allAnswer), total("session", is_complete), total("subscription", is_complete)].join(" · ");
+  const allResponded = response.nodes.every(node => node.report || !node.isUp);
+  const { is_complete } = response.health;
+  return [total("connection", allResponded), total("session", is_complete), total("subscription", is_complete)].join(" · ");
 }
 
 /**
- * Where the other nodes may serve this page: at the same port, if each has a machine of its own.
- * Pairs of node and address.
+ * Guesses the dashboard URLs of the other nodes: the same port on each node's own host.
+ * Returns pairs of node ID and URL.
  */
-export function elsewhere(answer, here) {
-  const others = answer.nodes.filter(({ node, isUp }) => node !== answer.asked && isUp);
+export function otherDashboards(response, here) {
+  const others = response.nodes.filter(({ node, isUp }) => node !== response.asked && isUp);
   return others.flatMap(({ node, address }) => {
     const host = String(address).replace(/:\d+$/, "");
     const url = URL.parse?.(`${here.protocol}//${host}:${here.port}${here.pathname}`);

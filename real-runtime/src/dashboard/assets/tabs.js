@@ -1,10 +1,10 @@
 // Tabs: one panel at a time, chosen by pointer or arrow keys.
 
-/** `list` holds a button for each panel, whose identifier is in `aria-controls`. `chosen(name)` is told of a change. */
+/** `list` holds one button per panel, with the panel's ID in `aria-controls`. `onSelect(name)` reports a change. */
 export class Tabs {
-  constructor(list, chosen) {
+  constructor(list, onSelect) {
     this.tabs = [...list.children];
-    this.chosen = chosen;
+    this.onSelect = onSelect;
     this.tabs.forEach((tab, i) => {
       tab.addEventListener("click", () => this.choose(tab.id));
       tab.addEventListener("keydown", ({ key }) => {
@@ -25,6 +25,6 @@ export class Tabs {
       document.getElementById(tab.getAttribute("aria-controls")).hidden = !isChosen;
     }
     this.name = id.replace("tab-", "");
-    this.chosen(this.name);
+    this.onSelect(this.name);
   }
 }

@@ -1,24 +1,24 @@
-// The form for the token, which takes the place of everything else.
+// The token form, which replaces the rest of the page while it is shown.
 
-import { hasToken, keepToken } from "./api.js";
+import { hasToken, storeToken } from "./api.js";
 import { $ } from "./dom.js";
-import { tell } from "./header.js";
+import { setHeadline } from "./header.js";
 
-export const isAsking = () => !$("token").hidden;
+export const isTokenFormOpen = () => !$("token").hidden;
 
-/** Shows the form, and `why` the node asks. Calls `done` when a token was given; the next question tells whether it is right. */
-export function askForToken(why, done) {
+/** Shows the form and the node's `reason`. Calls `done` after a token is entered; the next request validates it. */
+export function showTokenForm(reason, done) {
   const form = $("token");
-  if (isAsking()) return;
-  const refusal = hasToken() ? "It does not accept the one that it was given. " : "";
-  const rest = `${refusal}${why ? `It says: ${why}.` : ""}`;
-  tell("warn", "This node asks for a token", rest);
+  if (isTokenFormOpen()) return;
+  const refusal = hasToken() ? "The token was rejected. " : "";
+  const rest = `${refusal}${reason ? `The node responded: ${reason}.` : ""}`;
+  setHeadline("warn", "This node requires a token", rest);
   $("picture").hidden = true;
   form.hidden = false;
   form.elements.token.focus();
   form.onsubmit = event => {
     event.preventDefault();
-    keepToken(form.elements.token.value.trim());
+    storeToken(form.elements.token.value.trim());
     form.reset();
     form.hidden = true;
     done();

@@ -1,11 +1,11 @@
-// The packets of one client or topic, as they come.
+// The live packet trace of one client or topic filter.
 
-import { NeedsToken, request } from "./api.js";
-import { $, foreign, make, say } from "./dom.js";
+import { TokenError, request } from "./api.js";
+import { $, untrusted, make, setText } from "./dom.js";
 import { bytes, count, time } from "./numbers.js";
 
-const KEPT = 500; // rows; older ones go
-const EVERY_MS = 250; // how often new rows are shown
+const ROWS_MAX = 500; // older rows are discarded
+const INTERVAL_MS = 250; // how often new rows are shown
 
 export class Trace {
   constructor() {
@@ -20,12 +20,12 @@ export class Trace {
     $("trace-pause").addEventListener("click", () => {
       this.paused = !this.paused;
       this.show();
-      this.tell();
+      this.showNote();
     });
-    this.tell();
+    this.showNote();
   }
 
-  /** Begins with `{ client }` or `{ topic }`. */
+  /** Starts a trace of `{ client }` or `{ topic }`. */
   of(subject) {
     const [[kind, value]] = Object.entries(subject);
     this.form.elements.kind.value = kind;
@@ -33,22 +33,22 @@ export class Trace {
     this.start(subject);
   }
 
-  /** `subject` is given where a text field could not hold it, such as a name with a line break. */
+  /** `subject` overrides the form, for values that a text field cannot hold, such as a name with a line break. */
   async start(subject = { [this.form.elements.kind.value]: this.form.elements.value.value }) {
     this.running?.abort();
     const running = (this.running = new AbortController());
     this.paused = false;
     this.clear();
-    this.tell("Connecting …");
+    this.showNote("Connecting …");
     try {
       const response = await request("trace", subject, running.signal);
-      this.tell("Waiting for packets …");
+      this.showNote("Waiting for packets …");
       for await (const line of lines(response.body)) this.take(JSON.parse(line));
       if (this.running === running) this.stop("The node has ended the trace");
     } catch (error) {
-      const why =
-        error instanceof NeedsToken ? "The node asks for a token" : "The node does not answer any more";
-      if (this.running === running) this.stop(why);
+      const reason =
+        error instanceof TokenError ? "The node requires a token" : "The node stopped responding";
+      if (this.running === running) this.stop(reason);
     }
   }
 
@@ -56,25 +56,25 @@ export class Trace {
     this.rows = [];
     this.seen = 0;
     $("trace-rows").replaceChildren();
-    this.tell();
+    this.showNote();
   }
 
-  stop(why) {
+  stop(reason) {
     this.running?.abort();
     this.running = null;
     this.show();
-    this.tell(why);
+    this.showNote(reason);
   }
 
   take(row) {
     this.seen += row.left_out ? 0 : 1;
     this.rows.push(row);
-    if (this.rows.length > KEPT) this.rows.shift();
+    if (this.rows.length > ROWS_MAX) this.rows.shift();
     this.drawing ??= setTimeout(() => {
       this.drawing = null;
       if (!this.paused) this.show();
-      this.tell();
-    }, EVERY_MS);
+      this.showNote();
+    }, INTERVAL_MS);
   }
 
   /** Newest first. Rows that are shown already stay, so that their text can be selected. */
@@ -86,15 +86,15 @@ export class Trace {
       fresh.push(packet(this.rows[i]));
     }
     body.prepend(...fresh);
-    while (body.rows.length > KEPT) body.lastChild.remove();
+    while (body.rows.length > ROWS_MAX) body.lastChild.remove();
   }
 
-  /** Says `why` until there is news. */
-  tell(why) {
-    this.why = why ?? (this.running ? null : this.why);
+  /** Updates the status note. `reason` stays until the next packet arrives. */
+  showNote(reason) {
+    this.reason = reason ?? (this.running ? null : this.reason);
     const fresh = this.rows.filter(row => !row.shown).length;
-    const all = `${count(this.seen)} packets${this.seen > KEPT ? `, the last ${KEPT} of them here` : ""}`;
-    say($("trace-note"), this.why ?? (this.paused ? `Paused; ${count(fresh)} new` : all));
+    const all = `${count(this.seen)} packets${this.seen > ROWS_MAX ? `, showing the last ${ROWS_MAX}` : ""}`;
+    setText($("trace-note"), this.reason ?? (this.paused ? `Paused; ${count(fresh)} new` : all));
     $("trace-stop").disabled = $("trace-pause").disabled = !this.running;
     $("trace-pause").setAttribute("aria-pressed", this.paused);
   }
@@ -102,17 +102,17 @@ export class Trace {
 
 function packet(row) {
   if (row.left_out) {
-    const text = `${count(row.left_out)} packets left out: they came faster than they could be read`;
+    const text = `${count(row.left_out)} packets omitted: the node's trace buffer overflowed`;
     return make("tr", make("td", { colspan: 8, class: "left-out" }, text));
   }
-  const way = row.direction === "in" ? "→ broker" : "← broker";
-  const topic = row.topic === undefined ? "" : foreign(row.topic);
-  const message = row.text === undefined ? bytes(row.bytes) : foreign(row.text);
+  const direction = row.direction === "in" ? "→ broker" : "← broker";
+  const topic = row.topic === undefined ? "" : untrusted(row.topic);
+  const message = row.text === undefined ? bytes(row.bytes) : untrusted(row.text);
   const cells = [
     time(row.time_ms),
     `${row.node}`,
-    foreign(row.client),
-    way,
+    untrusted(row.client),
+    direction,
     `${row.packet}`,
     topic,
     details(row),
