@@ -30,6 +30,7 @@ pub(crate) struct Verbatim<T> {
     parsed: T,
 }
 
+#[cfg(not(madsim))]
 impl<T> Verbatim<T> {
     /// The value of the field `name`, if the object has such a field and it is an unsigned integer.
     pub(crate) fn number(&self, name: &str) -> Option<u64> {
