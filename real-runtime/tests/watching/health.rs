@@ -28,7 +28,7 @@ fn unready_node_is_reported_with_a_one_line_reason() {
     for (status, body, expected) in [
         (503, "3 shards have no leader\nmore", "not ready: 3 shards have no leader"),
         (503, "\u{1b}[2J", "not ready: \\u{1b}[2J"),
-        (503, "", "returned 503 without a reason"),
+        (503, "", "returned 503 without a reason; check the node's log"),
         (404, "what?", "returned 404 for /ready; is that the address of `monitoring.listen`?"),
     ] {
         let node = Node::start(move |_| (status, body.to_owned()));
@@ -52,5 +52,5 @@ fn unreachable_or_silent_node_fails_within_three_seconds() {
         "{gone:?}"
     );
     let wrong = health("ftp://here");
-    assert!(wrong.sentence(1).contains("does not begin with http://"), "{wrong:?}");
+    assert!(wrong.sentence(1).contains("does not start with http://"), "{wrong:?}");
 }
