@@ -30,8 +30,8 @@ pub struct Setup {
     pub limits: Limits,
     /// Whether acknowledgements wait for fsync.
     pub durability: Durability,
-    /// A snapshot is taken once the WAL records emitted since the previous snapshot reach this many
-    /// bytes, and at least twice the size of that snapshot.
+    /// A snapshot is taken once the WAL records written since the previous snapshot total at least
+    /// this many bytes, and also at least twice the size of that snapshot.
     pub snapshot_log_bytes: u64,
     /// The interval at which the node publishes its statistics as retained messages under
     /// `$SYS/brokers/NODE/`. `None` disables them.
@@ -66,7 +66,7 @@ pub struct Federation {
     pub policy: RoutingPolicy,
     /// Whether messages for an unreachable node are queued or dropped.
     pub forward: Forward,
-    /// Which client requests are served during a network partition.
+    /// The partition policy: which client requests are served during a network partition.
     pub apart: PartitionPolicy,
 }
 
@@ -113,7 +113,7 @@ pub enum RoutingPolicy {
     /// Messages received from a node are not forwarded again.
     Routes,
     /// Forward to the neighbours in a spanning tree, which forward in turn. Messages for an
-    /// unreachable node are not queued, as with [`Forward::Memory`].
+    /// unreachable node are dropped, as with [`Forward::Memory`].
     Tree,
     /// Forward to all peers, which forward to all their peers except the sender, as MQTT bridges
     /// do. If the nodes form a cycle, a message loops forever; this policy exists to demonstrate
@@ -133,8 +133,8 @@ pub enum Forward {
     Memory,
 }
 
-/// The maximum number of shards in a cluster. Each shard takes a range of the packet identifier
-/// space.
+/// The maximum number of shards in a cluster. It is limited because the 65,535 packet identifiers
+/// of a connection are divided among the shards.
 pub const SHARDS_MAX: u16 = 64;
 
 /// Whether acknowledgements wait for fsync.
@@ -278,13 +278,15 @@ pub enum Output {
         /// later write.
         urgent: bool,
     },
-    /// Store this snapshot and respond with [`Input::SnapshotStored`]. WAL records up to the older
-    /// of the stored snapshots may then be deleted.
+    /// Store this snapshot and respond with [`Input::SnapshotStored`]. The driver may keep the
+    /// previous snapshot as a fallback, and may delete the WAL records that the oldest kept
+    /// snapshot covers.
     Snapshot(Snapshot),
     /// The current cluster membership as known to this node. The driver must maintain links to
     /// exactly these peers.
     Members {
-        /// The version of the cluster directory; 0 until the directory is known.
+        /// The version of the cluster [`Directory`], the replicated list of members; 0 until this
+        /// node has learned the directory.
         version: u64,
         /// The address of each member.
         members: BTreeMap<NodeId, String>,
@@ -360,8 +362,10 @@ pub trait Broker {
     /// Ends the event-loop turn: appends the turn's WAL write and all releasable outputs to `out`.
     fn drain(&mut self, out: &mut Vec<Output>);
     /// Reports the wall-clock time at `now`. Call this in every event-loop turn, before draining.
-    /// It is the only place where a clock step is detected, and the step must be logged before the
-    /// next restart, which would otherwise mistake it for downtime.
+    ///
+    /// Only this call lets the core detect and log a step of the wall clock. If a forward step is
+    /// not logged, the next restart counts it as downtime and expires sessions and messages too
+    /// early.
     fn set_wall(&mut self, now: Instant, wall: WallTime) {
         let _ = (now, wall);
     }
@@ -402,9 +406,10 @@ pub trait Broker {
     /// Returns the time and reason of the next [`Input::Wake`].
     fn deadline(&self) -> Option<(Instant, TimerKind)>;
     /// Reports the disk space left for the WAL, after subtracting all drained writes. Call this at
-    /// the end of an event-loop turn whenever the value has changed. When space is low the core
-    /// refuses new data; the driver may have to queue, in order, writes that the core accepted
-    /// before the report.
+    /// the end of an event-loop turn whenever the value has changed.
+    ///
+    /// When space is low, the core refuses new data. Writes that it emitted before the report may
+    /// no longer fit; the driver must queue those in order until there is space.
     fn set_room(&mut self, now: Instant, space: DiskSpace) {
         let _ = (now, space);
     }

@@ -1,5 +1,13 @@
 //! The broker facade: dispatches inputs to the gateway and the routing layer, and collects their
 //! outputs.
+//!
+//! The *gateway* handles the client connections and turns their packets into requests, called
+//! *intents*. The *routing layer* is the node's architecture (centralized, ownership or federated):
+//! it stores or replicates each intent, and tells the gateway when to respond.
+
+mod open_error;
+
+pub use open_error::OpenError;
 
 use crate::api::{
     Broker, ClusterSetup, Connected, DiskSpace, Durability, Federation, Input, MemoryPressure, Output,
@@ -9,7 +17,6 @@ use crate::architecture;
 use crate::architecture::Architecture;
 use crate::architecture::centralized::{Centralized, StandaloneState};
 use crate::architecture::federated::Federated;
-use crate::architecture::ownership;
 use crate::architecture::ownership::{MemberSetup, Ownership};
 use crate::auth::{AuthAnswer, AuthRequest, ClientIds, Permissions};
 use crate::base::feature_level::FeatureLevel;
@@ -20,7 +27,7 @@ use crate::gateway::outbound::deliver::drop_event;
 use crate::gateway::{Gateway, PacketIdRanges};
 use crate::ids::{COUNTER_MAX, ConnId, Lsn, NodeId, ShardId};
 use crate::membership::Directory;
-use crate::replication::local::{self, RecordError};
+use crate::replication::local;
 use crate::shard::{Effect, QueueLimits, ShardState, SnapshotError};
 use crate::topic::TopicName;
 use crate::view::health::Health;
@@ -30,7 +37,6 @@ use crate::view::{
 };
 use bytestring::ByteString;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 /// If a deadline is handled this late, the process is assumed to have been suspended rather than
@@ -41,56 +47,14 @@ const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(1);
 pub struct Node {
     id: NodeId,
     started: Instant,
-    /// The shard time at startup. On a cluster member, where each shard has its own clock, the
-    /// wall-clock time at startup.
+    /// The base of the clock for expiry, to which the elapsed monotonic time is added. This is the
+    /// recovered shard time on a standalone node. A cluster member uses the wall-clock time at
+    /// startup instead, because each of its shards has its own clock.
     time_at_start: WallTime,
     now: Instant,
     gateway: Gateway,
     routing: Box<dyn Architecture>,
 }
-
-/// An error from opening a node on its recovered data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OpenError {
-    /// The snapshot cannot be read.
-    Snapshot(SnapshotError),
-    /// A record cannot be read.
-    Record(RecordError),
-    /// A record is missing.
-    Gap {
-        /// The expected sequence number.
-        expected: Lsn,
-        /// The sequence number that was found.
-        found: Lsn,
-    },
-    /// The node is configured as a cluster member with asynchronous durability, which Raft does not
-    /// allow.
-    AsyncMember,
-    /// The recovered data of a cluster member is unusable.
-    Member(ownership::MemberOpenError),
-}
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            OpenError::Snapshot(error) => error.fmt(f),
-            OpenError::Record(error) => error.fmt(f),
-            OpenError::AsyncMember => f.write_str(
-                "a cluster member cannot use asynchronous durability, because a power loss could erase \
-                 entries that counted towards a quorum; set durability = \"sync\"",
-            ),
-            OpenError::Member(error) => error.fmt(f),
-            OpenError::Gap { expected, found } => {
-                write!(
-                    f,
-                    "WAL record {expected} is missing (the next record is {found}); restore the data directory"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for OpenError {}
 
 /// Opens a node on the data recovered from its disk.
 ///
@@ -226,8 +190,8 @@ fn open_standalone_parts(
     let (sessions, messages) = state.counts();
     let time_at_start = state.clock().time_at_start(state.time(), setup.wall);
     let queue_limits = QueueLimits::from(&setup.limits);
-    // Fork by log position so that a restart does not repeat random numbers: an assigned client
-    // identifier must not collide with that of a stored session.
+    // Mix the last LSN into the seed, so that a restarted node does not repeat its random numbers.
+    // It could otherwise assign a client identifier that a stored session already has.
     let rng = Rng::from_seed(setup.seed).fork("gateway").fork(&last.to_string());
     let mut gateway = Gateway::new(setup.limits, PacketIdRanges::of(1), rng);
     gateway.set_time(now, time_at_start);
@@ -242,8 +206,8 @@ fn open_standalone_parts(
 }
 
 /// Returns the event to emit for an effect of WAL replay. No clients are connected yet, so only
-/// message drops matter: the previous process may have crashed before applying the entry and
-/// reporting the drop. If it did not, the drop is reported twice.
+/// message drops matter: the previous process may have crashed after logging the entry but before
+/// reporting the drop. A drop that it had already reported is reported a second time.
 fn replay_event(effect: Effect) -> Option<Event> {
     match effect {
         Effect::Dropped { client_id, message, reason } => Some(drop_event(client_id, &message, reason)),
@@ -320,7 +284,7 @@ impl Node {
         }
     }
 
-    /// Returns the number of open connections.
+    /// Returns the number of connections, including those still in their handshake.
     pub fn connections(&self) -> usize {
         self.gateway.len()
     }

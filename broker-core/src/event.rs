@@ -54,15 +54,17 @@ pub enum Event {
         /// The member.
         peer: NodeId,
     },
-    /// The node that claims to be this member has lost some or all of its data. It receives only
-    /// the refusal, and must be replaced by a node with a new identifier.
+    /// This node refuses a peer that claims to be a member but has lost some or all of that
+    /// member's data. The peer is sent no frame other than the refusal, and must be replaced by a
+    /// node with a new identifier.
     StrangerRefused {
         /// The node identifier that the peer claims.
         peer: NodeId,
         /// The reason for the refusal.
         why: IdentityMismatch,
     },
-    /// A member refuses this node, for the reason given at [`Event::StrangerRefused`].
+    /// A member refuses this node, because this node has lost some or all of its data. The member
+    /// itself emits [`Event::StrangerRefused`].
     TakenForStranger {
         /// The member.
         peer: NodeId,
@@ -176,8 +178,8 @@ pub enum Event {
         /// The new feature level.
         level: FeatureLevel,
     },
-    /// A peer's build does not support the cluster's feature level. The peer receives only the
-    /// refusal.
+    /// A peer's build does not support the cluster's feature level. The peer is sent no frame other
+    /// than a refusal.
     PeerProgramTooOld {
         /// The member.
         peer: NodeId,
@@ -218,8 +220,9 @@ pub enum Event {
     NoRoom,
     /// Enough disk space is available again.
     RoomAgain,
-    /// This node started with an empty data directory, and a member reports that it once had
-    /// another one. It neither votes nor serves, also after a restart, and must be replaced.
+    /// This node started with an empty data directory, but a member knows this node's identifier
+    /// with a different data directory, so data was lost. This node neither votes nor serves, even
+    /// after a restart, and must be replaced.
     EmptyMemberFenced {
         /// The member that reported it.
         by: NodeId,

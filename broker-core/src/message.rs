@@ -100,7 +100,8 @@ pub fn expires_at(now: WallTime, seconds: Option<u32>) -> Option<WallTime> {
     seconds.map(|seconds| now + Duration::from_secs(u64::from(seconds)))
 }
 
-/// Returns the client identifier of a peer node's session on this node.
+/// Returns the client identifier of a peer node's session on this node, in a federation whose nodes
+/// forward to each other directly (a full mesh).
 pub fn name_of_node(node: NodeId) -> ByteString {
     ByteString::from(format!("{NODE_ID_PREFIX}node {node}"))
 }

@@ -17,8 +17,9 @@ use std::fmt;
 #[doc(hidden)]
 pub use crate::compat::names::base_format::*;
 
-/// The prefix of versioned values of a type that had no version byte at feature level 1. No
-/// unversioned value starts with it: it is an overlong varint, which postcard never writes.
+/// The marker that precedes the version byte of a type that was encoded without one at feature
+/// level 1. It distinguishes the two encodings: the marker is an overlong varint, which postcard
+/// never writes, so no unversioned value starts with it.
 const MARK: [u8; 2] = [0x80, 0x00];
 
 /// The version number assigned to values without a version byte (feature level 1).

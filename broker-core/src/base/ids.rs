@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::num::NonZeroU16;
 
-/// Upper bound on a stored or received counter: above any value that a node reaches, and far from
-/// overflowing.
+/// The largest value accepted for a counter that is read from disk or received from a peer. No node
+/// counts this far, and incrementing such a value cannot overflow.
 pub(crate) const COUNTER_MAX: u64 = 1 << 60;
 
 macro_rules! number {
@@ -68,12 +68,13 @@ number! {
     Offset(u64)
 }
 number! {
-    /// The sequence number of a message in one consumer's queue, counted from 0 since its creation.
+    /// The sequence number of a message in one session's or gateway's queue. The first message of a
+    /// queue has position 0.
     Position(u64)
 }
 number! {
-    /// Identifies one lifetime of a session. Assigned when the session is created, and never reused
-    /// anywhere in the cluster.
+    /// The unique ID of a session. A client identifier gets a new incarnation each time its session
+    /// is created anew, and an incarnation is never reused anywhere in the cluster.
     Incarnation(u64)
 }
 number! {

@@ -23,8 +23,8 @@ pub struct Limits {
     /// exceed the limit is dropped with a recorded reason.
     pub queue_bytes_max: u64,
     /// Backpressure threshold for the bytes buffered for one client's socket. QoS 0 delivery pauses
-    /// above this limit, and QoS 1 and 2 delivery above half of it. At twice the limit (of
-    /// responses that the client does not read), the broker stops reading from the client.
+    /// above this limit, and QoS 1 and 2 delivery above half of it. Responses such as PUBACK are
+    /// buffered regardless, so at twice the limit the broker stops reading from the client.
     pub outbox_bytes_max: u32,
     /// Maximum subscriptions per session. Further subscriptions are refused with 0x97.
     pub subscriptions_max: u32,

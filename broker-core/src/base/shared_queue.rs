@@ -194,8 +194,8 @@ mod tests {
         let model: Vec<u16> = (0..500).collect();
         let mut queue = SharedQueue::default();
         model.iter().for_each(|item| queue.push_back(*item));
-        let bytes = postcard::to_allocvec(&queue).expect("it can be encoded");
-        assert_eq!(bytes, postcard::to_allocvec(&model).expect("it can be encoded"));
+        let bytes = postcard::to_allocvec(&queue).expect("the queue can be encoded");
+        assert_eq!(bytes, postcard::to_allocvec(&model).expect("the queue can be encoded"));
         assert_eq!(postcard::from_bytes::<SharedQueue<u16>>(&bytes), Ok(queue));
     }
 }

@@ -84,11 +84,13 @@ impl Add<Duration> for WallTime {
     }
 }
 
-/// A node's wall clock minus a shard's time, in milliseconds. Negative if the clock is behind.
+/// A node's wall clock minus shard time, in milliseconds. Negative if the wall clock is behind.
 ///
-/// The offset is constant until the wall clock is stepped. After a restart it is used to compute
-/// the node's downtime. The last entry's timestamp is not sufficient for that, because it may
-/// derive from a clock that was wrong by months.
+/// *Shard time* is the clock for session and message expiry. It advances with the monotonic clock,
+/// so the offset is constant until the wall clock is stepped. After a restart, the offset converts
+/// the wall clock to shard time, which gives the node's downtime. Comparing the wall clock directly
+/// with the last entry's timestamp would not work: shard time may have started from a clock that
+/// was wrong by months and has been corrected since.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClockOffset(i64);
 

@@ -17,7 +17,8 @@ use crate::event::{Event, IncidentKind};
 use crate::shard::ReadRules;
 use crate::view::Direction;
 
-/// The maximum delay before a subscriber's delivery progress is proposed to the log.
+/// The maximum delay before a subscriber's delivery progress (the queued messages that it has
+/// acknowledged) is proposed to the log.
 const PROGRESS_DELAY: Duration = Duration::from_millis(100);
 
 /// One connection, borrowed together with the gateway's limits and shared state.
@@ -109,18 +110,19 @@ impl Client<'_> {
         }
     }
 
-    /// Prepares for a shared subscription by reporting the client's read permissions to the shards
-    /// first.
+    /// Prepares for a shared subscription by reporting the client's read permissions to the shards,
+    /// which need them to choose a group member that may read each message.
     pub(crate) fn join_group(&mut self) {
         let connected = self.connected();
         let is_first = !std::mem::replace(&mut connected.cold.has_joined_group, true);
-        // Shards assume that a new session may read everything.
+        // Shards assume that a new session may read every topic, so a new session without read
+        // restrictions has nothing to report.
         if is_first && (connected.is_resumed || ReadRules::of(&connected.permissions).is_some()) {
             self.report_read_rules();
         }
     }
 
-    /// Reports the client's read permissions to routing, if its session may have a shared
+    /// Reports the client's read permissions to the routing layer, if its session may have a shared
     /// subscription.
     pub(crate) fn report_read_rules(&mut self) {
         let Some(connected) = self.conn.connected().filter(|_| !self.conn.is_peer) else { return };

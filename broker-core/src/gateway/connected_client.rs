@@ -143,19 +143,20 @@ impl ConnectedClient {
         })
     }
 
-    /// How far the queue of each shard was sent, for `Detach`.
+    /// Returns the first unsent position of the session's queue in each shard, for `Detach`.
     pub(crate) fn sent(&self) -> SentUpto {
         self.cursors.iter().map(|cursor| (cursor.shard, cursor.window.next())).collect()
     }
 
-    /// Returns the number of delivery steps that may accumulate before they are proposed.
+    /// Returns the number of acknowledged deliveries that may accumulate before they are proposed
+    /// to the log as delivery progress.
     pub(crate) fn progress_max(&self) -> usize {
         usize::from(self.limits.receive_max / 2) + 8
     }
 }
 
-/// The cold fields of a [`ConnectedClient`]. They are allocated lazily, so most clients pay for one
-/// pointer only.
+/// The rarely used fields of a [`ConnectedClient`]. They are allocated on first use, so they take
+/// only one pointer for most clients.
 #[derive(Debug, Default)]
 pub(crate) struct ColdState {
     pub(crate) aliases_in: LazyBox<topic_alias::Incoming>,

@@ -49,8 +49,8 @@ pub(crate) struct Attaching {
 }
 
 /// A connection of a client or peer node. In the federated architectures, a peer node is handled
-/// like a client, except that it is already authenticated, and that it is sent only PUBLISH and its
-/// acknowledgements.
+/// like a client, except that it needs no authentication, and that the only packets sent to it are
+/// PUBLISH, PUBACK, PUBREC, PUBREL and PUBCOMP.
 #[derive(Debug)]
 pub(crate) struct Conn {
     /// The remote address.

@@ -1,4 +1,7 @@
 //! The hub: the gateway's subscription index, which matches messages to connected clean sessions.
+//!
+//! A shard keeps a single *hub queue* for all clean sessions of a gateway. The gateway uses this
+//! index to distribute each message from the shard among those sessions.
 
 use crate::base::ids::{ConnId, ShardId};
 use crate::codec::packet::QoS;
@@ -31,22 +34,26 @@ pub struct Hub {
 /// The path by which a message reaches the gateway from its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeliveryPath {
-    /// Through the shard's queue for this gateway.
+    /// Through the hub queue, which the shard keeps for all clean sessions of this gateway.
     Queued,
-    /// Directly, bypassing the queue, as QoS 0 messages do.
+    /// Directly, bypassing the hub queue: QoS 0 messages, unlogged publishes, and all messages on a
+    /// single-shard node.
     Passing,
 }
 
-/// A clean session's subscription, and the shards for which it is active.
+/// A clean session's subscription, and the shards for which it is active. It is activated
+/// separately for each shard and [`DeliveryPath`], so that it does not match messages that were
+/// published before the shard recorded it.
 #[derive(Clone, Copy, Debug)]
 pub struct HubSubscription {
     /// The subscription's options and identifier.
     pub subscription: Subscription,
-    /// Shards that have recorded the subscription. It matches their messages that arrive by
-    /// [`DeliveryPath::Passing`].
+    /// The shards that have recorded the subscription. The subscription matches messages that
+    /// arrive from these shards by [`DeliveryPath::Passing`].
     pub passing: ShardSet,
-    /// Shards whose queue has been delivered up to the subscription's start position. It matches
-    /// their messages that arrive by [`DeliveryPath::Queued`].
+    /// The shards whose hub queue has been delivered up to the position at which the subscription
+    /// starts. The subscription matches messages that arrive from these shards by
+    /// [`DeliveryPath::Queued`].
     pub queued: ShardSet,
 }
 

@@ -45,10 +45,11 @@ pub enum Intent {
         receipt: Receipt,
         /// The reason code to send.
         reason: ReasonCode,
-        /// A refused QoS 2 publish may be a retransmission of one that was accepted before the
-        /// client lost a permission. If the session still holds this packet identifier, the publish
-        /// is acknowledged as a duplicate. Otherwise the client would reuse the identifier while it
-        /// is still held.
+        /// The session and packet identifier to look up before a QoS 2 publish is refused. The
+        /// publish may be a retransmission of one that was accepted before the client lost a
+        /// permission. If the session still holds the identifier, the publish is acknowledged as a
+        /// duplicate instead. A refusal would let the client reuse the identifier, and its next
+        /// message would be mistaken for a duplicate.
         unless_taken: Option<(Incarnation, PacketId)>,
     },
     /// PUBREL of a durable session.

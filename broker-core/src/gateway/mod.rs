@@ -2,7 +2,8 @@
 //! quotas, topic aliases, keep alive, outgoing in-flight windows, and clean sessions.
 //!
 //! The gateway makes no durable decisions and acknowledges nothing on its own. It turns packets
-//! into [`Intent`]s and sends the responses that the routing layer confirms.
+//! into [`Intent`]s and sends the responses that the *routing layer*, the node's architecture,
+//! confirms.
 //!
 //! [`Gateway`] composes one component for each concern, and each component owns its state. The
 //! `mod.rs` of each folder holds the gateway's methods that coordinate them.
@@ -66,7 +67,8 @@ pub struct Gateway {
     successors: Successors,
     fan_out: FanOut,
     sys: SysPublisher,
-    /// Connections that are waiting to close, and whose pending packets may all be applied by now.
+    /// Connections that are scheduled to close once their pending packets are applied, and that
+    /// must be checked for whether that has happened.
     closing: VecDeque<ConnId>,
     /// Whether the node is shutting down.
     is_stopping: bool,
@@ -182,12 +184,12 @@ impl Gateway {
         out.append(&mut self.shared.out);
     }
 
-    /// Returns the number of open connections.
+    /// Returns the number of connections, including those still in their handshake.
     pub fn len(&self) -> usize {
         self.conns.len()
     }
 
-    /// Whether no connection is open.
+    /// Whether there is no connection in any state.
     pub fn is_empty(&self) -> bool {
         self.conns.len() == 0
     }

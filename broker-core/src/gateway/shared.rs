@@ -14,7 +14,8 @@ use crate::base::timers::Timers;
 use crate::event::Event;
 use std::collections::VecDeque;
 
-/// Upper bound on the time that a resumed process needs to read its buffered input.
+/// Upper bound on the time that the process needs, after a suspension, to read the input that
+/// accumulated in its sockets.
 const SOCKET_DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// The clock, timers, counters and work queues that all connections share.

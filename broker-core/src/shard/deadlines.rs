@@ -6,13 +6,14 @@ use crate::base::time::{Duration, WallTime};
 use crate::topic::TopicName;
 use std::collections::BTreeSet;
 
-/// The maximum age of the last entry on a node's disk while an expiry depends on the disconnect
-/// time. After a crash, the time of the crash is known to within this interval.
+/// The maximum time between two log entries while a connected session has an expiry or will delay
+/// that starts at its disconnect. A crash disconnects the session without an entry, so recovery
+/// assumes that the crash happened at most this long after the last entry.
 pub(crate) const ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a shard keeps the tombstone of an ended session of another shard. An older request
-/// could only arrive later if its gateway had been silent for longer than any lease, in which case
-/// the gateway has been dropped.
+/// How long a shard keeps a tombstone, which rejects late requests for an ended session whose home
+/// is another shard. This is longer than any gateway lease: a request that arrives even later comes
+/// from a gateway that the shard has already dropped, and is rejected for that reason.
 pub(crate) const TOMBSTONE_TTL: Duration = Duration::from_secs(60);
 
 /// An action scheduled for a deadline. Actions with equal deadlines run in variant order.
@@ -24,7 +25,7 @@ pub(super) enum Timeout {
     Session(Incarnation),
     /// Expire a retained message.
     Retained(TopicName, Offset),
-    /// Remove the tombstone of an ended session of another shard.
+    /// Remove the tombstone of an ended session whose home is another shard.
     Tombstone(Incarnation),
 }
 

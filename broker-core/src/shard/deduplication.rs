@@ -1,5 +1,8 @@
 //! Request deduplication: the last applied sequence number of each producer, and cached responses
 //! for retries.
+//!
+//! A *producer* is a gateway or another shard. It numbers its requests to this shard consecutively,
+//! and these requests form its *stream*.
 
 use super::request_id::{GatewayId, Producer, Stamp};
 use super::verdict::{CachedResponse, Verdict};
@@ -11,7 +14,8 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Streams {
     streams: BTreeMap<Producer, Stream>,
-    /// The newest gateway ever seen or dropped, per node. Only a newer gateway may start a stream.
+    /// For each node, the newest gateway ID that has started a stream or was dropped. Only a newer
+    /// ID may start a stream, so a dropped gateway stays fenced.
     newest: BTreeMap<NodeId, GatewayId>,
 }
 
@@ -39,7 +43,8 @@ impl Streams {
     pub(super) fn check_sequence(&self, stamp: Stamp) -> SequenceCheck {
         let Some(stream) = self.streams.get(&stamp.producer) else {
             return match stamp.producer {
-                // Shards need no registration: any shard's stream starts at sequence number 1.
+                // Unlike a gateway, a shard is never replaced or dropped, so its first request
+                // always starts a stream.
                 Producer::Shard(_) if stamp.sequence == 1 => SequenceCheck::Next,
                 Producer::Shard(_) => SequenceCheck::Skip(Verdict::OutOfTurn { expected: 1 }),
                 Producer::Gateway(gateway) if stamp.sequence == 1 && self.is_newer(gateway) => {
@@ -69,7 +74,8 @@ impl Streams {
         let stream = self.streams.entry(stamp.producer).or_default();
         stream.last = stamp.sequence;
         if matches!(stamp.producer, Producer::Shard(_)) {
-            // Shards need no cached verdict: they only receive a cumulative acknowledgement.
+            // Cache no response for a shard: it is only told the last sequence number that was
+            // applied.
             return;
         }
         stream.answers.push_back(cached);

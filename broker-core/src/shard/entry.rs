@@ -25,11 +25,12 @@ pub use crate::compat::names::shard_entry::*;
 /// One entry of a shard's log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The shard time at the proposer. Shard time is monotonic: an earlier value is treated as the
-    /// time of the previous entry.
+    /// The shard time, the clock for expiry, at which the entry was proposed. Shard time never goes
+    /// backwards: a value earlier than that of the previous entry is treated as equal to it.
     pub at: WallTime,
-    /// The producer and sequence number of the request, used for deduplication. `None` for entries
-    /// that originate at the proposer: these are either idempotent or never proposed twice.
+    /// The producer and sequence number of the request, used for deduplication. `None` for an entry
+    /// that the shard's leader or a standalone node creates itself: such an entry is either
+    /// idempotent or never proposed twice.
     pub stamp: Option<Stamp>,
     /// The operation to apply.
     pub op: Op,
@@ -90,8 +91,9 @@ pub enum Op {
     /// A gateway's lease has expired, so it has either crashed or closed its clients. Removes the
     /// gateway and all older gateways of the same node.
     GatewayLost(GatewayId),
-    /// Records that `shard` may hold packet identifiers of the session's QoS 2 publishes from now
-    /// on.
+    /// Registers, at the session's home shard, that `shard` may hold packet identifiers of the
+    /// session's QoS 2 publishes from now on. The home shard then tells `shard` when the session
+    /// reconnects or ends.
     Touch {
         /// The publisher's session and connection.
         session: Attachment,
@@ -118,8 +120,8 @@ pub enum Op {
         /// The first position that the gateway still needs.
         upto: Position,
     },
-    /// Another shard has applied a prefix of its outbox stream. Proposed by this shard's own
-    /// leader.
+    /// Another shard has applied this shard's outbox operations up to a sequence number, so they
+    /// can be discarded. Proposed by this shard's own leader.
     StreamConfirmed {
         /// The receiving shard.
         shard: ShardId,
@@ -163,7 +165,8 @@ pub enum Op {
         /// The migrated session state.
         moved: Box<MigrationChunk>,
     },
-    /// Logs a publish that may already have been delivered through the unlogged path.
+    /// Logs a publish that was first tried as an unlogged publish (delivered without a log entry),
+    /// so that some subscribers may already have received it.
     PublishAgain {
         /// The message.
         publish: Publish,
@@ -177,15 +180,15 @@ pub enum Op {
         /// The packet identifier.
         id: PacketId,
     },
-    /// Sets the topics that a session may read. They are kept only for members of shared
-    /// subscriptions.
+    /// Sets the topics that a session may read. The shard stores these rules only if the session
+    /// has a shared subscription or is about to get one.
     SetReadRules {
         /// The session and its current connection.
         session: Attachment,
         /// The rules. `None` allows every topic.
         rules: Option<Rc<ReadRules>>,
-        /// Whether the connection has requested a shared subscription, whose entry may follow this
-        /// one.
+        /// Whether the connection has requested a shared subscription. If so, the rules are stored
+        /// even though the entry that adds the subscription may not be applied yet.
         is_joining: bool,
     },
 }
@@ -283,7 +286,8 @@ pub struct Attach {
 /// the meantime, possibly because this client gave up and connected elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expected {
-    /// Unconditional: the proposer's attaches are applied in the order of their connections.
+    /// No precondition. Used where attaches are always applied in the order in which the clients
+    /// connected, as on a standalone node.
     Anything,
     /// The session's latest attachment must be this one; `None` if no session must exist.
     Last(Option<Attachment>),
@@ -326,8 +330,9 @@ pub struct Detach {
     pub discard_will: bool,
     /// The first unsent position of each queue.
     pub sent: SentUpto,
-    /// If another connection of the client is about to attach, the maximum time that may take, in
-    /// milliseconds; otherwise 0. The session expiry and the will delay start after this time.
+    /// The delay before the session expiry and the will delay start, in milliseconds. If another
+    /// connection of the client is about to attach, this is the longest that its attach may take;
+    /// otherwise 0.
     pub grace_ms: u32,
 }
 
@@ -347,8 +352,8 @@ pub struct Publish {
 /// The delivery outcome of a position in a session's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeliveryStep {
-    /// PUBREL must be sent next: either PUBREC has arrived, or the message was dropped while the
-    /// client may be waiting to complete the exchange.
+    /// PUBREL must be sent next. Either PUBREC has arrived, or a QoS 2 message was dropped after it
+    /// may have been sent, in which case the client may be waiting for PUBREL.
     Received,
     /// The message was delivered, or dropped with a recorded reason.
     Done,
@@ -357,7 +362,8 @@ pub enum DeliveryStep {
 }
 
 impl DeliveryStep {
-    /// Adapts `steps` to the cluster's feature level. Below level 3, a declined message is dropped.
+    /// Adapts `steps` to the cluster's feature level. Below level 3, shards cannot pass a message
+    /// on to another member, so `Declined` becomes `Done`.
     pub(crate) fn at_level(
         level: FeatureLevel,
         mut steps: Vec<(Position, DeliveryStep)>,
@@ -369,9 +375,10 @@ impl DeliveryStep {
         steps
     }
 
-    /// The step for a dropped message. If it has QoS 2 and may have been sent, the client may have
-    /// sent PUBREC, so it must get a PUBREL. Its PUBCOMP then ends the exchange, even if it does
-    /// not know the identifier. \[MQTT-4.3.3-7, -13, MQTT-4.4.0-1\]
+    /// The step for a dropped message. A QoS 2 message that may have been sent still needs a
+    /// PUBREL, because the client may have answered with PUBREC and be holding the packet
+    /// identifier. A client that never got the message answers the PUBREL with PUBCOMP too, so the
+    /// exchange ends either way. \[MQTT-4.3.3-7, -13, MQTT-4.4.0-1\]
     pub(crate) fn of_drop(qos: QoS, maybe_sent: bool) -> Self {
         if maybe_sent && qos == QoS::ExactlyOnce { DeliveryStep::Received } else { DeliveryStep::Done }
     }

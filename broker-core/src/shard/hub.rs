@@ -111,7 +111,8 @@ impl HubQueue {
     }
 }
 
-/// The unlogged publish ID of queued messages, keyed by gateway and hub queue position.
+/// The IDs of queued messages that were first tried as unlogged publishes, keyed by gateway and hub
+/// queue position. The gateway uses the ID to avoid delivering such a message twice.
 pub(super) type UnloggedIds = SharedMap<(GatewayId, Position), UnloggedPublishId>;
 
 /// The hub queues of all gateways that subscribe to a shard's topics.

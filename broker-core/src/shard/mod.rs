@@ -3,6 +3,10 @@
 //! [`ShardState::apply`] is a deterministic function of the state and the entry, with no access to
 //! connections, clocks or disks. The consequences for connected clients are returned as a
 //! [`Verdict`] and [`Effect`]s.
+//!
+//! Sessions and topics are both distributed over the shards. A session's *home shard* holds its
+//! [`SessionRecord`]. Each shard whose topics the session uses holds a [`Participant`] with the
+//! session's queue for those topics.
 
 mod by_session;
 pub(crate) mod deadlines;

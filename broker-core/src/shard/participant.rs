@@ -27,15 +27,17 @@ use std::rc::Rc;
 #[doc(hidden)]
 pub use crate::compat::names::shard_participant::*;
 
-/// The part of a session's state that one topic shard holds.
+/// The part of a session's state that is held by a shard whose topics the session uses: its queue,
+/// its subscriptions to those topics, and its unreleased QoS 2 packet identifiers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Participant {
     /// The client identifier.
     pub client_id: ByteString,
     /// The highest connection epoch seen by this shard. Requests with a lower epoch are rejected. A
-    /// publish may raise it before the `Bind` from the session's shard arrives.
+    /// publish from a new connection may raise the epoch before the
+    /// [`PeerOp::Bind`](super::PeerOp::Bind) from the session's home shard arrives.
     pub epoch: Epoch,
-    /// The connection that may read the queue, as reported by the session's shard.
+    /// The connection that may read the queue, as reported by the session's home shard.
     pub bound: Option<BoundConnection>,
     /// The maximum number of positions that a gateway may send beyond the committed progress.
     pub span: u64,
@@ -52,8 +54,8 @@ pub struct Participant {
 pub struct BoundConnection {
     /// The connection's epoch.
     pub epoch: Epoch,
-    /// The connection's gateway as known to the session's shard, so the generation is that of the
-    /// gateway's stream to that shard.
+    /// The connection's gateway, as reported by the session's home shard. A gateway has a separate
+    /// generation for each shard, so this generation applies to the home shard and not to this one.
     pub gateway: GatewayId,
 }
 
@@ -88,10 +90,12 @@ impl Participant {
     }
 }
 
-/// The number of positions that a gateway may send beyond the committed progress. It is slightly
-/// over two receive windows, so that progress can be committed lazily without stalling the client,
-/// and it bounds the deliveries in doubt after a crash. It is smaller than each shard's range of
-/// packet identifiers, so that no two in-flight positions share an identifier.
+/// The number of queue positions that a gateway may send beyond the committed delivery progress.
+/// This bounds the number of messages that count as possibly sent after a crash.
+///
+/// The span is slightly more than twice the client's in-flight `window`, so that progress can be
+/// committed lazily without stalling the client. It is capped below the size of each shard's range
+/// of packet identifiers, so that no two in-flight positions share an identifier.
 pub(super) fn send_span(window: u16, shards: u16) -> u64 {
     let max = (1 << 15) / (u64::from(shards) + 1);
     (2 * u64::from(window) + 16).min(max)
@@ -140,7 +144,8 @@ impl Recipient {
 #[derive(Debug)]
 pub(super) struct Participants {
     by_session: BySession<Participant>,
-    /// The ended sessions of other shards, each kept until no late request for it can arrive.
+    /// Ended sessions whose home is another shard, each with the time until which late requests for
+    /// it may arrive and must be rejected.
     tombstones: SharedMap<Incarnation, WallTime>,
     /// An index of the participants' non-shared subscriptions.
     routes: SubscriptionTrie<Incarnation, Subscription>,
@@ -187,7 +192,8 @@ impl Participants {
         self.get(session).is_some_and(|participant| participant.bound.is_some())
     }
 
-    /// Whether a connection to a session of another shard is not known to be fenced or ended.
+    /// Whether to accept a request from `session`, whose home is another shard. False if this shard
+    /// has seen a newer connection of the session, or knows that the session has ended.
     pub(super) fn admits(&self, session: Attachment) -> bool {
         match self.get(session.incarnation) {
             Some(participant) => session.epoch >= participant.epoch,
@@ -230,9 +236,10 @@ impl Participants {
         }
     }
 
-    /// Handles a closed connection. Only the session's home shard reports this, even when a gateway
-    /// is lost, because only that shard knows the order of attaches and losses. On this shard, a
-    /// `Bind` may arrive late.
+    /// Handles a closed connection. Only the session's home shard reports a close, even when the
+    /// cause is a lost gateway. This shard cannot infer it from the loss of the gateway, because a
+    /// `Bind` may arrive here late, and only the home shard knows whether the attach or the loss
+    /// came first.
     pub(super) fn unbind(&mut self, attachment: Attachment, sent: Sent, effects: &mut Vec<Effect>) {
         let Some(participant) = self.get_mut(attachment.incarnation) else { return };
         if !participant.is_bound(attachment) {
@@ -253,7 +260,8 @@ impl Participants {
         self.by_session.remove(&session)
     }
 
-    /// Rejects late requests for an ended session of another shard, for [`TOMBSTONE_TTL`].
+    /// Rejects late requests for an ended session whose home is another shard, for
+    /// [`TOMBSTONE_TTL`].
     pub(super) fn add_tombstone(&mut self, session: Incarnation, now: WallTime, deadlines: &mut Deadlines) {
         let until = now + TOMBSTONE_TTL;
         self.tombstones.insert(session, until);

@@ -1,4 +1,4 @@
-//! Operations that a session's shard sends to the shards of the session's topics.
+//! Operations that a session's home shard sends to the shards of the session's topics.
 
 use super::request_id::GatewayId;
 use super::session::attachment::Attachment;
@@ -12,8 +12,8 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-/// An operation from a session's shard to a topic's shard. The variant order is part of the on-disk
-/// format: add new variants at the end.
+/// An operation from a session's home shard to a topic's shard. The variant order is part of the
+/// on-disk format: add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PeerOp {
     /// Binds the session to a connection. Requests with a lower epoch are rejected from then on.

@@ -4,7 +4,8 @@ use crate::base::ids::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Identifies a gateway: a node that serves clients, in one boot epoch and generation.
+/// Identifies a gateway, the part of a node that serves clients. A node gets a higher ID when it
+/// restarts or loses its lease at a shard, so that the shard can fence requests with the old ID.
 ///
 /// The default value is the only gateway of a standalone node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -107,8 +107,9 @@ impl SharedSubscriptions {
         }
     }
 
-    /// Chooses the member that gets a logged message. If no member may read it, any member is
-    /// chosen: its permissions may have changed, and otherwise its gateway records the drop.
+    /// Chooses the member that gets a logged message. If the stored rules allow no member to read
+    /// it, any member is chosen: either the rules are out of date and the member receives the
+    /// message, or the member's gateway drops the message and records the drop.
     pub(super) fn pick_member(
         &mut self,
         group: &TopicFilter,

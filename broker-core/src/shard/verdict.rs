@@ -91,8 +91,8 @@ pub enum Verdict {
 pub struct CachedResponse {
     /// The result of the request.
     pub verdict: Verdict,
-    /// The response may be sent only after each of these shards has confirmed its outbox up to the
-    /// given sequence number.
+    /// The response may be sent only after each of these shards has confirmed that it has applied
+    /// this shard's outbox operations up to the given sequence number.
     pub awaits: Vec<(ShardId, u64)>,
 }
 

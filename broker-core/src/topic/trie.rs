@@ -3,8 +3,8 @@
 //! Most filters have no wildcard, so those are kept in a sorted map and only the others in a trie.
 //! With 100,000 exact filters, a map lookup takes 0.09 (warm) to 1.0 (cold) microseconds, and a
 //! trie lookup 0.18 to 1.4. A hash table would halve that, but a fixed hash lets clients choose
-//! colliding filters, and a keyed hash needs a seed. The gain is negligible next to a system call
-//! of 65 microseconds. Matching does not allocate.
+//! colliding filters, and a keyed hash needs a seed. The gain would be negligible next to the
+//! system calls that deliver the message. Matching does not allocate.
 
 use super::level_tree::{LevelTree, NodeIndex, ROOT};
 use super::{TopicFilter, TopicName};
@@ -130,7 +130,7 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
         if !self.exact.contains_key(filter) {
             self.exact.insert(filter.into(), Subscribers::default());
         }
-        self.exact.get_mut(filter).expect("it was just inserted")
+        self.exact.get_mut(filter).expect("the filter exists or was just inserted")
     }
 }
 

@@ -11,8 +11,8 @@ pub struct DiskSpace {
     /// Bytes of records that can still be appended.
     pub bytes: u64,
     /// The part of `bytes` that new messages and subscriptions must not use. It is reserved for the
-    /// next snapshot, and for connects, acknowledgements and votes. It exceeds `bytes` if a
-    /// snapshot may not fit.
+    /// next snapshot, and for connects, acknowledgements and votes. It is larger than `bytes` if
+    /// the next snapshot may already be too large for the disk.
     pub reserve: u64,
 }
 

@@ -136,7 +136,7 @@ pub(super) fn scan_directory<D: Disk>(
     let kept = kept[kept.len().saturating_sub(2)..].to_vec();
     let log_bytes = records.iter().map(|record| frame::frame_bytes(record.body.len()) as u64).sum();
     let recovered = Recovered { snapshot: base, records };
-    let data = owner.data.expect("the headers were read");
+    let data = owner.data.expect("a segment header has supplied the data ID");
     Ok(RecoveryScan { data, segments, kept, files, recovered, log_bytes, last, proven, tail, report })
 }
 

@@ -1,12 +1,11 @@
 //! A test harness: one node, packet-level clients, a disk whose writes complete under the test's
 //! control, and a timeline of the clients' traffic.
 
+use super::render::render;
 use broker_core::auth::{AuthAnswer, AuthRequest, ClientIds, Decision, Permissions};
 use broker_core::broker::Node;
 use broker_core::codec::Framer;
-use broker_core::codec::packet::{
-    AckProperties, Connect, Packet, Publish, QoS, Subscribe, SubscribeFilter, Version,
-};
+use broker_core::codec::packet::{Connect, Packet, Publish, QoS, Subscribe, SubscribeFilter, Version};
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, Lsn, NodeId, PacketId, WriteId};
 use broker_core::limits::Limits;
@@ -415,47 +414,6 @@ impl Harness {
             let _ = writeln!(self.timeline, "{} < {}", client.name, render(&packet));
         }
     }
-}
-
-/// Formats the fields of a packet that matter to tests, on one line.
-fn render(packet: &Packet) -> String {
-    match packet {
-        Packet::Connect(connect) => format!("CONNECT {} clean={}", connect.client_id, connect.clean_start),
-        Packet::ConnAck(ack) => format!("CONNACK {} present={}", ack.reason, ack.session_present),
-        Packet::Publish(publish) => {
-            let id = publish.id.map_or(String::new(), |id| format!(" id={id}"));
-            let dup = if publish.dup { " DUP" } else { "" };
-            let ids = &publish.properties.subscription_ids;
-            let ids = if ids.is_empty() { String::new() } else { format!(" subscriptions={ids:?}") };
-            let retain = if publish.retain { " RETAIN" } else { "" };
-            let alias =
-                publish.properties.topic_alias.map_or(String::new(), |alias| format!(" alias={alias}"));
-            let payload = String::from_utf8_lossy(&publish.payload);
-            format!("PUBLISH {}={payload} q{}{id}{dup}{retain}{alias}{ids}", publish.topic, publish.qos as u8)
-        }
-        Packet::PubAck(ack) => format!("PUBACK id={} {}{}", ack.id, ack.reason, why(&ack.properties)),
-        Packet::PubRec(ack) => format!("PUBREC id={} {}{}", ack.id, ack.reason, why(&ack.properties)),
-        Packet::PubRel(ack) => format!("PUBREL id={} {}", ack.id, ack.reason),
-        Packet::PubComp(ack) => format!("PUBCOMP id={} {}", ack.id, ack.reason),
-        Packet::Subscribe(subscribe) => {
-            let filters: Vec<&str> = subscribe.filters.iter().map(|asked| &*asked.filter).collect();
-            format!("SUBSCRIBE {}", filters.join(" "))
-        }
-        Packet::SubAck(ack) => format!("SUBACK {}{}", reasons(&ack.reasons), why(&ack.properties)),
-        Packet::Unsubscribe(_) => "UNSUBSCRIBE".to_owned(),
-        Packet::UnsubAck(ack) => format!("UNSUBACK {}", reasons(&ack.reasons)),
-        Packet::Disconnect(disconnect) => format!("DISCONNECT {}", disconnect.reason),
-        other => format!("{:?}", other.packet_type()).to_uppercase(),
-    }
-}
-
-fn why(properties: &AckProperties) -> String {
-    properties.reason_string.as_ref().map_or(String::new(), |why| format!(" ({why})"))
-}
-
-fn reasons(codes: &[codec::ReasonCode]) -> String {
-    let codes: Vec<String> = codes.iter().map(|code| format!("{:#04x}", code.code())).collect();
-    codes.join(" ")
 }
 
 /// A CONNECT without clean start, whose session expires after `expiry_s`.

@@ -16,6 +16,7 @@ mod lazy_writes;
 mod limits;
 mod refusals;
 mod refused_wills;
+mod render;
 mod sessions;
 mod shared_authorization;
 mod views;

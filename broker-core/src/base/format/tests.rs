@@ -174,7 +174,7 @@ fn zero_copy_decoding_is_opt_in() {
     struct Value(#[serde(deserialize_with = "shared")] Bytes);
 
     let source = encode(1, &Value(Bytes::from_static(b"data")));
-    let read = || exactly::<Value>(&source[1..]).expect("it was just written").0;
+    let read = || exactly::<Value>(&source[1..]).expect("the value was just encoded").0;
     let (part, copy) = (sharing(&source, read), read());
     assert_eq!((&part[..], &copy[..]), (&b"data"[..], &b"data"[..]));
     assert!(source.as_ptr_range().contains(&part.as_ptr()));
@@ -189,7 +189,7 @@ fn small_field_does_not_pin_large_buffer() {
     let source = encode(1, &[Value(vec![1; 10].into()), Value(vec![2; 2 * PINNED_EXCESS_BYTES_MAX].into())]);
     let [small, large] = sharing(&source, || exactly::<[Value; 2]>(&source[1..]).expect("just written"));
     assert_eq!((&small.0[..], large.0.len()), (&[1; 10][..], 2 * PINNED_EXCESS_BYTES_MAX));
-    assert!(!source.as_ptr_range().contains(&small.0.as_ptr()), "it is copied");
+    assert!(!source.as_ptr_range().contains(&small.0.as_ptr()), "a small field is copied");
     assert!(
         source.as_ptr_range().contains(&large.0.as_ptr()),
         "a field that fills most of its source is shared"

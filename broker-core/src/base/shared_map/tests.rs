@@ -68,8 +68,8 @@ fn ascending_inserts_fill_nodes_and_removals_free_them() {
 fn serializes_like_btree_map() {
     let model: BTreeMap<u16, u8> = (0..100).map(|key| (key * 7, 3)).collect();
     let map: SharedMap<u16, u8> = model.clone().into_iter().collect();
-    let bytes = postcard::to_allocvec(&map).expect("it can be encoded");
-    assert_eq!(bytes, postcard::to_allocvec(&model).expect("it can be encoded"));
+    let bytes = postcard::to_allocvec(&map).expect("the map can be encoded");
+    assert_eq!(bytes, postcard::to_allocvec(&model).expect("the map can be encoded"));
     assert_eq!(postcard::from_bytes::<SharedMap<u16, u8>>(&bytes), Ok(map));
 }
 

@@ -96,10 +96,12 @@ impl Admission {
         Claim { user: Owner::of(connect.user_name.as_ref()), takes_anonymous: !self.allows_anonymous }
     }
 
-    /// Validates an authenticated CONNECT and negotiates its parameters. Returns them with the will.
+    /// Validates an authenticated CONNECT. Returns the negotiated connection parameters and the
+    /// will.
     ///
-    /// `is_peer` is true for a connection of a peer node. If such a connection has the identifier of
-    /// a real client, it is a placeholder for that client's session and receives no messages.
+    /// `is_peer` is true for a connection that was opened on behalf of a peer node. If such a
+    /// connection has the identifier of a real client, it is a placeholder: it holds that client's
+    /// session while the session migrates to the peer, and receives no messages.
     pub(super) fn admit(
         &mut self,
         mut connect: Box<Connect>,

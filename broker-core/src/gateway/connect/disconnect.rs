@@ -88,9 +88,9 @@ impl Gateway {
         let client_text = if is_private { reason.name() } else { &why };
         let Some(conn) = self.conns.get(id) else { return };
         let open = conn.established().is_some();
-        // A CONNACK with an error guarantees that the will is not published. That cannot be
-        // guaranteed while the log may contain the will, so such a connection is closed without
-        // CONNACK.
+        // A CONNACK with an error tells the client that its will is not going to be published. If
+        // the attach that contains the will may still commit, the broker cannot promise that, so it
+        // closes the connection without a CONNACK.
         let is_in_doubt =
             matches!(&conn.state, ConnState::Attaching(attaching) if attaching.is_will_in_doubt);
         let peer = conn.peer.to_string();
@@ -106,7 +106,8 @@ impl Gateway {
         self.close_with_client_reason(id, reason, client_text, &why);
     }
 
-    /// Sets whether the log may hold the will of a connection that still waits for CONNACK.
+    /// Sets whether the log may contain the will of a connection that still waits for CONNACK.
+    /// While it may, [`Gateway::refuse`] closes the connection without a CONNACK.
     pub(crate) fn set_will_in_doubt(&mut self, id: ConnId, is_in_doubt: bool) {
         if let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get_mut(id) {
             attaching.is_will_in_doubt = is_in_doubt;
@@ -172,7 +173,8 @@ impl Gateway {
         }
     }
 
-    /// Closes the connections of sessions whose changes cannot be written.
+    /// Closes the connections of `sessions`. Called when the disk has stalled, so that changes to
+    /// these sessions cannot be written.
     pub fn close_sessions(&mut self, sessions: impl Iterator<Item = Incarnation>) {
         let conns: Vec<ConnId> = sessions.filter_map(|session| self.conns.of_session(session)).collect();
         for id in conns {
@@ -211,12 +213,12 @@ impl Gateway {
         self.shared.timers.clear(TimerKind::KeepAlive(id));
         self.shared.timers.clear(TimerKind::Rate(id));
         let client_id = match conn.state {
-            // Detach even during a takeover, because the new connection may never complete its
-            // attach.
+            // Detach even if a new connection is taking the session over, because the attach of
+            // that connection may never commit.
             ConnState::Open(connected) | ConnState::Frozen(connected) => {
                 let client_id = connected.client_id.clone();
-                // On a takeover, the client does not count as disconnected until the new CONNECT
-                // has had one connect timeout to attach.
+                // On a takeover, the session expiry and the will delay start one connect timeout
+                // later, which gives the new connection time to attach.
                 let is_takeover = reason == ReasonCode::SessionTakenOver;
                 let grace_ms = if is_takeover { self.limits.connect_timeout_ms } else { 0 };
                 // Do not publish the will of a client whose authorization was revoked.
@@ -225,8 +227,8 @@ impl Gateway {
                 Some(client_id)
             }
             ConnState::Authenticating(connect) => Some(connect.client_id),
-            // Its attach will still be committed. `confirm_attach` then finds no connection, and
-            // detaches.
+            // The proposed attach cannot be withdrawn. When it commits, `confirm_attach` finds that
+            // the connection is gone and detaches the session.
             ConnState::Attaching(attaching) => {
                 self.conns.unindex_attaching(id, &attaching.connect);
                 Some(attaching.connect.client_id)

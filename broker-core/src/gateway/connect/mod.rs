@@ -1,6 +1,7 @@
 //! The lifecycle of a connection: CONNECT, authentication, session takeover and disconnect.
 //!
-//! This file holds the handshake:
+//! To *attach* a connection is to bind it to its new or resumed session with a log entry; to
+//! *detach* it is the reverse. This file holds the handshake:
 //!
 //! ```text
 //!   AwaitingConnect ──CONNECT──► Authenticating ──allowed──► Attaching ──committed, CONNACK──► Open
@@ -37,8 +38,8 @@ use bytestring::ByteString;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-/// The number of connections accepted beyond `connections_max`, so that they can be refused with a
-/// CONNACK.
+/// The number of sockets accepted beyond `connections_max`, so that their clients can be refused
+/// with a CONNACK. Further sockets are closed without a response.
 const EXCESS_CONNECTIONS_MAX: usize = 64;
 
 impl Gateway {
@@ -223,7 +224,8 @@ impl Gateway {
             }
             return Ok(());
         }
-        // Another connection may have taken its session over meanwhile.
+        // The connection may have left the `Authenticating` state while the driver was verifying
+        // the step.
         if !matches!(conn.state, ConnState::Authenticating(_)) {
             return Ok(());
         }
@@ -232,7 +234,8 @@ impl Gateway {
             return Ok(());
         };
         connect.user_name = Some(ByteString::from(user));
-        // CONNACK returns this data to the client.
+        // Keep the server's final authentication data in the stored CONNECT, from which CONNACK is
+        // built.
         connect.properties.auth_data = Some(data);
         self.request_authentication(id, connect)
     }
@@ -380,9 +383,11 @@ impl Gateway {
         client.conn.write(attaching.connect.version, Packet::ConnAck(connack))
     }
 
-    /// Detaches a connection on which nothing was sent. The client may already be waiting for the
-    /// session on another connection. The CONNECT was never accepted, so the will is discarded.
-    /// \[MQTT-3.1.2-7\]
+    /// Detaches a connection whose attach has committed but that got no CONNACK. The CONNECT was
+    /// never accepted, so the will is discarded. \[MQTT-3.1.2-7\]
+    ///
+    /// The client may already be reconnecting, so the expiry of a resumed session starts only after
+    /// one connect timeout.
     fn detach_unsent(&mut self, attached: &Attached<'_>) {
         let (session, sent) = (attached.session, SentUpto::new());
         let grace_ms = if attached.present { self.limits.connect_timeout_ms } else { 0 };

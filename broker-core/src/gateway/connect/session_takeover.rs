@@ -44,10 +44,12 @@ pub struct Attached<'a> {
 }
 
 impl Gateway {
-    /// Prepares a takeover: freezes the current connection of `client_id` and proposes its delivery
-    /// progress, so that the log records exactly which messages were sent. The connection is closed
-    /// when the new attach commits, or immediately if it was still attaching. Connections of other
-    /// users are not affected.
+    /// Prepares a takeover: freezes the current connection of `client_id`, so that it neither
+    /// receives nor sends messages, and proposes its delivery progress. The log then records
+    /// exactly which messages were sent.
+    ///
+    /// The frozen connection is closed when the new attach commits. An earlier connection that is
+    /// still attaching is closed immediately. Connections of other users are not affected.
     pub(super) fn freeze(&mut self, client_id: &ByteString, claim: &Claim) -> OldConnection {
         let may_take_over = |user: &Owner| !self.admission.sessions_have_owners() || claim.covers(user);
         let attaching: Vec<ConnId> = self
@@ -77,7 +79,8 @@ impl Gateway {
         let ConnState::Open(connected) = &mut conn.state else { return OldConnection::Silent };
         let (session, sent) = (connected.session, connected.sent());
         self.shared.intents.extend(connected.take_progress());
-        // Held packets are discarded without a response. The client retransmits them.
+        // Discard the packets that were waiting for earlier ones to be applied. They get no
+        // response, so the client retransmits them.
         connected.order.discard();
         if let ConnState::Open(connected) = std::mem::replace(&mut conn.state, ConnState::Closing) {
             conn.state = ConnState::Frozen(connected);
@@ -130,9 +133,10 @@ impl Gateway {
         });
     }
 
-    /// Aborts the takeover of the session of `client_id` because the new connection has closed. The
-    /// client has abandoned its old, frozen connection too, so that is closed unless a further
-    /// connection of the client is attaching.
+    /// Aborts the takeover of the session of `client_id` because the new connection has closed. A
+    /// client that reconnects has given up its old connection, so the frozen connection is closed
+    /// too, unless yet another connection of the client is attaching and will take the session
+    /// over.
     pub fn abandon_attach(&mut self, client_id: &ByteString) {
         let Some(id) = self.conns.of_client_id(client_id) else { return };
         if let Some(Conn { state: ConnState::Frozen(connected), .. }) = self.conns.get(id)

@@ -1,9 +1,9 @@
 //! Defers a reconnecting client until its earlier connection has finished.
 //!
 //! A client may hang up or send DISCONNECT while earlier packets are pending. Those packets are
-//! still applied, and a new connection of the same client (its *successor*) waits until they are.
-//! It would otherwise count as a takeover, and the client's will would be published. No operation
-//! scans the connections of other clients.
+//! still applied, and a new connection of the same client (its *successor*) waits until they are
+//! applied. The successor would otherwise take the session over, which would publish the client's
+//! will. All lookups are indexed, so their cost does not grow with the number of other clients.
 
 use crate::auth::Decision;
 use crate::base::ids::ConnId;
@@ -23,7 +23,8 @@ pub(crate) struct Successors {
     decisions: BTreeMap<ConnId, Decision>,
     /// The waiting connections, by the connection that they wait for.
     by_earlier: BTreeMap<ConnId, VecDeque<ConnId>>,
-    /// Keys of `by_earlier` whose state has changed.
+    /// The connections in `by_earlier` that have changed state, so that their successors may be
+    /// able to proceed.
     changed: VecDeque<ConnId>,
 }
 

@@ -24,8 +24,8 @@ pub(crate) enum Pause {
 }
 
 impl Pause {
-    /// The reasons for which the broker, and not the client, holds up an open connection. The
-    /// keep-alive timeout does not run during such a pause.
+    /// The pauses that the broker imposes on an open connection although the client may be active.
+    /// The client's packets go unread during such a pause, so its keep-alive timeout does not run.
     pub(super) const SUSPENDING_KEEP_ALIVE: [Pause; 3] = [Pause::Log, Pause::Order, Pause::Rate];
 }
 

@@ -48,7 +48,8 @@ impl LoadShedder {
 
     /// Whether a client's publish must be refused because it would be stored and memory is exhausted.
     pub(crate) fn must_shed(&self, publish: &Publish) -> bool {
-        // A retransmission may have been accepted already.
+        // A retransmission (DUP) is not refused, because the original may already have been
+        // accepted.
         let is_stored = (publish.id.is_some() && !publish.dup) || publish.retain;
         self.pressure == MemoryPressure::Full && is_stored
     }

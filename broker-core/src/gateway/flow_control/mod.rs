@@ -45,7 +45,8 @@ impl Gateway {
     /// Records that an uncommitted packet of connection `id` was applied.
     pub fn remove_uncommitted(&mut self, id: ConnId) {
         let Some(connected) = self.conns.connected_mut(id) else { return };
-        // A connection counts only its own proposals.
+        // This cannot underflow: only packets that this connection proposed are reported back to
+        // it.
         connected.uncommitted =
             connected.uncommitted.checked_sub(1).expect("each applied packet was counted as uncommitted");
         let uncommitted = connected.uncommitted;

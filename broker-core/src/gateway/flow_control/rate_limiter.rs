@@ -5,7 +5,7 @@ use crate::api::RateLimits;
 use crate::base::lazy_box::Empty;
 use crate::base::time::{Duration, Instant};
 
-/// The burst allowance: a client may send this much time's worth of its rate at once.
+/// The burst allowance, as a duration: at a rate of N per second, a client may send N at once.
 const BURST: Duration = Duration::from_secs(1);
 
 /// A client's token buckets, each stored as the time at which it will be full again.

@@ -153,8 +153,9 @@ impl Client<'_> {
                 PubRec::Unknown => {}
             }
         }
-        // This PUBREC acknowledges a message from an earlier connection. The exchange resumes once
-        // the shard leader has reported the queue's position.
+        // The identifier belongs to a shard whose leader has not yet reported where the session's
+        // queue resumes, so this PUBREC is for a message from an earlier connection. Ignore it: the
+        // exchange continues once the leader has reported the position.
         if connected.cursors.awaits_id(id_ranges, ack.id) {
             return Ok(());
         }
@@ -243,15 +244,16 @@ impl Client<'_> {
             self.limit_reached(TOPIC_LIMITS);
             return Err(ReasonCode::TopicFilterInvalid);
         }
-        // Unauthorized messages are filtered out at delivery. A shared subscription must stay
-        // within the client's read permissions: below feature level 3, the filtered messages would
-        // be lost to the group's other members.
+        // A filter may be wider than the client's read permissions, because unauthorized messages
+        // are dropped at delivery. A shared subscription may not: below feature level 3, a message
+        // dropped for this client is not passed on to another member of the group.
         let may_be_wide = self.shared.wide_subscriptions && filter.share().is_none();
         if !may_be_wide && !self.connected().permissions.allows_filter(filter) {
             self.log_denied(&format!("it may not subscribe to {:?}", &**text));
             return Err(ReasonCode::NotAuthorized);
         }
-        // Resumed sessions are exempt, because their clients often repeat existing subscriptions.
+        // New subscriptions are refused under memory pressure. Resumed sessions are exempt, because
+        // their clients often repeat subscriptions that already exist.
         if self.shared.load_shedder.is_under_pressure() && !self.connected().is_resumed {
             self.limit_reached(MEMORY_LIMIT);
             return Err(ReasonCode::QuotaExceeded);

@@ -86,8 +86,9 @@ impl Gateway {
         }
     }
 
-    /// Returns the next intent that may be routed, and completes deferred closes and connects on
-    /// the way.
+    /// Returns the next intent that the routing layer may handle. When no intent is queued, this
+    /// also closes the connections whose pending packets are applied, and admits the reconnecting
+    /// clients that were waiting for those connections.
     pub fn next_intent(&mut self) -> Option<Intent> {
         loop {
             while let Some(intent) = self.shared.intents.pop_front() {
@@ -142,7 +143,8 @@ impl Gateway {
         }
     }
 
-    /// Requeues a connection's held intents, now that all its routed intents are applied.
+    /// Requeues the intents that a connection held back to keep its packets in order. Called once
+    /// all of its earlier intents are applied.
     pub(crate) fn requeue_held(&mut self, id: ConnId) {
         let Some(connected) = self.conns.connected_mut(id) else { return };
         if connected.order.is_closing() {
@@ -190,13 +192,16 @@ impl Gateway {
         }
     }
 
-    /// Records that routing refuses a publish for a temporary reason.
+    /// Records that the routing layer refuses a publish for a temporary reason. Until the client is
+    /// known to have received the refusal, [`Gateway::keeps_order`] rejects later messages on
+    /// `topic`.
     pub(crate) fn note_refusal(&mut self, receipt: &Receipt, topic: &TopicName) {
         self.block_after(receipt, Blocks::Topic(topic.owned()));
     }
 
-    /// Whether routing may accept a message without overtaking a refused one. If not, routing must
-    /// leave the publish unanswered, and the connection is closed.
+    /// Whether the routing layer may accept `message` without overtaking a refused message that the
+    /// client may still resend. If not, this schedules the connection to close, and the caller must
+    /// leave the publish unanswered. See [`refusal_order`].
     pub(crate) fn keeps_order(&mut self, conn: ConnId, message: &Message) -> bool {
         let Some(connected) = self.conns.connected_mut(conn) else { return true };
         if message.qos == QoS::AtMostOnce || !connected.cold.refusals.blocks(&message.topic) {
@@ -209,7 +214,8 @@ impl Gateway {
 
     /// Leaves a publish unacknowledged, and closes the connection after acknowledging earlier
     /// publishes. Closing immediately would lose those acknowledgements. The client would then
-    /// resend accepted messages, and with little disk space it would never get past them.
+    /// resend messages that were already accepted, and on a nearly full disk these duplicates could
+    /// use up the space again on every reconnect.
     pub(crate) fn close_after_answers(&mut self, conn: ConnId, reason: ReasonCode, why: &'static str) {
         let Some(connected) = self.conns.connected_mut(conn) else {
             return self.refuse_to_serve(conn, reason, why);
@@ -223,7 +229,8 @@ impl Gateway {
     /// dropped because the connection is closing.
     fn track_refusals(&mut self, conn: ConnId, intent: &Intent) -> bool {
         let receive_max = self.limits.receive_max;
-        // A mutable borrow of the state would allocate it for every connection.
+        // Check `is_active` through a shared borrow first: a mutable borrow would allocate the
+        // lazily boxed `refusals` for every connection.
         let connected =
             self.conns.connected_mut(conn).filter(|connected| connected.cold.refusals.is_active());
         if connected.is_some_and(|connected| !connected.cold.refusals.on_intent(intent, receive_max)) {
@@ -244,7 +251,8 @@ impl Gateway {
     }
 
     fn block_after(&mut self, receipt: &Receipt, blocks: Blocks) {
-        // A session that ends with its connection resends nothing.
+        // Track refusals only for durable sessions: a client with a clean session resends nothing
+        // after it reconnects.
         let connected = self.conns.connected_mut(receipt.conn()).filter(|connected| connected.durable);
         if let Some((connected, id)) = connected.zip(receipt.publish_id()) {
             connected.cold.refusals.on_refusal(id, blocks);

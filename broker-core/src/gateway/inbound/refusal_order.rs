@@ -1,8 +1,8 @@
 //! Keeps a publisher's messages in order when one of them is refused. \[MQTT-4.6.0-5\]
 //!
-//! A refusal is final only once the client has received it. If the connection breaks first, a client
-//! with a durable session sends the message again, and it may be accepted then. It would follow any
-//! later message that was accepted in between.
+//! A refusal is final only once the client has received it. If the connection breaks first, a
+//! client with a durable session sends the message again, and the broker may accept it this time.
+//! Subscribers would then receive it after any later message that was accepted in between.
 //!
 //! So a later message on the same topic is accepted only after the client has *confirmed* the
 //! refusal. Answers arrive in order, so each of these confirms it:
@@ -19,7 +19,8 @@ use crate::gateway::intent::Intent;
 use crate::topic::TopicName;
 use std::collections::VecDeque;
 
-/// The publishes of one connection, from its oldest unconfirmed refusal on.
+/// The packet identifiers of one connection's publishes, starting at the oldest refusal that the
+/// client is not yet known to have received.
 #[derive(Debug, Default)]
 pub(crate) struct UnconfirmedRefusals {
     publishes: VecDeque<(PacketId, Blocks)>,
@@ -27,7 +28,8 @@ pub(crate) struct UnconfirmedRefusals {
     is_closing: bool,
 }
 
-/// The topics on which a publish blocks later messages.
+/// The topics on which later messages may not be accepted until the client has confirmed the
+/// response to a publish.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Blocks {
     /// The publish was accepted, or refused for a reason that also applies to a resend.
@@ -52,8 +54,8 @@ impl UnconfirmedRefusals {
         self.is_closing = true;
     }
 
-    /// Clears the refusals that `intent` confirms. Returns false if the intent must be dropped because
-    /// the connection is closing.
+    /// Clears the refusals that the client must have received before it sent `intent`. Returns
+    /// false if the intent must be dropped because the connection is closing.
     pub(super) fn on_intent(&mut self, intent: &Intent, receive_max: u16) -> bool {
         match intent {
             Intent::Publish { .. } | Intent::Answer { .. } if self.is_closing => return false,

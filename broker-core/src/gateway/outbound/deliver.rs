@@ -1,4 +1,5 @@
-//! Sends messages to one connected client, from its local queues and from its queues in the shards.
+//! Sends messages to one connected client, from the queues that the gateway holds for it and from
+//! its session's queues in the shards.
 
 use super::delivery_queues::{Delivery, DeliveryOptions, LiveMessage};
 use super::queue_slice::{LocalSlice, QueueSlice};
@@ -245,10 +246,11 @@ impl Client<'_> {
     }
 
     /// Proposes to drop the message at `position` and any undeliverable messages that directly
-    /// follow it. No later message is sent until the drop is durable. After a crash, the dropped
-    /// messages would otherwise count as sent, and be redelivered out of order.
+    /// follow it. No later message is sent until the drop is durable. If a crash lost the drop,
+    /// these messages would be queued again and could reach the client after later ones.
     ///
-    /// `first` is the step to record for the message at `position`. The others were never sent.
+    /// `first` is the step to record for the message at `position`, which may have been sent on an
+    /// earlier connection. The following messages were never sent.
     fn drop_from(
         &mut self,
         shard: ShardId,
@@ -274,9 +276,10 @@ impl Client<'_> {
         self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
     }
 
-    /// Proposes delivery progress early in two cases: more messages are queued and delivery nears
-    /// the span, the limit on sending ahead of committed progress; or the queue is half full, and
-    /// delivered messages should stop counting against its limits.
+    /// Proposes delivery progress without waiting for the timer, in two cases. Either more messages
+    /// are queued and delivery is about to stall, because it may run only [`Participant::span`]
+    /// positions ahead of the committed progress. Or the queue is half full, and delivered messages
+    /// should stop counting against its limits.
     fn propose_progress_if_needed(&mut self, shard: ShardId, participant: &Participant) {
         let (messages, bytes) = participant.queue.backlog();
         let is_half_full =
@@ -286,8 +289,9 @@ impl Client<'_> {
         let Some(cursor) = connected.cursors.get_mut(shard) else { return };
         let committed = participant.queue.base();
         let ahead = cursor.window.base().0.saturating_sub(committed.0);
-        // A full window may be in flight. Keep half of the remaining span to cover the fsync
-        // latency.
+        // `ahead` counts the positions that are acknowledged but not yet committed. Up to `window`
+        // further positions may be in flight. Propose once half of the rest of the span is used, so
+        // that delivery can continue in the other half during the fsync.
         let is_near_end = ahead > participant.span.saturating_sub(window) / 2;
         if is_near_end && participant.queue.tail() > cursor.window.next() {
             // Allow one urgent write at a time. Later progress goes into the next write.
@@ -373,8 +377,8 @@ impl Client<'_> {
         self.traffic().publishes_sent += 1;
         self.conn.counters.messages_sent += 1;
         self.shared.tracer.on_publish(self.conn, Direction::Out, message, (options.qos, options.retain), id);
-        // Do not sample retained or retransmitted messages: their latency includes buffered for the
-        // subscriber.
+        // Do not sample retained or retransmitted messages: their latency includes the time for
+        // which they were stored before the subscriber subscribed or reconnected.
         let is_sampled = !options.retain && !maybe_sent && !self.conn.is_peer;
         if is_sampled {
             self.shared.stats.on_publish_sent(message, self.conn.counters.since, self.shared.now);

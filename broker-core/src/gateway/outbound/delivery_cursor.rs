@@ -6,8 +6,9 @@ use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::lazy_box::{Empty, LazyBox};
 use crate::shard::DeliveryStep;
 
-/// The division of the packet identifier space into ranges: one for a clean session's gateway-local
-/// queue, and one for each shard.
+/// The division of a connection's packet identifiers into ranges: one for the queue that the
+/// gateway holds for a clean session, and one for the session's queue in each shard. Each queue can
+/// then derive identifiers from its own positions without collisions.
 #[derive(Clone, Copy, Debug)]
 pub struct PacketIdRanges {
     shards: u16,

@@ -138,8 +138,10 @@ impl Gateway {
             let Some(conn) = self.conns.get_mut(id) else { continue };
             let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
             let options = DeliveryOptions { qos, retain, ids: &subscription_ids };
-            // QoS 1 and 2 bypass the queue only after its contents, so holding them back would
-            // reorder them.
+            // Only QoS 0 waits for pending retained messages. A QoS 1 or 2 message takes the direct
+            // path only after the earlier items of the hub queue, which include the retained
+            // messages. If it waited here, the publisher's next message could overtake it through
+            // the queue.
             let may_overtake_retained = path == DeliveryPath::Passing && message.qos == QoS::AtMostOnce;
             if may_overtake_retained
                 && client
@@ -179,7 +181,8 @@ impl Gateway {
         let id_ranges = self.shared.id_ranges;
         let Some(mut client) = self.client(id) else { return };
         if let Some(connected) = client.conn.connected_mut() {
-            // A shard has a queue for a clean session only from its first shared subscription on.
+            // A clean session has no cursor yet if this is the first message of its first shared
+            // subscription, the only kind for which a shard queues its messages.
             if connected.cursors.get_mut(shard).is_none() {
                 connected.cursors.add(DeliveryCursor::new(id_ranges, shard, Position(0), Position(0)));
             }
@@ -271,8 +274,9 @@ impl Gateway {
         self.pump_ready(|client| client.pump_queue_caches());
     }
 
-    /// Serves the local queues of each ready connection, and then its shard queues. They share one
-    /// Receive Maximum, so an acknowledgement for either kind may unblock both.
+    /// Delivers to each ready connection, first from the queues that the gateway holds and then
+    /// from its shard queues. All queues count against the client's one Receive Maximum, so an
+    /// acknowledgement for any of them may unblock the others.
     fn pump_ready(&mut self, pump_shards: impl Fn(&mut Client<'_>) -> Result<(), ConnRefusal>) {
         while let Some(id) = self.shared.ready.pop() {
             let Some(mut client) = self.client(id) else { continue };

@@ -139,10 +139,10 @@ mod tests {
         let all = [QoS::ExactlyOnce, QoS::AtLeastOnce, QoS::ExactlyOnce, QoS::ExactlyOnce];
         cache.push(Position(5), Position(20), all.map(message).into());
         cache.drop_below(Position(8));
-        assert!(matches!(cache.pending(Position(5)), Some(Pending::Release)), "it may have been sent");
+        assert!(matches!(cache.pending(Position(5)), Some(Pending::Release)), "5 may have been sent");
         assert!(matches!(cache.pending(Position(6)), Some(Pending::Done)), "QoS 1 needs no PUBREL");
-        assert!(matches!(cache.pending(Position(7)), Some(Pending::Done)), "it was never sent");
-        assert!(matches!(cache.pending(Position(8)), Some(Pending::Message { .. })), "it is not dropped");
+        assert!(matches!(cache.pending(Position(7)), Some(Pending::Done)), "7 was never sent");
+        assert!(matches!(cache.pending(Position(8)), Some(Pending::Message { .. })), "8 is not dropped");
     }
 
     #[test]

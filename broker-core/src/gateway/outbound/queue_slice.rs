@@ -13,8 +13,9 @@ pub(crate) trait QueueSlice {
     /// Returns the first position that may be sent only after more delivery progress is durable.
     fn send_end(&self) -> Position;
 
-    /// Whether a shard leader pushes the queue. If so, and delivery has reached `send_end`, the
-    /// leader may be waiting for delivery progress.
+    /// Whether the queue's items are pushed by a shard leader rather than read from the local shard
+    /// state. A leader pushes no further than `send_end`, so a gateway that gets there must propose
+    /// its delivery progress.
     fn is_pushed(&self) -> bool {
         false
     }

@@ -2,9 +2,15 @@
 //! the acknowledgement that each awaits.
 //!
 //! ```text
-//!   QoS 1:  send ──► AwaitingPubAck ──PUBACK──────────────────────────────────────► Done
-//!   QoS 2:  send ──► AwaitingPubRec ──PUBREC──► CommittingPubRec ──on disk, PUBREL──► AwaitingPubComp ──PUBCOMP──► Done
-//!                          └──────── PUBREC with an error ────────────────────────────────────────────────────► Done
+//!   QoS 1:  send ──► AwaitingPubAck ──PUBACK────────────────► Done
+//!
+//!   QoS 2:  send ──► AwaitingPubRec ──PUBREC with an error──► Done
+//!                          │ PUBREC
+//!                          ▼
+//!                   CommittingPubRec
+//!                          │ the PUBREC is durable; send PUBREL
+//!                          ▼
+//!                   AwaitingPubComp ──PUBCOMP───────────────► Done
 //! ```
 //!
 //! Packet identifiers are derived from queue positions: `first + position mod len`, where `first`
@@ -33,7 +39,7 @@ impl PacketIdRange {
     }
 
     /// Returns the maximum distance between the oldest incomplete position and the next one to
-    /// send: half of the range.
+    /// send. It is half of the range, so two incomplete positions never share a packet identifier.
     pub const fn span_max(self) -> u16 {
         self.len / 2
     }
@@ -317,7 +323,7 @@ mod tests {
         let mut window = Window::new(PacketIdRange::of(1, 2), Position(3), Position(5));
         let id = |position| PacketIdRange::of(1, 2).id(Position(position));
         assert_eq!(window.on_pubrec(id(4)), PubRec::Repeated);
-        assert_eq!(window.on_pubrec(id(5)), PubRec::Unknown, "it was never sent");
+        assert_eq!(window.on_pubrec(id(5)), PubRec::Unknown, "position 5 was never sent");
         window.send_publish(QoS::ExactlyOnce);
         assert_eq!(window.on_pubrec(id(3)), PubRec::Received(Position(3)));
     }

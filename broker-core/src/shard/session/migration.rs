@@ -29,8 +29,9 @@ pub struct MigrationChunk {
 }
 
 impl MigrationChunk {
-    /// Sets the publisher to the node `name` on all messages that came directly from a client,
-    /// because other nodes may already have received them too.
+    /// Sets the publisher of each message that came directly from a client to `name`, the client
+    /// identifier of the source node. Other nodes may already have received these messages, and a
+    /// message whose publisher is a node is treated as already forwarded.
     pub fn set_origin(&mut self, name: &ByteString) {
         for message in self.messages.iter_mut().filter(|message| !is_node(&message.publisher)) {
             Rc::make_mut(message).publisher = name.clone();

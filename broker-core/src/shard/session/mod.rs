@@ -1,4 +1,4 @@
-//! The state of a session on its home shard.
+//! The state of a session on its home shard, the shard to which its client identifier is assigned.
 
 pub(super) mod attachment;
 pub(super) mod migration;

@@ -14,9 +14,10 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Whether this subscription of `client_id` excludes a message that its filter matches: either
-    /// because of the publisher, or because the subscriber is a node that wants [only retained
-    /// messages](Subscription::is_for_retained).
+    /// Whether this subscription of `client_id` excludes a message that its filter matches. For a
+    /// client, that is the effect of No Local. For a peer node, it applies to messages that must
+    /// not be [forwarded again](message::is_second_hop), and to non-retained messages if the
+    /// subscription is [only for retained ones](Subscription::is_for_retained).
     pub fn excludes(&self, client_id: &str, message: &Message) -> bool {
         if message::is_node(client_id) {
             return message::is_second_hop(client_id, &message.publisher)
@@ -26,8 +27,9 @@ impl Subscription {
         self.options.no_local && client_id == &*message.publisher
     }
 
-    /// Whether a subscription held by another node wants only retained messages. This is encoded by
-    /// clearing No Local, which is otherwise unused there: a node never receives its own messages.
+    /// Whether a subscription held by a peer node wants only retained messages. Such a subscription
+    /// is marked by a cleared No Local flag. The flag has no other use for a peer node, which never
+    /// receives its own messages anyway.
     pub fn is_for_retained(&self) -> bool {
         !self.options.no_local
     }

@@ -87,8 +87,8 @@ impl ShardState {
     /// Applies one committed entry, after processing the deadlines that have expired by the entry's
     /// time.
     ///
-    /// A stamped entry is applied only if it is the next in its stream. A duplicate returns the
-    /// cached verdict and only advances time.
+    /// An entry with a [`Stamp`] is applied only if it has its producer's next sequence number. A
+    /// duplicate returns the cached verdict and only advances time.
     pub fn apply(&mut self, entry: &Entry, effects: &mut Vec<Effect>) -> Verdict {
         let last_entry_at = self.context.time;
         self.context.time = last_entry_at.max(entry.at);
@@ -106,8 +106,8 @@ impl ShardState {
     }
 
     fn apply_unstamped(&mut self, op: &Op, last_entry_at: WallTime, effects: &mut Vec<Effect>) -> Verdict {
-        // Close lost connections first, because the timers that this starts may already have
-        // expired.
+        // Close lost connections before processing deadlines. Their session expiry and will delay
+        // start in the past, so they may already be due.
         match op {
             Op::Boot(limits) => {
                 self.context.limits = *limits;

@@ -150,9 +150,9 @@ impl ShardState {
         })
     }
 
-    /// Delivers an unlogged message (published or subscribed with QoS 0) to the matching sessions
-    /// of this shard, and returns whether any matched. `rotation` selects the members of shared
-    /// subscriptions.
+    /// Delivers a message without queueing it (it was published or is subscribed to with QoS 0) to
+    /// the matching sessions of this shard, and returns whether any matched. `rotation` is a
+    /// counter that selects the member of each shared subscription.
     pub fn route_volatile(&self, message: &Rc<Message>, rotation: u64, deliver: impl FnMut(Effect)) -> bool {
         self.topics.route_volatile(message, rotation, deliver)
     }
@@ -212,8 +212,8 @@ impl ShardState {
         self.context.deadlines.earliest()
     }
 
-    /// Connected sessions whose expiry or will delay starts at disconnect. For these, the time of a
-    /// node crash matters.
+    /// Connected sessions whose expiry or will delay starts at disconnect. While there are any, the
+    /// log needs regular entries, from which recovery can estimate the time of a crash.
     pub fn timed_sessions(&self) -> impl ExactSizeIterator<Item = Incarnation> {
         self.sessions.timed().iter().copied()
     }

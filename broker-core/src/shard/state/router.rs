@@ -8,7 +8,8 @@ use crate::shard::peer::PeerOp;
 use crate::shard::shard_set::ShardSet;
 use crate::shard::verdict::Effect;
 
-/// The parts of the shard state that the session store may change while an entry is applied.
+/// Sends the operations of a session's home shard to the shards of its topics. Borrows the parts of
+/// the shard state that this changes while an entry is applied.
 pub(super) struct PeerRouter<'a> {
     pub(super) context: &'a mut ShardContext,
     pub(super) topics: &'a mut Topics,

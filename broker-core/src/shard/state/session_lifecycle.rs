@@ -1,5 +1,6 @@
 //! A shard's role as the home of sessions: creation, takeover, subscriptions, disconnect and
-//! removal. The home shard accepts each change, and the shards of the topics follow it.
+//! removal. The home shard decides on each change, and then sends it to the shards of the session's
+//! topics.
 
 use super::router::PeerRouter;
 use super::session_table::SessionTable;
@@ -22,7 +23,8 @@ use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use std::rc::Rc;
 
-/// The grace period before the expiry timer starts, for a session whose client is still connecting.
+/// The time that the client of a migrated session has to attach to it, before the session expiry
+/// starts.
 const CONNECT_GRACE: Duration = Duration::from_secs(10);
 
 /// Applies the session operations of one entry.
@@ -42,8 +44,9 @@ impl SessionLifecycle<'_> {
                     return Verdict::NotOwner { owner: owner.clone() };
                 }
             }
-            // The gateway is still below the feature level for session owners. It will retry with
-            // the user.
+            // The session has an owner, but the attach names no user, because its gateway has not
+            // yet learned of the feature level for session owners. The gateway will retry with the
+            // user.
             None if existing.is_some_and(|session| self.sessions.owner(session).is_some()) => {
                 return Verdict::AttachedSince { last };
             }

@@ -48,8 +48,8 @@ impl Topics {
         }
     }
 
-    /// Applies a publish from an admitted connection. `unlogged_id` is set if the message may
-    /// already have been delivered without a log entry.
+    /// Applies a publish from a connection that the caller has checked is not fenced. `unlogged_id`
+    /// is set if the message may already have been delivered without a log entry.
     pub(super) fn publish(
         &mut self,
         publish: &Publish,
@@ -202,7 +202,8 @@ impl Topics {
             PeerOp::Unroute { attachment, filter } => self.unroute(attachment.incarnation, filter),
             PeerOp::Retire { incarnation } => self.retire(*incarnation, context, effects),
             PeerOp::Publish { message, expiry_s } => self.publish_will(message, *expiry_s, context, effects),
-            // The rules follow a `Bind`, so a `Retire` will remove them.
+            // A `Bind` always precedes the rules, so this shard is sent a `Retire` that removes
+            // them when the session ends.
             PeerOp::ReadRules { incarnation, rules } => {
                 self.shared.set_read_rules(*incarnation, rules.as_ref());
             }

@@ -15,7 +15,8 @@ pub enum GroupState {
     NoLeader,
     /// No majority of the voters is reachable.
     NoQuorum,
-    /// A majority of the voters is reachable, but the observer's version does not report leaders.
+    /// A majority of the voters is reachable, but the reporting node runs a version that does not
+    /// report leaders.
     #[default]
     #[serde(other)]
     Unknown,
@@ -34,7 +35,7 @@ pub struct GroupHealth {
     pub leader: Option<NodeId>,
     /// The latest term in which a leader is known to have served.
     pub term: u64,
-    /// The voters. Empty until the observer has joined its cluster.
+    /// The voters. Empty until the reporting node (the *observer*) has joined its cluster.
     pub voters: Vec<NodeId>,
     /// In a joint configuration, the old voters, of which a majority is also required.
     pub outgoing: Vec<NodeId>,
@@ -81,7 +82,7 @@ impl GroupHealth {
         matches!(self.state, GroupState::NoLeader | GroupState::NoQuorum)
     }
 
-    /// [`GroupHealth::spare_voters`] among the reachable voters.
+    /// The number of reachable voters beyond a majority, or `None` if they are not a majority.
     pub(super) fn reachable_spare(&self) -> Option<usize> {
         self.spare_voters(|voter| self.reachable.contains(&voter))
     }

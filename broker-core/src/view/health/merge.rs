@@ -5,7 +5,8 @@ use crate::base::ids::NodeId;
 
 impl Health {
     /// Merges the observations of all nodes that responded into the health of the cluster. The
-    /// first observation supplies the observer, its own state, and the list of members and groups.
+    /// result keeps the first observation's `node`, `closed` and `queue_drops`, and its lists of
+    /// members and groups.
     ///
     /// A member is reachable if another member has a link to it, even if it did not respond itself.
     /// Nodes with a problem may have a wrong view of the cluster, so only their problems are used.

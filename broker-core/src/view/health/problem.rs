@@ -50,12 +50,14 @@ impl QueueDrops {
     }
 }
 
-/// The node that has a problem, which also determines how long the problem stays in the log.
+/// The node that has a problem. The variant also determines how long the [`HealthLog`] keeps the
+/// problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     /// This node. The problem stays until the process exits.
     Own,
-    /// This node, according to a peer that refuses it. The peer re-evaluates this on each new link.
+    /// This node, according to the given peer, which refuses it. The problem stays until the link
+    /// to that peer closes; the peer checks this node again on each new link.
     RefusedBy(NodeId),
     /// A peer that this node refuses. The problem stays until the link closes.
     Peer(NodeId),
@@ -97,8 +99,8 @@ impl HealthLog {
                 format!("its data directory is empty, but node {by} knows it with other data; {REPLACE}"),
             ),
             Event::ForeignCluster { peer, .. } => {
-                // A cluster mismatch explains the mutual refusals, so clear any `data_lost`
-                // problems.
+                // Nodes of different clusters also refuse each other as if they had lost data.
+                // Clear those `data_lost` problems, because the cluster mismatch is the real cause.
                 self.on_peer_down(*peer);
                 let text = "it holds the data of another cluster; keep its data directory, and see docs/guide/recovery.md";
                 (Subject::Peer(*peer), "foreign_cluster", text.to_owned())

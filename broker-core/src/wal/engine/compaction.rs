@@ -20,8 +20,9 @@ impl<D: Disk> Wal<D> {
     pub(super) fn free_space_for_snapshot(&mut self, upto: Lsn, bytes: u64) -> Result<(), DiskError> {
         snapshot::discard(&mut self.disk)?;
         self.space.temporary_bytes = 0;
-        // Once the reserve file is deleted, another program may take its space. Accept that risk
-        // only if most of the log is garbage, or if the snapshot frees enough for a new reserve file.
+        // The snapshot may need the space of the preallocated reserve file. Once that file is
+        // deleted, another program may take the space. Accept that risk only if the snapshot makes
+        // most of the log obsolete, or if it frees enough space for a new reserve file.
         let is_mostly_garbage = self.space.estimate.bytes() >= 2 * bytes;
         if self.snapshots.last().is_none_or(|newest| *newest < upto) {
             self.space.estimate.on_snapshot(upto, bytes);
@@ -79,8 +80,8 @@ impl<D: Disk> Wal<D> {
             self.release_fallback()?;
         }
         self.space.allocate_reserve(&mut self.disk)?;
-        // Seal the segment early: only sealed segments can be released, and a node with a full disk
-        // writes too little to fill one.
+        // Start a new segment before the active one is full. The active segment cannot be released,
+        // and a node with a full disk writes too little to ever fill it.
         if self.space.is_low()
             && self.end - DATA_START > self.segment_bytes_left()
             && !self.space.is_write_refused()

@@ -55,7 +55,8 @@ pub struct Wal<D> {
     end: usize,
     last: Lsn,
     durable: Lsn,
-    /// The highest LSN for which a proof of durability is itself on disk.
+    /// The highest LSN that recovery can prove to be durable, from an attestation frame or from the
+    /// existence of a later segment. See [`Wal::attest`].
     attested: Lsn,
     /// The LSNs of the retained snapshots, oldest first; at most two.
     snapshots: Vec<Lsn>,
@@ -384,8 +385,8 @@ impl<D: Disk> Wal<D> {
 
     fn write_attest(&mut self) -> Result<(), DiskError> {
         self.sync_frames()?;
-        // Skip the attestation if it does not fit. The existence of the next segment will prove
-        // durability.
+        // Skip the attestation if it does not fit. The next append then creates a new segment,
+        // whose existence proves that all records of this segment were durable.
         if self.attested < self.durable
             && self.segment_bytes_left() >= ATTEST_BYTES
             && !self.space.is_write_refused()

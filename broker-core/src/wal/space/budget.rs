@@ -1,4 +1,5 @@
-//! Divides disk space between new data, the next snapshot, and the records needed to drain queues.
+//! Divides disk space between new data, the next snapshot, and the records (connects and
+//! acknowledgements) that subscribers need in order to drain their queues.
 //!
 //! Only a snapshot releases segments, and a snapshot is as large as the state. So the state may grow
 //! only while a snapshot of it still fits. Each new byte counts twice: in the log, and in that
@@ -15,7 +16,7 @@ use crate::wal::capacity::DiskSpace;
 use crate::wal::disk::{Disk, DiskError};
 use crate::wal::segment::DATA_START;
 
-/// The reserve file is at least this large, or four segments if that is less.
+/// The reserve file is at least this large, unless four segments are smaller than this.
 const RESERVE_BYTES_MIN: u64 = 1 << 20;
 /// File systems allocate space in blocks of this size.
 pub(super) const BLOCK_BYTES: u64 = 4096;
@@ -37,7 +38,9 @@ impl Space {
     /// How many bytes the state may still grow by. Negative if it is too large already.
     fn growth(&self, rest: u64) -> i128 {
         let slack = i128::from(self.pool()) - i128::from(self.headroom(0));
-        // A byte in the active segment needs 5/4 bytes of slack, any later one 9/4.
+        // Each byte of growth needs 5/4 bytes of slack for the next snapshot and its margin. The
+        // active segment is already allocated; a byte beyond it also needs one byte in a new
+        // segment, which makes 9/4.
         let (rest, for_rest) = (i128::from(rest), i128::from(with_margin(rest)));
         let growth = match slack {
             ..0 => slack * 4 / 9,
@@ -111,7 +114,8 @@ impl Space {
         self.free() + self.all_spares().map(|spare| spare.bytes).sum::<u64>() + self.temporary_bytes
     }
 
-    /// The part of the pool that must remain after the state has grown by `growth` bytes.
+    /// The part of [`Space::pool`] that must remain after the state has grown by `growth` bytes:
+    /// enough for the next snapshot, the reserve file and a minimum-size segment.
     fn headroom(&self, growth: u64) -> u64 {
         with_margin(self.estimate.bytes() + growth) + self.reserve_bytes() + self.segment_bytes_min()
     }

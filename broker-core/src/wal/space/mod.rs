@@ -139,8 +139,8 @@ impl Space {
         if let Some(place) = fitting.filter(|place| self.can_afford(self.spares[*place].bytes)) {
             return Ok(Some(self.spares.remove(place)));
         }
-        // The budget counts the long spare as free space, so delete it to make space for a short
-        // file.
+        // No spare fits the budget. If the budget has space left only because it counts a long
+        // spare as free, delete that spare to make space for a short file.
         let least = needed.max(self.segment_bytes_min());
         let must_split = self.last_refusal.is_none() && !self.has_free(least) && self.can_afford(0);
         if let Some(place) = fitting
@@ -232,8 +232,8 @@ impl Space {
         let mut bytes = self.segment_bytes.max(least);
         loop {
             let name = self.spare_name();
-            // A minimum-size file may use the snapshot's space, so that consumers can still drain
-            // their queues.
+            // A minimum-size file may use the space that is budgeted for the snapshot, so that
+            // acknowledgements can still be logged and subscribers can drain their queues.
             let refused = if self.may_create(bytes) || (bytes == least && self.has_free(bytes)) {
                 match disk.create(&name, bytes) {
                     Ok(()) => return Ok(Some(Spare { name, bytes })),
@@ -243,8 +243,9 @@ impl Space {
             } else {
                 disk_full_error(&name)
             };
-            // Fail instead of retrying: an oversized record could block smaller later records
-            // forever.
+            // The file for an oversized record failed for a reason other than a full disk, so a
+            // retry may never succeed. Report the error, because waiting would block all later
+            // records forever.
             if bytes > self.segment_bytes && refused.kind != DiskErrorKind::Full {
                 return Err(refused);
             }
