@@ -8,7 +8,7 @@
 //!
 //! # Example
 //!
-//! [`trial::run`] does all of this for one seed, like `chaos run --scenario lost-pubrel --seed 7`:
+//! [`trial::run`] does all of this for one scenario family and one seed:
 //!
 //! ```
 //! use chaos_scenarios::{stories, trial};
