@@ -127,7 +127,8 @@ fn open_member(
         snapshot_log_bytes: setup.snapshot_log_bytes,
     };
     let mut routing = Ownership::open_as(max_level, member, recovered, now).map_err(OpenError::Member)?;
-    let rng = Rng::from_seed(setup.seed).fork("gateway").fork(&format!("{}.{}", setup.node, routing.life()));
+    let rng =
+        Rng::from_seed(setup.seed).fork("gateway").fork(&format!("{}.{}", setup.node, routing.boot_epoch()));
     let mut gateway = Gateway::new(setup.limits, id_ranges, rng);
     gateway.set_time(now, setup.wall);
     routing.report_membership(&mut gateway);
@@ -247,7 +248,7 @@ impl Node {
     /// Returns the boot epoch of a cluster member, which increases at each start on the same data.
     /// Always 0 for a standalone node.
     pub fn boot_epoch(&self) -> u64 {
-        self.routing.life()
+        self.routing.boot_epoch()
     }
 
     /// Sets whether clients without a user name may connect (on by default). If not, an existing
