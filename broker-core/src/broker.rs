@@ -248,7 +248,7 @@ impl Node {
     /// Returns the boot epoch of a cluster member, which increases at each start on the same data.
     /// Always 0 for a standalone node.
     pub fn boot_epoch(&self) -> u64 {
-        self.routing.boot_epoch()
+        self.routing.life()
     }
 
     /// Sets whether clients without a user name may connect (on by default). If not, an existing

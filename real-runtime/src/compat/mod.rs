@@ -6,6 +6,7 @@
 
 #![allow(deprecated, reason = "this module defines and re-exports the deprecated items")]
 
+#[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod audit_methods;
 #[cfg(not(madsim))]
 mod cli;
@@ -13,6 +14,8 @@ mod cli;
 mod config;
 pub(crate) mod modules;
 pub(crate) mod names;
+#[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod node_methods;
 #[cfg(not(madsim))]
+#[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod process_methods;
