@@ -26,7 +26,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to retry an undecided membership change, and how long to tolerate unresponsive members
 /// while waiting for replicas to move.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a change waits while no member can be reached, as during a restart of the whole cluster.
+/// How long a change waits while no member can be reached, as during a restart of the whole
+/// cluster.
 const RESTART_GRACE: Duration = Duration::from_secs(10);
 /// Polling interval for progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -68,7 +69,7 @@ pub(crate) enum AdminError {
     NotMember,
 }
 
-/// Omits which side refused the handshake, since the remedy is the same.
+/// Describes a failed handshake. Omits which side refused it, since the remedy is the same.
 fn describe_handshake_error(error: &HandshakeError) -> String {
     match error {
         HandshakeError::Lost(error) => error.to_string(),
@@ -78,7 +79,7 @@ fn describe_handshake_error(error: &HandshakeError) -> String {
 }
 
 impl AdminError {
-    /// Whether the connection failed, so that the member may just not be running.
+    /// Whether the connection itself failed, which may only mean that the member is not running.
     fn is_lost(&self) -> bool {
         matches!(self, AdminError::Lost(_) | AdminError::Handshake(HandshakeError::Lost(_)))
     }
@@ -103,7 +104,7 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// Retries later requests for a few seconds if no member can be reached.
+    /// Makes all further requests retry for [`RESTART_GRACE`] while no member can be reached.
     pub(crate) fn wait_for_restarts(&mut self) {
         self.grace = RESTART_GRACE;
     }
@@ -200,8 +201,8 @@ impl<N: Net> OperatorClient<N> {
     }
 
     /// Submits `change` and retries for up to a minute until it is decided. Returns the version of
-    /// the cluster directory that contains the change. Calls `report` with a message on each retry of
-    /// an undecided change.
+    /// the cluster directory that contains the change. Calls `report` with a message on each retry
+    /// of an undecided change.
     ///
     /// # Errors
     /// If the change is rejected or not decided in time, or if no member responds.
@@ -250,7 +251,8 @@ impl<N: Net> OperatorClient<N> {
     }
 
     /// Waits without a time limit until a cluster directory of at least `version` shows that
-    /// rebalancing has finished. Calls `report` whenever the number of replicas left to move changes.
+    /// rebalancing has finished. Calls `report` whenever the number of replicas left to move
+    /// changes.
     ///
     /// # Errors
     /// If no member responds for a minute.
@@ -346,8 +348,8 @@ impl<N: Net> OperatorClient<N> {
     }
 }
 
-/// Sends `request` to the member at `socket_addr`, regardless of its node ID. `socket_addr` is a socket
-/// address that `address` resolves to.
+/// Sends `request` to the member at `socket_addr`, regardless of its node ID. `socket_addr` is a
+/// socket address that `address` resolves to.
 ///
 /// # Errors
 /// If no member responds at that address.
@@ -384,8 +386,8 @@ where
         timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     match decode(&frame) {
         None | Some(AdminResponse::NotUnderstood) => Err(AdminError::NotUnderstood),
-        // A node that has not joined yet has an empty directory, and a node that has left has a
-        // stale one.
+        // Reject the directory of a non-member: it is empty if the node has not joined yet, and
+        // stale if the node has left.
         Some(AdminResponse::Members(directory))
             if directory.version() == 0 || (node != ANY_NODE && !directory.members().contains_key(&node)) =>
         {

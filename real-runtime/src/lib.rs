@@ -9,8 +9,8 @@
 //! | store the log in a directory | [`FileDisk`], [`DiskThread`] |
 //! | replace the network or the storage, as the simulators do | [`Net`], [`Storage`] |
 //!
-//! A node is single-threaded: it runs in a [`tokio::task::LocalSet`], and only disk writes, password
-//! checks and optionally socket I/O run on other threads.
+//! A node is single-threaded: it runs in a [`tokio::task::LocalSet`], and only disk writes,
+//! password checks and optionally socket I/O run on other threads.
 //!
 //! # Examples
 //!
@@ -135,7 +135,7 @@ mod compat;
 #[doc(hidden)]
 pub mod internal;
 
-// Implementation modules that were public under the same name in a release.
+// These implementation modules stay public because a released version exported them.
 #[doc(hidden)]
 pub mod auth;
 #[doc(hidden)]

@@ -52,7 +52,7 @@ pub(crate) enum ClientError {
     Timeout { address: String, timeout: Duration },
 }
 
-/// The defect of a node's URL.
+/// The reason why a node's URL is invalid.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UrlError {
     #[error("is not a valid URL ({0})")]
@@ -65,7 +65,7 @@ pub(crate) enum UrlError {
     HasUser,
 }
 
-/// The defect of a token file.
+/// The reason why a token file is unusable.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TokenFileError {
     #[error(transparent)]

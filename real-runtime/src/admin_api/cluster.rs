@@ -127,8 +127,8 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         let configured = configured.into_iter().flatten().map(|(node, address)| (node, address.to_string()));
         let configured: BTreeMap<NodeId, String> = configured.collect();
         let addresses: BTreeMap<NodeId, String> = match directory {
-            // As for peer links, the configured address wins: an operator may have corrected it
-            // there.
+            // A configured address overrides the cluster directory's, as it does when dialling,
+            // because an operator may have corrected it in the configuration.
             Some(members) => members
                 .iter()
                 .map(|(node, member)| (*node, configured.get(node).unwrap_or(&member.address).clone()))

@@ -15,7 +15,7 @@ pub(super) fn alerts(responses: &Responses<NodeStatus>) -> Vec<FromNode<Alert>> 
     let mut alerts: BTreeMap<(&str, &str), FromNode<Alert>> = BTreeMap::new();
     for (node, status) in responses {
         for alert in &status.alerts {
-            // The subject is part of the key, so alerts about different nodes stay separate.
+            // The affected node is part of the key, so alerts about different nodes stay separate.
             let key = (alert.alert.as_str(), alert.about.as_str());
             if alerts.get(&key).is_none_or(|earliest| alert.since_ms < earliest.since_ms) {
                 alerts.insert(key, FromNode { item: alert.clone(), node: node.0 });

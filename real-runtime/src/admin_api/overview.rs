@@ -1,5 +1,5 @@
-//! Renders the health model as the nodes and shards of `/api/cluster`. A number that no node has
-//! reported is `null`.
+//! Renders the cluster's [`Health`] as the nodes and shards of `/api/cluster`. A number that no
+//! node has reported is `null`.
 
 use super::merge::Responses;
 use crate::admin_types::cluster::{HealthSummary, Node, Replica, Shard};
@@ -13,13 +13,15 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub(super) struct MemberLink {
     pub(super) address: String,
-    /// True if the member is connected or is this node. A refused member also counts as connected.
+    /// True if the member is connected or is this node. Also true for a member that this node does
+    /// not dial, as after this node has left the cluster.
     pub(super) is_connected: bool,
     /// Seconds since the connection was lost. `None` if the member is connected or never was.
     pub(super) down_s: Option<u64>,
 }
 
-/// Merges all nodes' observations of cluster health. Members of older versions report none.
+/// Merges all nodes' observations of cluster health. Members that run an older version report no
+/// observation.
 pub(super) fn merged_health(own: Health, responses: &Responses<NodeStatus>) -> Health {
     let others = responses.iter().filter(|(node, _)| **node != own.node);
     let others: Vec<Health> = others.filter_map(|(_, response)| response.health.clone()).collect();
@@ -62,7 +64,8 @@ pub(super) fn nodes(
             MemberState::Draining => "drained",
             MemberState::Leaving => "leaving",
         };
-        // A node that has not joined yet knows the members only from its configuration.
+        // Until this node has joined, `health` does not list the configured members, so fall back
+        // to the state of the link.
         let is_up =
             if health.members.contains(node) { health.reachable.contains(node) } else { link.is_connected };
         Node {

@@ -20,8 +20,8 @@ pub(crate) fn to_json(response: &impl Serialize) -> Value {
     serde_json::to_value(response).expect("admin API types are representable as JSON")
 }
 
-/// A JSON object that is read as a `T`, but serialized exactly as it was received. Fields of a newer
-/// version pass through, and fields that an older version omits stay absent.
+/// A JSON object that is read as a `T`, but serialized exactly as it was received. Fields of a
+/// newer version pass through, and fields that an older version omits stay absent.
 ///
 /// An object that does not match `T` passes through too, and reads as `T::default()`.
 #[derive(Clone, Debug, Default)]

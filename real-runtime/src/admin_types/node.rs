@@ -6,8 +6,8 @@ use broker_core::view::{self, ClientView, LATENCY_BOUNDS_US, ListPage, TracedPac
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The response to `/node`. A node writes the core's [`view::ShardView`] as `S`, and the server
-/// reads the part that it needs as [`ShardReport`].
+/// The response to `/node`. `S` is the type of each shard: a node serializes the core's
+/// [`view::ShardView`], and the HTTP server deserializes only the fields of [`ShardReport`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct NodeStatus<S = ShardReport> {
@@ -19,7 +19,8 @@ pub(crate) struct NodeStatus<S = ShardReport> {
     pub(crate) alerts: Vec<Verbatim<Alert>>,
 }
 
-/// The statistics of a node. Sessions and stored messages are those of the shards that it leads.
+/// The statistics of a node. The counts of sessions and stored messages cover only the shards that
+/// the node leads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Report {
@@ -293,8 +294,8 @@ pub(crate) struct LogEvent {
     pub(crate) text: String,
 }
 
-/// The response to `/trace`. A node writes [`TimedPacket`] as `P`, and the server relays each packet
-/// without reading it.
+/// The response to `/trace`. `P` is the type of each packet: a node serializes [`TimedPacket`], and
+/// the HTTP server relays the JSON without parsing its fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct TracePage<P> {

@@ -48,7 +48,7 @@ impl Anonymous {
     }
 
     /// The permissions of a client, or `None` if it must not be connected. `user` is the name that
-    /// it claims, and `certified_user` is the name in its verified certificate.
+    /// the client claims, and `certified_user` is the name in its verified certificate.
     pub fn permissions(
         &self,
         client_id: &str,
@@ -157,8 +157,8 @@ impl AuthProvider for PasswordGate {
     }
 }
 
-/// The client's permissions under `acl`. `None` if substituting its names would change the meaning
-/// of a rule's filter.
+/// The client's permissions under `acl`. `None` if substituting its client identifier or user name
+/// for `%c` or `%u` would change the meaning of a rule's filter.
 fn permissions_under(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Option<Arc<Permissions>> {
     /// The allow-all permissions for an empty ACL, shared by all clients.
     static WITHOUT_RULES: LazyLock<Option<Arc<Permissions>>> =

@@ -32,8 +32,9 @@ pub struct Passwords {
     /// A dummy hash to verify against if the file has no users. Its random salt is also the secret
     /// key that selects the substitute hash for each unknown user.
     dummy_hash: String,
-    /// The secret from which fake SCRAM salts for unknown users are derived. Like real salts, they
-    /// must be stable across restarts, so this is the entry of a real SCRAM user if there is one.
+    /// The secret from which fake SCRAM salts for unknown users are derived. Like real salts, the
+    /// fake ones must be stable across restarts, so the secret is the stored verifier of a real
+    /// SCRAM user if there is one.
     scram_secret: String,
 }
 
@@ -301,7 +302,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("passwords");
         Passwords::set(&file, "alice", b"one").expect("a new file");
-        assert_eq!(fs::metadata(&file).expect("it exists").permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::metadata(&file).expect("the file exists").permissions().mode() & 0o777, 0o600);
         Passwords::set(&file, "bob", b"two").expect("a second user");
         Passwords::set(&file, "alice", b"three").expect("a new password");
         let passwords = Passwords::read(&file).expect("the file is valid");
@@ -332,12 +333,12 @@ mod tests {
             chown(&file, Some(12_345), Some(12_346)).expect("root can change the owner");
             (12_345, 12_346)
         } else {
-            let own = fs::metadata(&file).expect("it exists");
+            let own = fs::metadata(&file).expect("the file exists");
             (own.uid(), own.gid())
         };
         Passwords::set(&file, "bob", b"two").expect("a second user");
         Passwords::delete(&file, "alice").expect("the user exists");
-        let kept = fs::metadata(&file).expect("it exists");
+        let kept = fs::metadata(&file).expect("the file exists");
         assert_eq!((kept.uid(), kept.gid(), kept.mode() & 0o777), (uid, gid, 0o640));
     }
 
@@ -346,7 +347,7 @@ mod tests {
         let params = Params::new(64, 1, 1, None).expect("within the bounds");
         let hashed: PasswordHash = Argon2::default()
             .hash_password_customized(password, b"some salt", Some("argon2id"), Some(version), params)
-            .expect("it can be hashed");
+            .expect("the password can be hashed");
         hashed.to_string()
     }
 

@@ -55,7 +55,7 @@ pub enum ScramError {
 }
 
 impl ScramError {
-    /// The message, without the operating system's error.
+    /// The error's message, without the details that [`ScramError::Random`] holds.
     pub(crate) fn summary(&self) -> &'static str {
         match self {
             ScramError::InvalidMessage => "the SCRAM message is not UTF-8, or is too long",

@@ -133,7 +133,8 @@ struct AclFile<'a> {
     user: Option<&'a str>,
     /// The order in which users first appear.
     ranks: BTreeMap<Option<&'a str>, usize>,
-    /// Each rule with the rank of its user. Patterns have the highest rank, so they sort last.
+    /// Each rule with its user's position in `ranks`. Rules from `pattern` lines have the highest
+    /// rank, so they sort last.
     rules: Vec<(usize, AclRule)>,
 }
 

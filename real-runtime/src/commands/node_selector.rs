@@ -84,7 +84,8 @@ pub(super) fn find(options: &ArgMatches) -> Result<Client, SelectError> {
     }
 }
 
-/// The first address that does not refuse a connection. An unresponsive node is not skipped.
+/// The first address that does not refuse a connection. An address that times out counts as
+/// listening.
 fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<SocketAddr> {
     addresses.into_iter().find(|address| {
         TcpStream::connect_timeout(address, PROBE_TIMEOUT)

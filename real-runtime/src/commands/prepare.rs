@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! DIR/certs/     the CA and the certificates of all nodes
-//! DIR/node-1/    quorate.toml, node.crt, node.key, ca.crt, cluster-secret, passwords, monitoring-token
+//! DIR/node-1/    quorate.toml, node.crt, node.key, ca.crt, cluster-secret, passwords,
+//!                monitoring-token
 //! DIR/node-2/    ...
 //! ```
 
@@ -194,7 +195,7 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
             ("cluster-secret", format!("{secret}\n")),
             ("passwords", passwords.clone()),
             (MONITORING_TOKEN_FILE, format!("{token}\n")),
-            // Written last, so that an incomplete directory can be recognized by its absence.
+            // Written last, so that a missing `quorate.toml` identifies an incomplete directory.
             ("quorate.toml", text),
         ];
         for (file, text) in files {
@@ -231,7 +232,8 @@ pub(crate) fn node_config_text(host: &Host, ports: Ports, number: u32, cluster: 
 pub(crate) fn monitoring_section(host: &Host, port: u16) -> String {
     let external = host.at(port);
     let listen = match external.is_loopback() {
-        // Nodes that share a host use different loopback addresses.
+        // Nodes that share a host have different loopback addresses, so each listens only on its
+        // own and not on 127.0.0.1.
         true => format!("listen = [\"{external}\"]"),
         false => format!("listen = [\"127.0.0.1:{port}\"]\nlisten_tls = [\"{external}\"]"),
     };

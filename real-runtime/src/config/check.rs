@@ -120,7 +120,7 @@ fn check_limits(config: &Config) -> Result<(), InvalidOption> {
         ("limits.sessions_max", u64::from(limits.sessions_max)),
         ("limits.connect_timeout_ms", u64::from(limits.connect_timeout_ms)),
         ("auth.checks_waiting_max", u64::from(auth.checks_waiting_max)),
-        // With a timeout of 0, a refusal would never reach the client.
+        // With a timeout of 0, the socket would close before a refusal reached the client.
         ("net.close_timeout_ms", u64::from(config.net.close_timeout_ms)),
         ("storage.snapshot_log_bytes", storage.snapshot_log_bytes),
         ("storage.queue_bytes_max", storage.queue_bytes_max),

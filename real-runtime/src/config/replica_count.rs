@@ -5,8 +5,8 @@ use crate::config::ClusterOptions;
 use crate::error::Failure;
 use broker_core::membership::Directory;
 
-/// The default replica count for clusters of at least this many nodes. More replicas would slow
-/// down every write.
+/// The default replica count of a large cluster, and also the number of nodes from which a cluster
+/// counts as large. More replicas would slow down every write.
 const LARGE_CLUSTER_REPLICAS: u8 = 5;
 
 /// Describes how many node failures a cluster tolerates with `replicas` actual replicas per shard,
@@ -21,7 +21,8 @@ pub(crate) fn fault_tolerance(replicas: usize) -> String {
     )
 }
 
-/// The count that `prepare` and `dev` choose for a cluster of `nodes` nodes.
+/// The replica count that `quorate prepare` and `quorate dev` choose for a cluster of `nodes`
+/// nodes.
 pub(crate) fn default_for(nodes: usize) -> u8 {
     if nodes >= usize::from(LARGE_CLUSTER_REPLICAS) {
         LARGE_CLUSTER_REPLICAS

@@ -105,7 +105,8 @@ impl Drop for Browser {
     }
 }
 
-/// Starts an mDNS daemon on the interface of `interface_ip`, or on all interfaces if `interface_ip` is unspecified.
+/// Starts an mDNS daemon on the interface of `interface_ip`, or on all interfaces if `interface_ip`
+/// is unspecified.
 fn daemon(interface_ip: IpAddr) -> mdns_sd::Result<ServiceDaemon> {
     let daemon = ServiceDaemon::new()?;
     let only = match interface_ip {

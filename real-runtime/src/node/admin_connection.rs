@@ -63,14 +63,15 @@ impl AdminState {
 }
 
 impl<S: Stream> Node<S> {
-    /// Whether all members can dial the address in `change`. The first feature level does not
-    /// support host names.
+    /// Whether all members can dial the address in `change`. Host names require a cluster feature
+    /// level above [`FeatureLevel::FIRST`].
     fn can_dial(&self, change: &Change) -> bool {
         let level = self.broker.directory().map(Directory::level).unwrap_or_default();
         level > FeatureLevel::FIRST || !uses_host_name(change)
     }
 
-    /// Sets the source of the secrets handed to invited nodes. Without a source, their requests are refused.
+    /// Sets the source of the secrets handed to invited nodes. Without a source, their requests are
+    /// refused.
     pub(crate) fn set_join_bundle_source(&mut self, join_bundle: JoinBundleSource) {
         self.admin.join_bundle = Some(join_bundle);
     }

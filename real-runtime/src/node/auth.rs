@@ -101,7 +101,8 @@ impl Authenticator {
     }
 
     /// The permissions of a client that was admitted as `user`, or `None` if it must be
-    /// disconnected. `certified_user` is the user authenticated by the transport, without a password.
+    /// disconnected. `certified_user` is the user authenticated by the transport, without a
+    /// password.
     pub(super) fn permissions(
         &self,
         client_id: &str,
@@ -232,7 +233,8 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
     let mut node = shared.borrow_mut();
     let (conn, credentials, mut gate) = loop {
         let Some(check) = node.authenticator.next_check() else { return };
-        // A waiting client is idle, so its socket may be parked. `client` unparks it.
+        // Skip clients that have disconnected. A waiting client is idle and may be parked, so look
+        // it up with `Node::client`, which also finds parked sockets.
         if node.client(check.0).is_some() {
             break check;
         }

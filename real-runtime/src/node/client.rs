@@ -79,7 +79,7 @@ struct Io<S> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The core knows the connection.
+    /// The connection is open in both directions, and the core has not closed it.
     Open,
     /// The client has closed its sending side.
     HalfClosed,
@@ -215,7 +215,8 @@ impl<S: Stream> ClientConnection<S> {
             if io.phase == Phase::Open {
                 io.phase = Phase::WriteFailed;
             }
-            // In `Closing`, the task hits the same error itself.
+            // In `Closing`, the phase need not change: the woken task retries the write and gets
+            // the same error.
             io.waker.wake_by_ref();
         }
         // QoS 0 subscribers rarely send anything, so writes must trigger offloading too.
@@ -380,8 +381,8 @@ impl<S: Stream> Future for ClientTask<S> {
 
 impl<S: Stream> Drop for ClientTask<S> {
     fn drop(&mut self) {
-        // The node is already borrowed only while the whole runtime is being dropped, when the
-        // connection count no longer matters.
+        // `try_borrow_mut` fails only while the whole runtime is being dropped. The connection
+        // count no longer matters then.
         if self.client.is_some()
             && let Ok(mut node) = self.node.try_borrow_mut()
         {

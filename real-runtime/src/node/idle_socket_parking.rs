@@ -2,8 +2,8 @@
 //!
 //! Most devices are idle most of the time. For each active socket, tokio keeps a task and an I/O
 //! registration, which take as much memory as all the node's other state for that client. So an
-//! idle socket is parked in an [`IdleSockets`] store, and unparked when it becomes readable or there is
-//! something to write.
+//! idle socket is parked in an [`IdleSockets`] store, and unparked when it becomes readable or
+//! there is something to write.
 //!
 //! ```text
 //!                 idle for a while
@@ -38,7 +38,8 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// A node's parked sockets, and the idle-check schedule of its active connections.
 pub(super) struct ParkingState<S> {
     idle_sockets: Option<Box<dyn IdleSockets<S>>>,
-    /// Connections with the time of their last idle check. Both queues are ordered by that time.
+    /// Connections with the time of their last idle check. `new` and `established` are both ordered
+    /// by that time.
     new: VecDeque<(ConnId, Instant)>,
     established: VecDeque<(ConnId, Instant)>,
     waker: Waker,
@@ -130,8 +131,8 @@ impl<S: Stream> Node<S> {
         next.into_iter().chain(next_established).min()
     }
 
-    /// Parks the socket of a connection if it is still idle. Otherwise returns the connection to its
-    /// task.
+    /// Parks the socket of a connection if it is still idle. Otherwise returns the connection to
+    /// its task.
     pub(super) fn park(&mut self, client: Rc<ClientConnection<S>>) -> Option<Rc<ClientConnection<S>>> {
         let conn = client.conn();
         let Some(idle_sockets) = self.parking.idle_sockets.as_mut().filter(|_| client.is_idle()) else {

@@ -1,9 +1,9 @@
 //! The node's event loop, which connects the sans-IO core to sockets and storage.
 //!
 //! Everything runs on one thread, except password checks ([`auth`]), disk writes, and sockets that
-//! a busy node offloads to I/O threads ([`OffloadPool`]). Each connection's task reads bytes and passes
-//! them directly to the core. The [`TurnTask`] then executes the core's outputs in one batch, an
-//! *event-loop turn*, for all connections that were ready at the same time:
+//! a busy node offloads to I/O threads ([`OffloadPool`]). Each connection's task reads bytes and
+//! passes them directly to the core. The [`TurnTask`] then executes the core's outputs in one
+//! batch, an *event-loop turn*, for all connections that were ready at the same time:
 //!
 //! ```text
 //!   socket ─► ClientTask ─┐                      ┌─► outbox of each client ─► one writev each
@@ -11,8 +11,8 @@
 //!   socket ─► ClientTask ─┘                      └─► requests to the authenticator
 //! ```
 //! Inbound and outbound connections with other cluster members are handled in the same way
-//! ([`peers`]). Each admin connection is served by its own task ([`admin_connection`]). Messages do not
-//! pass through channels, and there is no task wake-up per message.
+//! ([`peers`]). Each admin connection is served by its own task ([`admin_connection`]). Messages do
+//! not pass through channels, and there is no task wake-up per message.
 
 pub mod accept_loop;
 mod admin_connection;
@@ -214,7 +214,7 @@ impl<S: Stream> Node<S> {
         true
     }
 
-    /// Reports the available memory to the core.
+    /// Reports the memory pressure to the core.
     pub(crate) fn set_memory(&mut self, memory: MemoryPressure) {
         let now = self.clock.now();
         self.broker.set_memory(now, memory);

@@ -10,8 +10,9 @@ use tokio::io::AsyncWrite;
 /// Maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 256;
 
-/// Bytes not yet written to a socket. For a client, the core bounds the size, since every written
-/// byte is reported to it. For a cluster member, `queue_bytes_max` bounds it.
+/// Bytes not yet written to a socket. The outbox does not limit its own size. For a client, the
+/// core does, by counting the bytes that are reported to it as sent. For a cluster member,
+/// `queue_bytes_max` is the limit.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     chunks: VecDeque<Bytes>,
@@ -97,7 +98,8 @@ mod tests {
     use super::{AsyncWrite, Bytes, Context, IoSlice, Outbox, Pin, Poll, io};
     use std::task::Waker;
 
-    /// A writer that accepts up to `capacity` bytes in each of the first `calls` calls, then blocks.
+    /// A writer that accepts up to `capacity` bytes in each of the first `calls` calls, then
+    /// blocks.
     struct LimitedWriter {
         capacity: usize,
         calls: usize,

@@ -1,5 +1,6 @@
-//! The adaptive read budget of a client. A message to thousands of subscribers is only a few bytes
-//! but takes long to process, and blocks all other clients meanwhile.
+//! The adaptive read budget of a client. A publish of a few bytes can fan out to thousands of
+//! subscribers, and blocks all other clients while the core processes it. So a client whose reads
+//! take long to process gets smaller reads.
 
 use std::time::Duration;
 

@@ -151,7 +151,7 @@ impl Collector for Scrape {
     }
 }
 
-/// Writes the metrics of the health model.
+/// Writes the metrics that describe the cluster's health.
 fn encode_health(out: &mut MetricWriter<'_, '_>, health: &Health) -> fmt::Result {
     out.gauge("quorate_ready", "1 if this node can serve clients", health.why_unready().is_none().into())?;
     let members = [("up", health.reachable.len()), ("down", health.unreachable().count())];

@@ -102,7 +102,8 @@ impl Child {
         self.process.start_kill()
     }
 
-    /// Polls for the next output line or the exit. Must not be called again after [`ChildEvent::Ended`].
+    /// Polls for the next output line or the exit. Must not be called again after
+    /// [`ChildEvent::Ended`].
     pub fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<ChildEvent> {
         if let Poll::Ready(line) = poll_line(&mut self.stdout, context) {
             return Poll::Ready(ChildEvent::Said(line));

@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(decode(body(&frame)), Some(AdminRequest::Members));
         let mut other = body(&frame).to_vec();
         other.push(0);
-        assert_eq!(decode::<AdminRequest>(&other), None, "more than a message");
+        assert_eq!(decode::<AdminRequest>(&other), None, "trailing bytes are rejected");
         other.pop();
         other[0] += 1;
         assert_eq!(decode::<AdminRequest>(&other), None, "another version");

@@ -38,7 +38,8 @@ pub fn new_secret() -> io::Result<String> {
 }
 
 impl Secret {
-    /// The empty secret. Sufficient only where only members can connect.
+    /// The empty secret. It authenticates nobody, so use it only if nothing but members can reach
+    /// the peer port.
     pub fn none() -> Self {
         Secret(Vec::new())
     }

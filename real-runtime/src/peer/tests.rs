@@ -3,8 +3,8 @@ use bytes::Bytes;
 /// Golden encodings that every version must be able to read. The file must never change.
 const GOLDEN: &str = include_str!("../../../broker-core/tests/formats/9b8caab.txt");
 
-/// Checks that the golden encodings of type `kind` in `GOLDEN` round-trip to identical bytes. `reencode`
-/// decodes a value and re-encodes it.
+/// Checks that the golden encodings of type `kind` in `GOLDEN` round-trip to identical bytes.
+/// `reencode` decodes a value and re-encodes it.
 pub(super) fn assert_golden_round_trip(kind: &str, reencode: impl Fn(&Bytes) -> Option<Bytes>) {
     let mut checked = 0;
     for line in GOLDEN.lines().filter_map(|line| line.strip_prefix(kind)?.strip_prefix('\t')) {

@@ -61,15 +61,16 @@ impl DirLock {
     pub fn lock_existing(folder: &Path) -> Result<DirLock, DataDirError> {
         let file = match OpenOptions::new().read(true).write(true).open(folder.join(NAME)) {
             Ok(file) => Some(locked(folder, file)?),
-            // Every process creates the lock file before using a directory, so this one is unused.
+            // Every process creates the lock file before using a directory, so a directory without
+            // that file is unused.
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(unusable(folder, error)),
         };
         Ok(DirLock { folder: folder.to_owned(), file, is_claimed: false })
     }
 
-    /// Returns an unlocked value. [`DirLock::claim`] then fails if any process has ever used the
-    /// directory.
+    /// Returns a `DirLock` that holds no lock, for read-only use. [`DirLock::claim`] then fails if
+    /// any process has ever used the directory.
     #[cfg(not(madsim))]
     pub(crate) fn unlocked(folder: &Path) -> DirLock {
         DirLock { folder: folder.to_owned(), file: None, is_claimed: false }
@@ -115,7 +116,8 @@ fn locked(folder: &Path, mut file: File) -> Result<File, DataDirError> {
         Err(TryLockError::WouldBlock) => {
             let mut holder = String::new();
             let process = file.read_to_string(&mut holder).ok().and_then(|_| holder.trim().parse().ok());
-            // The file holds the previous holder's PID until the new holder overwrites it.
+            // Report the PID only if that process is running: the file holds the previous holder's
+            // PID until the new holder overwrites it.
             Err(in_use(folder, process.filter(|process| is_running(*process))))
         }
     }

@@ -4,12 +4,13 @@
 //!
 //! ```text
 //!            urgent, large, or due               queue empty               idle
-//!   waiting ──────────────────────► append+sync ────────► (snapshot part) ──────► attest, prepare
+//!   waiting ──────────────────────► append+sync ────────► (snapshot part) ──────► idle maintenance
 //!      ▲                                │ report              │                       │
 //!      └────────────────────────────────┴─────────────────────┴───────────────────────┘
 //! ```
-//! Writes that do not fit on the disk stay queued in order, and the thread checks for free space
-//! every second. The rest of the node keeps running.
+//! Idle maintenance marks the log as fully durable and preallocates its next segment. Writes that
+//! do not fit on the disk stay queued in order, and the thread checks for free space every second.
+//! The rest of the node keeps running.
 
 use super::{Completions, Storage, StorageError};
 use broker_core::ids::{Lsn, WriteId};
@@ -218,8 +219,9 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Blocks until there is work. `is_maintained`: the idle maintenance is done. `writing`: a snapshot is
-    /// partly written. `space_check_at`: when to check the free disk space again.
+    /// Blocks until there is work, and returns it. `is_maintained` is true if idle maintenance has
+    /// run since the last write, and `writing` is true while a snapshot is partly written.
+    /// `space_check_at` is the time of the next check for free disk space.
     fn next(&self, is_maintained: bool, writing: bool, space_check_at: Option<Instant>) -> Work {
         let idle_from = Instant::now();
         let mut state = self.lock();

@@ -119,7 +119,8 @@ impl<D: Disk> TimedStorage<D> {
 
     /// The operation to start now, if any.
     fn next(&mut self, now: Instant) -> Result<Option<TimedWork>, WalError> {
-        // Sync before a snapshot begins, because it covers records that must be on disk.
+        // Sync before a snapshot begins, because the records that the snapshot covers must be on
+        // disk.
         let is_first = self.job.is_none() && !self.snapshots.is_empty();
         if (self.urgent || is_first || self.due.is_some_and(|due| due <= now))
             && let Some(last) = self.waiting.take()
@@ -168,8 +169,8 @@ impl<D: Disk> TimedStorage<D> {
 
     /// Appends the queued writes that fit on the disk.
     fn append(&mut self) -> Result<(), WalError> {
-        // Wait for the running sync. It would make these writes durable too, which a real disk does
-        // not guarantee.
+        // Append nothing while a sync is in progress. The simulated sync takes effect when it ends,
+        // so it would also make these writes durable, which a real fsync does not guarantee.
         if matches!(self.in_progress, Some((TimedWork::Sync { .. }, _))) {
             return Ok(());
         }

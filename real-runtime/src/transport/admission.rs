@@ -10,7 +10,8 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Burst size of the connect rate limit: an address may use this much of its rate at once.
+/// Burst size of the connect rate limit: an address may open as many connections at once as its
+/// rate allows in this time.
 const BURST: Duration = Duration::from_secs(1);
 
 /// Minimum number of tracked addresses before idle entries are evicted.

@@ -73,7 +73,8 @@ impl<L: Listener, T: 'static> HandshakePool<L, T> {
 
     /// Returns the next connection that has completed its handshake, with the client's address.
     /// `begin` starts the handshake of a new connection or refuses it. An error that wraps a
-    /// [`RejectedConnection`] concerns one connection, and any other concerns the listener. Cancel safe.
+    /// [`RejectedConnection`] concerns one connection, and any other concerns the listener. Cancel
+    /// safe.
     pub(super) async fn next<F, E>(
         &mut self,
         begin: impl Fn(L::Stream, SocketAddr) -> io::Result<F>,
@@ -120,7 +121,8 @@ impl<L: Listener, T: 'static> HandshakePool<L, T> {
     }
 }
 
-/// Runs `handshake` with the timeout `handshake_timeout`, which is shortened while the listener is under load.
+/// Runs `handshake` with the timeout `handshake_timeout`, which is shortened while the listener is
+/// under load.
 async fn with_timeout<T, E>(
     handshake: impl Future<Output = Result<T, E>>,
     handshake_timeout: Duration,

@@ -1,5 +1,6 @@
-//! The listener that combines all transports. It yields a connection once the PROXY protocol header,
-//! the TLS handshake and the WebSocket upgrade are complete, as far as the listener uses them.
+//! The listener that combines all transports. It yields a connection once the PROXY protocol
+//! header, the TLS handshake and the WebSocket upgrade are complete. Each of these steps is
+//! optional.
 
 use super::admission::{Admission, Permit};
 use super::handshake_pool::{HandshakeLimits, HandshakePool, HandshakeResult};

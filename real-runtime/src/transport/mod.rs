@@ -1,6 +1,6 @@
-//! The network layer. [`Net`] and [`Listener`] are small enough that a simulated network can implement
-//! them. [`TokioNet`] implements them on TCP, and `SecureNet` adds TLS, WebSocket and the PROXY
-//! protocol to any implementation.
+//! The network layer. [`Net`] and [`Listener`] are small enough that a simulated network can
+//! implement them. [`TokioNet`] implements them on TCP, and `SecureNet` adds TLS, WebSocket and the
+//! PROXY protocol to any implementation.
 
 pub mod admission;
 pub(crate) mod idle_sockets;

@@ -1,5 +1,5 @@
-//! The network that a node uses: another network, plus admission control, the PROXY protocol, TLS and
-//! WebSocket.
+//! The network that a node uses: another network, plus admission control, the PROXY protocol, TLS
+//! and WebSocket.
 //!
 //! Its listeners yield a connection only once the handshake is complete, so the node always reads
 //! plaintext:
@@ -75,7 +75,8 @@ impl<N: Net> SecureNet<N> {
         &self.keys
     }
 
-    /// Listens on `address` for TLS clients. `handshake_timeout` is the handshake timeout.
+    /// Listens on `address` for TLS clients, which must complete the handshake within
+    /// `handshake_timeout`.
     ///
     /// # Errors
     /// If the address cannot be bound.
@@ -88,7 +89,8 @@ impl<N: Net> SecureNet<N> {
         Ok(self.tls_listener(listener, PeerKind::Clients, handshake_timeout))
     }
 
-    /// Listens on `address` for WebSocket clients. `handshake_timeout` is the timeout of each handshake.
+    /// Listens on `address` for WebSocket clients. `handshake_timeout` is the timeout of each
+    /// handshake.
     ///
     /// # Errors
     /// If the address cannot be bound.

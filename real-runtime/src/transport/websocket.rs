@@ -131,8 +131,8 @@ fn validate_request(
 }
 
 /// Whether `origin` is allowed: it is listed in `origins`, or has the same host as the `Host`
-/// header `request_host`, on any port. That host must be an IP address or `localhost`, to prevent DNS
-/// rebinding.
+/// header `request_host`, on any port. That host must be an IP address or `localhost`, to prevent
+/// DNS rebinding.
 fn is_origin_allowed(origin: &str, request_host: &str, origins: &[String]) -> bool {
     let from = origin.split_once("://").map_or(origin, |(_, unread)| unread);
     let is_same_host = literal_host(from)

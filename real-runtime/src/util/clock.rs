@@ -43,8 +43,9 @@ impl Clock {
         if ahead > TIMER_MAX {
             return now + TIMER_MAX;
         }
-        // tokio timers have millisecond resolution. Rounding to milliseconds maps the same deadline
-        // to the same instant on every call.
+        // tokio's clock lags this one by the time spent suspended. That difference varies slightly
+        // between readings, so round it to milliseconds, the resolution of tokio's timers. The same
+        // deadline then maps to the same instant on every call.
         let suspended = passed.saturating_sub(now - self.start);
         self.start + at.saturating_sub(Duration::from_millis(whole_millis(suspended)))
     }

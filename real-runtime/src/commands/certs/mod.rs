@@ -276,8 +276,8 @@ impl<'a> Names<'a> {
     }
 }
 
-/// The subject alternative names of a PEM certificate. Empty if it cannot be parsed, which is no
-/// error because the certificate is about to be replaced.
+/// The subject alternative names of a PEM certificate. Empty if it cannot be parsed, which is not
+/// an error because the certificate is about to be replaced.
 fn names_in(text: &str) -> Vec<String> {
     let Ok((_, pem)) = parse_x509_pem(text.as_bytes()) else { return Vec::new() };
     let Ok(parsed) = pem.parse_x509() else { return Vec::new() };

@@ -8,7 +8,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 /// The loopback addresses at which the nodes of `quorate dev` may serve monitoring: first the
 /// addresses in the configurations under `args.data`, then those derived from `args.port`.
 pub(crate) fn dashboards(args: &DevArgs) -> Vec<SocketAddr> {
-    // Treat an unreadable directory as containing no cluster of this user.
+    // Stop at the first configuration that is missing or unreadable. An unreadable one may belong
+    // to another user's cluster.
     let configs = (1..=u16::MAX).map_while(|number| read_config(&args.data, number).ok().flatten());
     let listed = configs.filter_map(|config| config.monitoring).flat_map(|monitoring| monitoring.listen);
     let listed = listed.filter(Address::is_loopback).filter_map(|address| address.socket_addr());

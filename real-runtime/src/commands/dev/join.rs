@@ -47,8 +47,9 @@ async fn try_reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) -> Result<(), 
     print_line(&replica_count::fault_tolerance(smallest_group.unwrap_or_default()))
 }
 
-/// The replica count after `joined` more nodes have joined. A cluster that has the default for its
-/// size gets the default for the new size. Any other count was chosen by the user, and stays.
+/// The replica count after `joined` more nodes have joined. If the current count is the default for
+/// the cluster's size, the result is the default for the new size. Any other count was chosen by
+/// the user, and stays.
 fn count_after_growth(directory: &Directory, joined: usize) -> u8 {
     let (members, (_, count)) = (directory.members().len(), directory.shape());
     if count == replica_count::default_for(members) {

@@ -101,8 +101,8 @@ pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, 
         return Err(Failure::usage("the centralized architecture has exactly one node; omit --nodes"));
     }
     let founders = founders(args, &folder)?;
-    // All founders must start with the same replica count, so an existing directory keeps its
-    // original count.
+    // All founders must start with the same replica count, so the configurations of an existing
+    // cluster keep their original count.
     let replicas =
         read_config(&folder, 1)?.and_then(|config| config.cluster).map_or(replicas, |old| old.replicas);
     check_joined(args, &folder, found.iter().filter(|node| !founders.contains(node)))?;

@@ -5,7 +5,7 @@
 //! ```text
 //!   quorate invite                      quorate join                            a member
 //!     signs a certificate  ── token ──►   stores the certificate
-//!     key = HMAC(secret, expiry)          proves that it has the key ──────────►  checks the expiry
+//!     key = HMAC(secret, expiry)          proves that it has the key ──────────► checks the expiry
 //!                                         ◄── the secret, passwords, settings, over TLS
 //!                                         does a dry run of its startup
 //!                                         requests to join, as an operator ────►

@@ -54,7 +54,8 @@ const JSON_PREFIX: &str = "# inherited: ";
 const NEEDS_UPGRADE: &str = "upgrade_quorate_to_join = true\n";
 
 const CLIENT_CA: &str = "tls.client_ca";
-/// Inherited although its section is local, because the file may contain revocation lists.
+/// This option's file is inherited although [`LOCAL`] lists its section, because the file may
+/// contain revocation lists.
 const CLUSTER_CA: &str = "cluster.ca";
 
 /// The options and files that a new member inherits.
@@ -70,7 +71,8 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Encodes the settings of `config` for `JoinBundle::rules`. `read` returns the contents of a file.
+    /// Encodes the settings of `config` for `JoinBundle::rules`. `read` returns the contents of a
+    /// file.
     ///
     /// # Errors
     /// If `read` fails.
@@ -93,8 +95,9 @@ impl Settings {
             toml::from_str("tls = { certificate = '', key = '' }").expect("a configuration");
         remove_equal(&mut options, &Table::try_from(defaults).expect("the defaults can be written as TOML"));
 
-        // An older version writes its own [tls] section, which trusts the cluster's CA for clients.
-        // Dropping the connection limit is safe, because it does not affect who may connect.
+        // An older version cannot inherit [tls]. It writes a default section, which trusts the
+        // cluster's CA for clients, so it may join only if this member's section is equivalent. The
+        // comparison ignores `tls.connections_max`, which does not affect who may connect.
         let mut legacy = options.clone();
         remove(&mut legacy, "tls.connections_max");
         let has_default_tls =

@@ -58,8 +58,8 @@ impl HealthReport {
             response.health.clone().unwrap_or_else(|| Health::from_links(*node, directory, is_linked))
         };
         let mut observations: Vec<Health> = responses.iter().map(observe).collect();
-        // The first observation supplies the member list, so put one first that matches the
-        // directory.
+        // The first observation supplies the member list, so sort the observations that agree with
+        // the cluster directory first.
         observations.sort_by_key(|one| !one.members.iter().eq(directory.members().keys()));
         if observations.is_empty() {
             observations.push(Health::from_links(NodeId::default(), directory, |_| false));

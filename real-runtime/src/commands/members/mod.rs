@@ -123,7 +123,8 @@ async fn operate<N: Net + Clone + 'static>(
 }
 
 /// The members at `address`, except leaving ones. An address in `configured` takes precedence,
-/// because the directory keeps the first address of a founder that has moved.
+/// because the cluster directory still lists a founder's original address after the founder has
+/// moved.
 pub(crate) fn members_at(
     address: &Address,
     directory: &Directory,
@@ -137,7 +138,7 @@ pub(crate) fn members_at(
 }
 
 /// Refuses to add a member at the address of another one. The new member could never start, and
-/// would weaken the quorum of its shards.
+/// would reduce the fault tolerance of its shards.
 fn check_address_is_free(
     change: &Change,
     directory: &Directory,

@@ -27,7 +27,8 @@ pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<Join
         if let Some(path) = &config_path {
             config.acl =
                 Source::read(path).and_then(|source| source.parse()).map_err(BundleError::Config)?.acl;
-            // A reload on SIGHUP also refuses to drop all access rules.
+            // An empty list would allow everything on the new node. A reload on SIGHUP refuses it
+            // for the same reason.
             if config.acl.is_empty() && !started_with.acl.is_empty() {
                 return Err(BundleError::RulesRemoved(path.clone()));
             }

@@ -79,7 +79,8 @@ async fn bind_with_retry<N: Net + Clone>(
 ) -> Result<BoundListeners<N::Listener>, Failure> {
     let mut reported = Vec::new();
     loop {
-        // Bind all addresses or none, so that clients are refused rather than left in the backlog.
+        // Bind all addresses or none. A listener kept open during the wait would leave clients
+        // hanging in its listen backlog instead of refusing them.
         match try_bind_all(net, config).await {
             Ok(listeners) => return Ok(listeners),
             Err(BindError::Failed(failure)) => return Err(failure),
@@ -163,7 +164,8 @@ async fn bind_default<L>(
     }
 }
 
-/// Binds `addresses` by calling `bind_one`. `option` names the configuration option, for error messages.
+/// Binds `addresses` by calling `bind_one`. `option` names the configuration option, for error
+/// messages.
 async fn bind<N: Net, L>(
     net: &N,
     addresses: &[Address],

@@ -19,7 +19,8 @@ pub(super) struct ProbeNet {
     /// Whether a node is running on this data directory. If so, bind errors for addresses in use or
     /// privileged ports are ignored.
     is_running: bool,
-    /// The addresses that a real start would hold by now.
+    /// The addresses probed so far. A real start would keep them bound, so an overlapping address
+    /// is reported as in use.
     bound: Rc<RefCell<Vec<SocketAddr>>>,
 }
 

@@ -89,7 +89,8 @@ fn replace_access<S: Stream>(node: &SharedNode<S>, rules: Option<Vec<AclRule>>, 
     let mut node = node.borrow_mut();
     if let Some(rules) = rules {
         if rules.is_empty() && node.has_rules() {
-            // An editor that ran out of disk space may have left an empty file.
+            // The rules may be gone by accident, for example if an editor ran out of disk space and
+            // left an empty file.
             tracing::error!(
                 name: "rules_not_reloaded", target: "auth",
                 "the configuration no longer has access rules, which would allow everything; the previous \
@@ -150,7 +151,8 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
 }
 
 /// Reloads the `[log]` section of the configuration at `path` on every signal. If the file is
-/// unusable, the error is logged and nothing changes. `current` holds the options initially in effect.
+/// unusable, the error is logged and nothing changes. `current` holds the options initially in
+/// effect.
 pub async fn reload_log(mut signal: ReloadSignal, path: PathBuf, mut current: LogOptions) {
     while signal.next().await.is_some() {
         let path = path.clone();

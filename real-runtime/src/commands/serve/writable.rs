@@ -85,8 +85,8 @@ fn can_create_in(directory: &Path) -> io::Result<()> {
 
 fn permits(path: &Path, access: Access) -> io::Result<()> {
     match accessat(CWD, path, access, AtFlags::EACCESS) {
-        // A seccomp filter returns these errors for an unknown system call, so leave the verdict to
-        // the real write.
+        // A seccomp filter returns these errors for an unknown system call, so assume that access
+        // is allowed. The real write reports any failure.
         Ok(()) | Err(Errno::NOSYS | Errno::PERM) => Ok(()),
         Err(error) => Err(error.into()),
     }

@@ -18,7 +18,7 @@ pub(super) struct Messages {
     sent: u64,
 }
 
-/// A client's connection: node, identifier, address.
+/// Identifies a connection by node ID, client identifier and client address.
 type Connection = (u32, String, String);
 
 /// The 99th percentile of the acknowledgement latency, as a histogram bucket bound.

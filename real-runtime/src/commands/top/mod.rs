@@ -1,7 +1,7 @@
 //! `quorate top`: a live terminal view of a cluster.
 //!
-//! One thread [polls](poller) a node every second, and another waits for signals. Their messages and
-//! the user's key presses update the [state], which [screen] renders.
+//! One thread [polls](poller) a node every second, and another waits for signals. Their messages
+//! and the user's key presses update the [state], which [screen] renders.
 
 mod history;
 mod poller;

@@ -85,7 +85,8 @@ fn draw_tables(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
     draw_list(frame, for_list, state, theme);
 }
 
-/// One row per node, at most `rows_max` rows. If not all fit, nodes that are down or broken come first.
+/// One row per node, at most `rows_max` rows. If not all fit, nodes that are down or broken come
+/// first.
 fn node_rows(state: &State, theme: Theme, rows_max: usize) -> Vec<(Style, Vec<Value>)> {
     let mut nodes: Vec<_> = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes).collect();
     let mut more = None;

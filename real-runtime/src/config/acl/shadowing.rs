@@ -49,7 +49,7 @@ fn warning(acl: &[AclRule], index: usize, mut shadows: Vec<usize>) -> String {
 
 /// Whether `wide` matches every request for `action` that `narrow` matches.
 fn covers(wide: &AclRule, narrow: &AclRule, action: Action) -> bool {
-    // A rule with `%u` is skipped for clients without a user name.
+    // A rule with `%u` applies only to clients with a user name, as if it had `user = "*"`.
     let narrow_user = narrow.user.as_deref().or(narrow.filter.contains("%u").then_some("*"));
     // A `*` in the narrow pattern can only be matched by a `*` in the wide one.
     let covers_user = match (wide.user.as_deref(), narrow_user) {
@@ -61,7 +61,8 @@ fn covers(wide: &AclRule, narrow: &AclRule, action: Action) -> bool {
     if !(covers_user && covers_client && wide.action.actions().contains(&action)) {
         return false;
     }
-    // If the name is not a literal, `%u` and `%c` are left in place and match only themselves.
+    // Substitute the user name and client identifier of `narrow` into both filters. If `narrow` has
+    // no literal name, `%u` or `%c` stays in place and matches only itself.
     let user = narrow.only_user().unwrap_or("%u");
     let client = literal(narrow.client.as_deref()).unwrap_or("%c");
     let filter = |rule: &AclRule| rule.filter_for(client, Some(user)).ok().flatten();

@@ -50,7 +50,8 @@ pub fn template() -> String {
     for section in SECTIONS {
         out.push('\n');
         comment(&mut out, &description(section.doc));
-        // A section that is absent by default is commented out, and so is an example.
+        // Comment out sections that are absent by default, and options that have only an example
+        // value.
         let is_present =
             section.name.is_empty() || present.get(section.name).is_some_and(toml::Value::is_table);
         if !section.name.is_empty() {

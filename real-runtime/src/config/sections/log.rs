@@ -6,8 +6,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 use tracing::level_filters::LevelFilter;
 
-/// The log areas, each of which can have its own level. `docs/reference/events.md` lists the area of every
-/// event.
+/// The log areas, each of which can have its own level. `docs/reference/events.md` lists the area
+/// of every event.
 pub const LOG_AREAS: [&str; 9] =
     ["alerts", "auth", "clients", "monitoring", "node", "peers", "shards", "storage", "tls"];
 

@@ -58,7 +58,7 @@ impl<S: Stream> Node<S> {
     /// Answers an admin API request.
     ///
     /// # Errors
-    /// If the core provides no view, or too many traces are active.
+    /// If the core does not provide a [`View`] of its state, or too many traces are active.
     pub(crate) fn inspect(&mut self, request: &ApiRequest) -> Result<Value, RequestError> {
         if let ApiRequest::Trace(filter, after) = request {
             return self.read_trace(filter, *after);

@@ -139,7 +139,7 @@ mod tests {
         let Ok(ApiRequest::Clients(list_query, order)) =
             ApiRequest::parse("/clients?search=a%20b&sort=bytes_sent&limit=9999")
         else {
-            panic!("it is valid")
+            panic!("the request is valid")
         };
         assert_eq!((&*list_query.search, list_query.limit, order), ("a b", 1_000, ClientOrder::BytesSent));
         let filter = ApiRequest::parse("/trace?topic=lab%2F%23&after=7").expect("valid");

@@ -105,7 +105,8 @@ impl Traces {
         let trace = &mut self.0[index];
         trace.last_read_at = now;
         let last = trace.next - 1;
-        // A cursor from an earlier instance of this trace is reset to the start.
+        // A cursor beyond the newest packet dates from before the trace expired and restarted, so
+        // read from the start.
         let after = if after > last { 0 } else { after };
         let unread = trace.packets.iter().filter(|buffered| buffered.number > after);
         let packets: Vec<TimedPacket> = unread

@@ -31,9 +31,9 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 pub struct Membership {
     /// This node's identity.
     pub identity: Identity,
-    /// The configured cluster addresses of the members. They define the membership until the core
-    /// knows it. After that, an address here only overrides the one that the core reports for the
-    /// same member. This node's own address is ignored.
+    /// The configured peer addresses of the members. They serve as the member list until the core
+    /// reports its own. After that, an address here only overrides the one that the core reports
+    /// for the same member. This node's own address is ignored.
     pub addresses: BTreeMap<NodeId, SocketAddr>,
     /// Number of shards in the cluster. 0 if the architecture is not sharded.
     pub shards: u16,
@@ -96,7 +96,7 @@ impl<S: Stream> Node<S> {
     /// Begins the handshake of an accepted connection. Returns `None` if the connection is closed
     /// instead.
     fn accept_peer(&mut self, stream: S, from: SocketAddr) -> Option<ConnectionId> {
-        // Dropping is safe: legitimate members redial.
+        // Closing a connection over the limit is safe, because a member dials again.
         if self.peers.links.inbound_handshakes() + self.peers.released_inbound >= INBOUND_UNLINKED_MAX {
             return None;
         }

@@ -178,8 +178,9 @@ impl<S: Stream> Node<S> {
         connection.waker.clone_from(context.waker());
         self.peers.operate(id, Connection::flush);
         self.run_link_actions();
-        // Read the clock before the socket, so that a process that was suspended consumes the bytes
-        // that arrived meanwhile before it declares the member timed out.
+        // Read the clock before the socket, so that the timeout is checked against a time before
+        // the read. Otherwise, if the process were suspended after the read, the member would time
+        // out although its bytes had arrived.
         let now = self.peers.clock.now();
         if (0..READS_PER_POLL).all(|_| self.poll_read_peer(id, context).is_ready()) {
             // Yield to other connections.

@@ -30,7 +30,8 @@ use std::task::{Poll, Waker};
 /// All other members, and the connections with them.
 pub(super) struct Peers<S> {
     links: Links,
-    /// The clock for `links`. It follows tokio's timers, which are cheaper to set than the node's.
+    /// The clock for `links`. It follows tokio's clock, so converting a deadline to a timer is
+    /// cheaper than with the node's suspend-aware clock.
     clock: Clock,
     /// The current members, without this node.
     members: BTreeMap<NodeId, Member>,
@@ -149,7 +150,8 @@ impl<S: Stream> Node<S> {
     /// connected.
     pub(super) fn send_peer(&mut self, peer: NodeId, frame: Bytes) {
         let peers = &mut self.peers;
-        // During a membership change, the core's view and that of `Links` can briefly differ.
+        // During a membership change, the core can briefly send to a member that `Links` has no
+        // link with.
         let Some(id) = peers.links.send_connection(peer) else { return };
         if !peers.to_flush.contains(&id) {
             peers.to_flush.push(id);
@@ -233,8 +235,8 @@ impl<S: Stream> Node<S> {
 
     fn inbound_failed(&mut self, from: SocketAddr, error: &HandshakeError) {
         let claimed = match error {
-            // Refusals are rate-limited per claimed member if that is a current member. All other
-            // refusals share one limit.
+            // If the dialler claims the ID of a current member, the log line is rate-limited per
+            // member. All other refusals share one limit.
             HandshakeError::Refused { who, .. } => who.filter(|node| self.peers.members.contains_key(node)),
             _ => None,
         };

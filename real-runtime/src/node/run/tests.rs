@@ -76,7 +76,7 @@ async fn packet(stream: &mut impl Stream) -> (u8, Vec<u8>) {
     let mut header = [0; 2];
     stream.read_exact(&mut header).await.expect("a packet");
     let mut body = vec![0; header[1].into()];
-    stream.read_exact(&mut body).await.expect("all of it");
+    stream.read_exact(&mut body).await.expect("the packet body");
     (header[0], body)
 }
 
@@ -97,10 +97,10 @@ fn node_accepts_connect_and_sends_disconnect_on_shutdown() {
         timeout(LONG, run_node(&TokioNet, handles, &mut client))
             .await
             .expect("no timeout")
-            .expect("in order");
+            .expect("a graceful shutdown");
         let Client::Connected(mut stream) = client else { panic!("no shutdown was requested") };
         let (kind, body) = packet(&mut stream).await;
         assert_eq!((kind, body[0]), (0xE0, 0x8B), "DISCONNECT, the server shuts down");
-        assert_eq!(stream.read(&mut [0]).await.expect("in order"), 0, "and no more");
+        assert_eq!(stream.read(&mut [0]).await.expect("end of stream"), 0, "nothing follows DISCONNECT");
     });
 }

@@ -310,9 +310,9 @@ fn concurrent_input_is_batched_into_one_write_per_client() {
                 .expect("no timeout")
                 .expect("the bytes arrive");
         }
-        assert_eq!(*writes.borrow(), 20, "800 pieces to 20 clients");
+        assert_eq!(*writes.borrow(), 20, "one write for each of the 20 clients");
         let turns = fixture.observed.borrow().turns - turns_before;
-        assert!(turns <= 2, "one turn, and one after the credit, not {turns}");
+        assert!(turns <= 2, "{turns} turns: expected one to write and one for `ClientSent`");
     });
 }
 
@@ -396,7 +396,7 @@ fn close_flushes_the_outbox_first() {
             }
         };
         timeout(LONG, ended).await.expect("the task ends with the stream");
-        assert!(fixture.observed.borrow().closed.is_empty(), "the core knew already");
+        assert!(fixture.observed.borrow().closed.is_empty(), "the core closed the connection itself");
     });
 }
 
@@ -414,7 +414,7 @@ fn close_times_out_if_the_client_does_not_read() {
         let begun = tokio::time::Instant::now();
         while fixture.node.borrow().connections() > 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
-            assert!(begun.elapsed() < LONG, "never given up");
+            assert!(begun.elapsed() < LONG, "the close did not time out");
         }
         assert!(begun.elapsed() >= CLOSE_TIMEOUT, "the close timeout has elapsed");
     });
@@ -564,8 +564,8 @@ fn password_check_is_skipped_for_closed_connection() {
         let ask_and_close = |_: Instant, input: &Input, out: &mut Vec<Output>| {
             if let Input::ClientOpened { conn, .. } = input {
                 let conn = *conn;
-                // If the second client's password were checked, its answer would come before the
-                // third's, and would be a different one.
+                // The second client is an unknown user. If its password were checked, a refusal
+                // would arrive before the third client's decision.
                 let user = if conn == ConnId(2) { "bob" } else { "alice" };
                 out.push(Output::Authenticate { conn, credentials: credentials(Some(user)) });
                 if conn == ConnId(2) {

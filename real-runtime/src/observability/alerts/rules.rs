@@ -46,8 +46,8 @@ const LAG_ALERT_DELAY: Duration = Duration::from_secs(30);
 /// Maximum number of characters of a client identifier that an alert shows.
 const CLIENT_CHARACTERS_MAX: usize = 64;
 
-/// Evaluates all rules on node `own`, and returns the conditions that hold for it or for other
-/// nodes.
+/// Evaluates all rules on node `own`, and returns the conditions that hold. They may concern `own`,
+/// another node or the whole cluster.
 pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -> Vec<Condition> {
     let mut conditions = Vec::new();
     let here = || format!("node {own}");

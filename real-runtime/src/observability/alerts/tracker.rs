@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// notifications for a flapping condition.
 const RESOLVE_DELAY: Duration = Duration::from_secs(10);
 
-/// The conditions that hold or have recently cleared, by alert name and subject.
+/// The conditions that hold or have recently cleared, by alert name and affected node.
 #[derive(Debug, Default)]
 pub(crate) struct AlertTracker(BTreeMap<(&'static str, String), Entry>);
 

@@ -38,8 +38,8 @@ struct Control {
 pub fn start(options: &LogOptions) {
     let is_json = Arc::new(AtomicBool::new(options.format == LogFormat::Json));
     let (filter, handle) = reload::Layer::new(targets(options.level));
-    // Ignore write errors, such as a closed pipe. Reporting them on the same stream would terminate
-    // the process.
+    // Ignore write errors, such as a closed pipe. The layer would report them on standard error
+    // too, and panic when that write fails.
     let lines = layer()
         .with_writer(io::stderr)
         .with_ansi(false)

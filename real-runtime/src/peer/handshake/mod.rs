@@ -44,12 +44,13 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The node ID with which an admin client dials. No member has this ID.
 pub const OPERATOR: NodeId = NodeId(0);
 
-/// The node ID with which an invited node dials. Its `life` field holds the invitation's expiry in
-/// Unix seconds, and its secret is the invitation key for that expiry.
+/// The node ID with which an invited node dials. In that node's [`Identity`], `life` holds the
+/// invitation's expiry in Unix seconds instead of a boot epoch, and `secret` is the key from the
+/// invitation token.
 pub const INVITED: NodeId = NodeId(u32::MAX);
 
 /// A wildcard target with which an admin client or invited node accepts whichever member answers.
-/// The first release refuses it.
+/// Members that run the first released version refuse this target.
 pub const ANY_NODE: NodeId = NodeId(0);
 
 /// This node's identity in the handshake.
@@ -152,8 +153,8 @@ where
 }
 
 /// Performs the acceptor's side of the handshake and returns the dialler's identity. `nonce` must
-/// be fresh and random. `min_boot_epoch` returns the highest boot epoch seen from a member, or `None`
-/// for a non-member. The boot epoch of [`OPERATOR`] is not checked.
+/// be fresh and random. `min_boot_epoch` returns the highest boot epoch seen from a member, or
+/// `None` for a non-member. The boot epoch of [`OPERATOR`] is not checked.
 ///
 /// # Errors
 /// If either side refuses the other, or the connection fails. The connection is unusable

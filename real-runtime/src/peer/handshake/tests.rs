@@ -99,7 +99,7 @@ fn admin_needs_the_secret_but_no_boot_epoch() {
     let operator = Identity { life: 0, ..member(OPERATOR.0) };
     let (to_two, to_operator) = handshake_as(&operator, &member(2), 2, 5);
     assert_eq!(to_two.expect("a member"), Peer { node: NodeId(2), life: 5 });
-    assert_eq!(to_operator.expect("it knows the secret"), Peer { node: OPERATOR, life: 0 });
+    assert_eq!(to_operator.expect("the admin client knows the secret"), Peer { node: OPERATOR, life: 0 });
     let without_secret = Identity { secret: secret("another secret of some length"), ..operator };
     assert_eq!(refused(handshake(&without_secret, &member(2))), ("the dialler", Refusal::WrongSecret));
 }
@@ -115,7 +115,7 @@ fn invitation_is_accepted_until_it_expires() {
     let never = u64::MAX;
     let (to_two, to_invited) = handshake_as(&invited(never), &member(2), ANY_NODE.0, 0);
     assert_eq!(to_two.expect("a member").life, 5);
-    assert_eq!(to_invited.expect("it was invited"), Peer { node: INVITED, life: never });
+    assert_eq!(to_invited.expect("the invitation is valid"), Peer { node: INVITED, life: never });
     assert_eq!(refused(handshake(&invited(1_000), &member(2))), ("the dialled", Refusal::Expired));
     let longer = Identity { life: never, ..invited(1_000) };
     assert_eq!(refused(handshake(&longer, &member(2))), ("the dialler", Refusal::WrongSecret));
@@ -256,7 +256,7 @@ async fn both<A: Future, B: Future>(one: A, two: B) -> (A::Output, B::Output) {
         if of_one.is_some() && of_two.is_some() { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
-    (of_one.expect("it has ended"), of_two.expect("it has ended"))
+    (of_one.expect("the future completed"), of_two.expect("the future completed"))
 }
 
 /// Replays recorded handshake bytes to member 2.
@@ -341,7 +341,11 @@ fn malformed_input_is_rejected_without_a_reply() {
             let outcome = accept(&mut far, &member(2), [2; 32], |_| Some(0)).await;
             assert!(matches!(outcome, Err(HandshakeError::Nonsense)), "{outcome:?}");
             drop(far);
-            assert_eq!(near.read(&mut [0; 1]).await.expect("the end"), 0, "no word");
+            assert_eq!(
+                near.read(&mut [0; 1]).await.expect("end of stream"),
+                0,
+                "the acceptor sends no reply"
+            );
         });
     }
 }

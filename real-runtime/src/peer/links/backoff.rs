@@ -12,8 +12,9 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Backoff {
     delay: Duration,
-    /// Whether one delay may be skipped because the member has dialled this node. Without this
-    /// limit, two members whose connections keep failing would trigger each other's dials forever.
+    /// Whether one delay may be skipped because the member has dialled this node. Only one skip is
+    /// allowed, because otherwise two members whose connections keep failing would trigger each
+    /// other's dials forever.
     pub(super) may_skip: bool,
 }
 

@@ -14,9 +14,12 @@ use bytes::Bytes;
 /// How often a keep-alive is sent on an outbound connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long an outbound connection may stay unpaired, plus the time that dialling it took. The
-/// member may have paired it with a half-open connection, and its keep-alives would keep that link
-/// up forever. With the dial time added, two members with slow resolvers still overlap.
+/// How long an outbound connection may stay unpaired. The timeout is needed because the member may
+/// have paired this connection with a half-open one, and this node's keep-alives would then keep
+/// the member's broken link up forever.
+///
+/// The duration of the dial is added to the timeout, so that two members with slow DNS lookups
+/// still have both connections open at the same time.
 const PAIRING_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// An unpaired connection is not read once it holds this many bytes of frames.

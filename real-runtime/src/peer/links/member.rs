@@ -11,7 +11,8 @@ const STABLE_LINK_DURATION: Duration = Duration::from_secs(1);
 /// The link state for one other member.
 #[derive(Debug)]
 pub(super) struct Member {
-    /// The highest boot epoch seen from the member. Both established connections belong to it.
+    /// The highest boot epoch seen from the member. Both established connections lead to the
+    /// process with this boot epoch.
     pub(super) boot_epoch: u64,
     pub(super) outbound: Outbound,
     /// The established connection that the member has dialled.
@@ -26,7 +27,7 @@ pub(super) struct Member {
     rng: Rng,
 }
 
-/// The connection that this node dials. There is one at a time.
+/// The state of this node's outbound connection to a member. There is at most one at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outbound {
     Waiting { until: Instant },

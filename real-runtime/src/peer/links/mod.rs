@@ -13,8 +13,8 @@
 //! Safety: frames are delivered only between `Up` and `Down`, a connection belongs to at most one
 //! such period, and both connections of a link lead to the same boot epoch of the member.
 //!
-//! Liveness: every connection that is not part of a link has a timeout or proves that its dialler
-//! is alive, and every dial that ends is followed by another one after a backoff.
+//! Liveness: a connection that is not part of a link times out unless its dialler keeps sending on
+//! it, and every dial that ends is followed by another one after a backoff.
 
 mod api;
 mod backoff;
@@ -127,7 +127,8 @@ impl Links {
         member.forget_at = None;
     }
 
-    /// Stops dialling `peer` and accepting its connections. Its link stays open for `REMOVAL_GRACE_PERIOD`.
+    /// Stops dialling `peer` and accepting its connections. Its link stays open for
+    /// `REMOVAL_GRACE_PERIOD`.
     pub(crate) fn remove_member(&mut self, now: Instant, peer: NodeId) {
         self.cancel_dial(now, peer);
         if let Some(member) = self.members.get_mut(&peer) {
@@ -306,8 +307,9 @@ impl Links {
         if dial.is_none() && (peer == OPERATOR || (peer == INVITED && member.is_none())) {
             return self.release(id, Release::Operator(peer));
         }
-        // A member dials one connection at a time, so it has abandoned any connection accepted
-        // before the latest one, even if that older handshake completes only now.
+        // A member dials one connection at a time. So if this node accepted `id` before the
+        // member's latest established connection, the member has abandoned `id`, even though its
+        // handshake completes only now.
         let is_superseded = |member: &Member| dial.is_none() && id < member.inbound_latest;
         let Some(member) = member.filter(|member| boot_epoch >= member.boot_epoch && !is_superseded(member))
         else {

@@ -90,7 +90,7 @@ mod tests {
             handles.set_dirty(&name(number), false);
         }
         handles.remove(&name(0));
-        handles.get(dir.path(), &name(0)).expect("it is there");
+        handles.get(dir.path(), &name(0)).expect("the file exists");
         assert_eq!(handles.files.len(), CACHED_MAX);
         assert!(handles.files.contains_key(&name(0)) && !handles.files.contains_key(&name(1)));
     }

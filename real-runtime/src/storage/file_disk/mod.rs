@@ -96,7 +96,8 @@ impl FileDisk {
         &self.folder
     }
 
-    /// Calls `prepare_for_writes` and maps its error to a `DiskError`. Must precede every modification.
+    /// Calls `prepare_for_writes` and maps its error to a `DiskError`. Must precede every
+    /// modification.
     fn prepare_for(&mut self, call: &'static str, name: &str) -> Result<(), DiskError> {
         self.prepare_for_writes().map_err(|error| {
             let (file, reason) = (name.to_owned(), error.to_string());
@@ -214,7 +215,7 @@ impl Disk for FileDisk {
 
     fn sync_dir(&mut self) -> Result<(), DiskError> {
         self.prepare_for("sync_dir", ".")?;
-        let folder = self.dir_file.as_ref().expect("the lock is held");
+        let folder = self.dir_file.as_ref().expect("`prepare_for` opened the directory");
         folder.sync_all().map_err(|error| failed("sync_dir", ".", &error))
     }
 

@@ -99,13 +99,13 @@ fn lazy_write_is_synced_by_its_deadline_or_with_an_urgent_write() {
     let begun = Instant::now();
     let lazy = fixture.write(10, false);
     assert_eq!(fixture.report().expect("the disk works").persisted, Some(lazy));
-    assert!(begun.elapsed() >= LAZY, "not at once");
+    assert!(begun.elapsed() >= LAZY, "a non-urgent write is delayed");
     fixture.thread.close().expect("the disk works");
     // On its own, the lazy write would be synced later than this test waits.
     let mut fixture = Fixture::with_delay(Memory::default(), 1 << 20, 2 * LONG);
     fixture.write(10, false);
     let urgent = fixture.write(10, true);
-    assert_eq!(fixture.report().expect("the disk works").persisted, Some(urgent), "with the urgent one");
+    assert_eq!(fixture.report().expect("the disk works").persisted, Some(urgent), "one sync covers both");
     fixture.thread.close().expect("the disk works");
 }
 
@@ -133,7 +133,7 @@ fn sync_failure_is_permanent() {
     fixture.write(10, true);
     assert!(matches!(fixture.report(), Err(StorageError::Wal(_))));
     fixture.write(10, true);
-    assert!(matches!(fixture.report(), Err(StorageError::Wal(_))), "the state persists");
+    assert!(matches!(fixture.report(), Err(StorageError::Wal(_))), "the failure is permanent");
     assert!(matches!(fixture.thread.close(), Err(StorageError::Wal(_))));
 }
 

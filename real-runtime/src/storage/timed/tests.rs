@@ -50,7 +50,7 @@ impl Fixture {
 
 /// The elapsed time in whole milliseconds, because a simulated task takes a little time too.
 fn elapsed(since: Instant) -> Duration {
-    Duration::from_millis(u64::try_from(since.elapsed().as_millis()).expect("not long"))
+    Duration::from_millis(u64::try_from(since.elapsed().as_millis()).expect("the duration fits in u64"))
 }
 
 #[test]
@@ -60,11 +60,11 @@ fn writes_during_a_sync_are_batched_into_the_next() {
         let mut fixture = Fixture::new(disk.clone(), 1 << 20);
         let (begun, before) = (Instant::now(), disk.syncs.load(Ordering::SeqCst));
         fixture.write(10, true);
-        assert!(tokio::time::timeout(SYNC / 2, fixture.report()).await.is_err(), "not yet");
-        assert_eq!(disk.syncs.load(Ordering::SeqCst), before, "a crash now would lose it");
+        assert!(tokio::time::timeout(SYNC / 2, fixture.report()).await.is_err(), "the sync is in progress");
+        assert_eq!(disk.syncs.load(Ordering::SeqCst), before, "the write is not durable yet");
         fixture.write(10, true);
         fixture.write(10, false);
-        assert_eq!(fixture.storage.wal.last_lsn(), Lsn(1), "the running sync must not save these");
+        assert_eq!(fixture.storage.wal.last_lsn(), Lsn(1), "nothing is appended during a sync");
         assert_eq!((fixture.persisted().await, elapsed(begun)), (Some(1), SYNC));
         assert_eq!((fixture.persisted().await, elapsed(begun)), (Some(3), 2 * SYNC));
     });

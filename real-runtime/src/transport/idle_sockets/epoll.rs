@@ -112,10 +112,10 @@ mod tests {
     fn parked_socket_is_returned_with_its_unread_data() {
         run(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            let mut idle_sockets = EpollIdleSockets::new().expect("a file");
+            let mut idle_sockets = EpollIdleSockets::new().expect("an epoll instance");
             let mut clients = Vec::new();
             for number in 1..=3 {
-                let address = listener.local_addr().expect("it is bound");
+                let address = listener.local_addr().expect("the listener is bound");
                 clients.push(TcpStream::connect(address).await.expect("the listener accepts"));
                 let (socket, _) = listener.accept().await.expect("a client");
                 assert!(matches!(

@@ -21,7 +21,7 @@ const BACKOFF_SAMPLES_MIN: u32 = 50;
 const BACKOFF_SAMPLES_MAX: u32 = 1_500;
 /// Two threads count as balanced if the ratio of their CPU usage is at least this.
 const BALANCED_RATIO: f64 = 0.9;
-/// Number of samples to skip once the search oscillates by a single socket.
+/// Number of samples without migration once the balancer only moves a single socket back and forth.
 const COOLDOWN_SAMPLES: u32 = 25;
 
 /// The state of the load balancer.
@@ -33,8 +33,8 @@ pub(super) struct Balance {
     /// Length of the next backoff, in samples.
     backoff: u32,
     latest: Option<Migration>,
-    /// Whether the search has overshot since the threads were last balanced, so that the step size
-    /// is now shrinking.
+    /// Whether a migration has moved too many sockets since the threads were last balanced. If so,
+    /// the number of sockets per migration is halved with each sample instead of doubled.
     is_narrowed: bool,
     cooldown: u32,
 }
@@ -44,7 +44,8 @@ pub(super) struct Balance {
 enum State {
     /// Only the node's thread serves sockets. Offloading is not retried for `backoff` samples.
     Disabled { backoff: u32 },
-    /// Offloading is active. `low_samples` counts the consecutive samples below `WORTHWHILE_USAGE_MIN`.
+    /// Offloading is active. `low_samples` counts the consecutive samples below
+    /// `WORTHWHILE_USAGE_MIN`.
     Enabled { low_samples: u32 },
 }
 
@@ -85,12 +86,14 @@ impl Balance {
         }
     }
 
-    /// Takes a sample, `time` after the previous one, and plans the next migration. `node_thread` and
-    /// `io_threads` are the threads' cumulative CPU times, zero for a thread not yet started. `left` is
-    /// the unused count of the previous [`Migration`].
+    /// Takes a sample, `time` after the previous one, and plans the next migration. `node_thread`
+    /// and `io_threads` are the threads' cumulative CPU times, zero for a thread not yet started.
+    /// `left` is the number of sockets that the previous [`Migration`] allowed but that did not
+    /// move.
     ///
-    /// The count doubles with each sample until it overshoots, and is then halved, as in a binary
-    /// search. This balances a thousand sockets in a few seconds, whatever their individual load.
+    /// The number of sockets to migrate doubles with each sample until the imbalance reverses, and
+    /// is then halved, as in a binary search. This balances a thousand sockets in a few seconds,
+    /// whatever their individual load.
     pub(super) fn sample(
         &mut self,
         time: Duration,
@@ -123,7 +126,8 @@ impl Balance {
                 return None;
             }
             Some(count) => {
-                // A step of one socket in the same direction was not enough: widen the search.
+                // Keep halving, unless a step of one socket in the same direction was not enough.
+                // In that case the count starts doubling again.
                 self.is_narrowed = !is_same_direction || count > 1;
                 (count / 2).max(1)
             }

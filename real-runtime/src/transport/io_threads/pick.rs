@@ -1,8 +1,8 @@
 //! Selects the sockets to migrate by sampling the active ones at even intervals.
 //!
-//! Sockets are offered in order of use, so consecutive ones are often subscribers of the same
-//! topic. Migrating the first few would put each message's whole fan-out on one thread while the
-//! other waits.
+//! A socket is *offered* for migration after each read or write, so consecutive ones are often
+//! subscribers of the same topic. Migrating the first few would put each message's whole fan-out on
+//! one thread while the other waits.
 
 /// The picks are spread over the first `1 / PARTS` of the balancer's sampling interval, so that the
 /// next sample reflects most of their effect.

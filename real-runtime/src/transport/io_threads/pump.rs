@@ -186,8 +186,8 @@ impl Future for Pump {
         if end.pipe.is_proxy_dropped.load(Ordering::Acquire) {
             return Poll::Ready(());
         }
-        // While output is blocked, postpone the recall and keep reading: the client may not read
-        // until it has finished writing.
+        // If the node's thread has requested the socket back, return it only once all output is
+        // sent. Keep reading until then: the client may not read until it has finished writing.
         if is_all_sent && end.pipe.is_recalled.load(Ordering::Acquire) {
             if end.is_unread() {
                 return Poll::Pending;

@@ -170,7 +170,7 @@ fn idle_offloaded_socket_is_recalled_and_parked() {
     run(async {
         let (_client, stream, _threads) = offloaded_connection().await;
         let mut idle_sockets =
-            crate::transport::idle_sockets::epoll::EpollIdleSockets::new().expect("a file");
+            crate::transport::idle_sockets::epoll::EpollIdleSockets::new().expect("an epoll instance");
         let ParkOutcome::NotYet(mut stream) = idle_sockets.put(ConnId(1), stream) else {
             panic!("the socket is offloaded")
         };

@@ -12,8 +12,8 @@ use tokio::net::TcpStream;
 /// The stream type that can be offloaded.
 pub(super) type Socket = SecureStream<TcpStream>;
 
-/// Deregisters a stream for transfer, and returns its admission permit (`Permit`) separately. Returns
-/// the stream as the error if its kind cannot migrate or no file descriptor is available.
+/// Deregisters a stream for transfer, and returns its admission permit separately. Returns the
+/// stream as the error if its kind cannot migrate or no file descriptor is available.
 pub(super) fn pack(
     stream: SecureStream<TcpStream>,
 ) -> Result<(SocketInTransit<Socket>, Option<Permit>), SecureStream<TcpStream>> {
@@ -27,7 +27,8 @@ pub(super) fn pack(
                 return Err(SecureStream::Accepted(accepted));
             };
             let Accepted { mut stream, user, peer_certificate, permit } = *accepted;
-            // A TLS stream must always contain a socket, so it travels with a placeholder.
+            // A TLS stream must always contain a socket, so it holds a placeholder while its real
+            // socket is deregistered.
             let socket = std::mem::replace(stream.get_mut().0, placeholder_socket).into_std();
             let unpack = move || {
                 *stream.get_mut().0 = TcpStream::from_std(socket?)?;

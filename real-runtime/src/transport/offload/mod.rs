@@ -1,5 +1,5 @@
-//! Socket offloading: the interface of a pool of I/O threads, and the pipe that connects an offloaded
-//! socket to its connection. The pool itself is in `io_threads`.
+//! Socket offloading: the interface of a pool of I/O threads, and the pipe that connects an
+//! offloaded socket to its connection. The pool itself is in `io_threads`.
 
 #[cfg(not(madsim))]
 pub(super) mod pipe;

@@ -28,7 +28,8 @@ impl<S: Unpin> SocketProxy<S> {
         SocketProxy { pipe, wake_queue, returned_socket: None }
     }
 
-    /// Whether the socket is on the thread that `wake_queue` leads to, and has not been recalled.
+    /// Whether the I/O thread that `wake_queue` wakes serves the socket, and the node's thread has
+    /// not requested the socket back.
     pub(crate) fn is_served_by(&self, wake_queue: &Rc<WakeQueue<S>>) -> bool {
         Rc::ptr_eq(&self.wake_queue, wake_queue) && !self.pipe.is_recalled.load(Ordering::Relaxed)
     }

@@ -2,7 +2,7 @@
 //! with the address of the real client.
 //!
 //! ```text
-//! version 1     PROXY TCP4 192.0.2.7 192.0.2.1 51000 1883\r\n      the client's address is the first
+//! version 1     PROXY TCP4 192.0.2.7 192.0.2.1 51000 1883\r\n   the client's address is first
 //! version 2     12 bytes   \r\n\r\n\0\r\nQUIT\n
 //!               1 byte     0x20: from the proxy (LOCAL)   0x21: for a client (PROXY)
 //!               1 byte     0x11: TCP over IPv4   0x21: TCP over IPv6   others: no usable address

@@ -10,8 +10,8 @@ use x509_parser::prelude::{FromDer as _, X509Version};
 /// The user name in a client certificate: the common name (CN) of its subject.
 ///
 /// # Errors
-/// If the certificate has no valid user name. Several different common names are ambiguous: CAs
-/// order them either way, and one may be a group, as in `CN=Users,CN=carol`.
+/// If the certificate has no valid user name. Several different common names are ambiguous: CAs do
+/// not agree on their order, and one of them may name a group, as in `CN=Users,CN=carol`.
 pub(super) fn user(certificate: &CertificateDer<'_>) -> Result<Box<str>, InvalidCertificate> {
     let parsed = parse(certificate)?;
     let mut names = parsed.subject().iter_common_name().map(|name| name.as_str().ok());

@@ -8,7 +8,8 @@ use rustls::pki_types::ServerName;
 use std::io;
 use tokio_rustls::{TlsConnector, client};
 
-/// Performs the handshake with the member at `address`, and checks that its certificate is not revoked.
+/// Performs the handshake with the member at `address`, and checks that its certificate is not
+/// revoked.
 pub(crate) async fn connect<S: Stream>(
     connector: &TlsConnector,
     keys: &Keys,

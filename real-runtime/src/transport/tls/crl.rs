@@ -131,7 +131,7 @@ impl Revocations {
     /// # Errors
     /// If a CRL is damaged, wrongly signed or indirect.
     pub(crate) fn of(lists: &[Crl], cas: &[CertificateDer<'_>]) -> Result<Self, TlsConfigError> {
-        // A certificate that cannot be parsed verifies no list.
+        // Skip CA certificates that cannot be parsed, since they cannot verify a CRL's signature.
         let cas: Vec<_> = cas.iter().filter_map(|ca| certificate::parse(ca).ok()).collect();
         let mut revocations = Revocations::default();
         for list in lists {
@@ -177,9 +177,9 @@ impl Revocations {
 
 /// The serial number under which a CRL lists the key with this `SubjectPublicKeyInfo`.
 ///
-/// A renewal keeps the key and changes the serial number, and `quorate certs` does not record earlier
-/// serial numbers. An entry for the key revokes all of these certificates. The derivation is a stored
-/// format and must not change.
+/// A renewal keeps the key and changes the serial number, and `quorate certs` does not record
+/// earlier serial numbers. An entry for the key revokes all of these certificates. The derivation
+/// is a stored format and must not change.
 pub(crate) fn key_serial(public_key: &[u8]) -> Vec<u8> {
     let mut serial = Sha256::digest(public_key)[..SERIAL_BYTES_MAX].to_vec();
     // Positive and without a leading zero, so that DER encodes exactly these bytes.

@@ -35,8 +35,8 @@ pub enum InvalidCertificate {
     InvalidCommonName(String),
 }
 
-/// The reason why certificates, keys or certificate revocation lists (CRLs) cannot be loaded. A path
-/// in a variant names the file at fault.
+/// The reason why certificates, keys or certificate revocation lists (CRLs) cannot be loaded. A
+/// path in a variant names the file at fault.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsConfigError {

@@ -109,10 +109,12 @@ impl Keys {
         )
     }
 
-    /// Registers the certificate of a peer whose handshake with the configuration `used` is complete.
+    /// Registers the certificate of a peer whose handshake with the configuration `used` is
+    /// complete.
     ///
-    /// A resumed handshake restores the certificate from a ticket without verifying it, and a reload
-    /// may have overtaken a slow handshake. In both cases the certificate is verified here.
+    /// A resumed handshake restores the certificate from a ticket without verifying it, and a
+    /// reload may have replaced `used` during a slow handshake. In both cases the certificate is
+    /// verified here.
     pub(super) fn admit(
         &self,
         peer_kind: PeerKind,
@@ -194,7 +196,7 @@ impl KeyFiles {
         }
     }
 
-    /// Fails if no CA is configured, because every certificate then has an unknown issuer.
+    /// The verifier for `peer_kind`. Fails with `UnknownIssuer` if no CA is configured.
     fn verifier(&self, peer_kind: PeerKind) -> Result<&Verifier, Error> {
         let verifier = self.server(peer_kind).and_then(|server| server.verifier.as_deref());
         verifier.ok_or(CertificateError::UnknownIssuer.into())
@@ -276,7 +278,8 @@ pub(super) fn trust_anchors(
         }
         trusted.push((der, certificate::parse(der).map_err(unreadable)?));
     }
-    // rustls trusts each root without looking at its issuer.
+    // rustls trusts each root without checking its issuer, so also remove every CA that a revoked
+    // CA has issued, directly or indirectly.
     let mut revoked: Vec<_> = trusted.extract_if(.., |(_, ca)| revocations.has(ca)).collect();
     while let Some((_, above)) = revoked.pop() {
         let is_below = |ca: &X509Certificate<'_>| {

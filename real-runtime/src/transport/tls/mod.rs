@@ -1,7 +1,7 @@
 //! TLS between clients and a node, and between members of a cluster.
 //!
-//! [`Keys`] holds the node's certificates, which can be reloaded without closing connections. Either
-//! all members of a cluster use TLS between them, or none does.
+//! [`Keys`] holds the node's certificates, which can be reloaded without closing connections.
+//! Either all members of a cluster use TLS between them, or none does.
 
 mod accept;
 mod certificate;

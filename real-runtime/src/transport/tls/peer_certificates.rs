@@ -80,8 +80,8 @@ impl PeerCertificate {
 }
 
 impl Registry {
-    /// Registers a connection whose `chain` has just passed `verifier`. It stays registered as long as
-    /// the returned value lives.
+    /// Registers a connection whose `chain` has just passed `verifier`. It stays registered as long
+    /// as the returned value lives.
     pub(super) fn add(
         &mut self,
         peer_kind: PeerKind,

@@ -43,7 +43,7 @@ fn added_member_is_dialled_and_removed_member_is_disconnected() {
             Notification::Frame(1, Bytes::from_static(b"you have left")),
             Notification::Down(1),
         ];
-        assert_eq!(two.notifications(), expected, "what it is told last it hears");
+        assert_eq!(two.notifications(), expected, "a removed member receives the last frame");
         one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
         one.say(2, &[Bytes::from_static(b"late")]);
         let mut line = net.connect(addresses(1)[&NodeId(1)]).await.expect("the listener accepts");
@@ -76,7 +76,7 @@ fn latest_address_is_dialled_unless_overridden_by_configuration() {
         name(&one, 1, &[(1, port(1)), (2, port(9))]);
         name(&one, 2, &[(1, port(1)), (2, 7_100)]);
         one.until_up(2, 1).await;
-        // Member 2 has another address for member 1 in its own configuration.
+        // Member 2 ignores the wrong address of member 1, because its configuration overrides it.
         name(&two, 2, &[(1, port(9)), (2, port(9))]);
         name(&one, 3, &[(1, port(1)), (2, port(9))]);
         one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;

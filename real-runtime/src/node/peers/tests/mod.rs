@@ -244,10 +244,11 @@ fn members_link_over_loopback_sockets() {
         let one = Member::start_on(&TokioNet, first, 1, 1, &addresses);
         let two = Member::start_on(&TokioNet, second, 2, 1, &addresses);
         one.until_up(2, 1).await;
-        // The link may come up on this side first. Frames sent in that interval are buffered.
+        // The link may come up at member 1 first. Member 2 buffers the frames until its side is up
+        // too.
         one.say(2, &frames());
         two.until("all frames", |notifications| notifications.len() > frames().len()).await;
-        assert_eq!(two.notifications()[0], Notification::Up(1), "never a frame before");
+        assert_eq!(two.notifications()[0], Notification::Up(1), "no frame precedes `Up`");
     });
 }
 
@@ -272,7 +273,7 @@ fn broken_connection_takes_the_link_down_and_members_reconnect() {
             Notification::Up(1),
             Notification::Frame(1, Bytes::from_static(b"new")),
         ];
-        assert_eq!(two.notifications(), expected, "what was said without a link is lost");
+        assert_eq!(two.notifications(), expected, "frames sent without a link are lost");
     });
 }
 
@@ -301,7 +302,7 @@ fn full_send_queue_closes_the_link() {
         let frame = Bytes::from(vec![1; QUEUE_BYTES_MAX / 4]);
         one.say(2, &vec![frame.clone(); 3]);
         sleep(Duration::from_millis(20)).await;
-        assert_eq!(one.notifications(), [Notification::Up(2)], "the queue holds this much");
+        assert_eq!(one.notifications(), [Notification::Up(2)], "three frames fit in the queue");
         one.say(2, &vec![frame; 2]);
         one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
         way.set(&way.clogged, false);
@@ -331,7 +332,7 @@ fn storage_backpressure_pauses_peer_reads_without_timeout() {
         sleep(KEEP_ALIVE_TIMEOUT + Duration::from_millis(500)).await;
         assert_eq!(two.notifications(), [Notification::Up(1)]);
         two.disk.full.set(false);
-        two.disk.waker.borrow().as_ref().expect("it is polled").wake_by_ref();
+        two.disk.waker.borrow().as_ref().expect("the storage was polled").wake_by_ref();
         two.until("the frame", |notifications| notifications.len() > 1).await;
         assert_eq!(two.notifications()[1], Notification::Frame(1, Bytes::from_static(b"x")));
     });
@@ -409,8 +410,10 @@ fn both_directions_share_the_lower_nodes_connection_if_supported() {
                 tested < other
             );
             one.say(other, &["back".into()]);
-            let received =
-                timeout(LONG, read_frame(send_connection)).await.expect("no timeout").expect("it is open");
+            let received = timeout(LONG, read_frame(send_connection))
+                .await
+                .expect("no timeout")
+                .expect("the connection is open");
             assert_eq!(received.as_deref(), Some(b"back".as_slice()));
         });
     }

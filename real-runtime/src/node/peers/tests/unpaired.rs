@@ -38,7 +38,7 @@ fn an_inbound_connection_that_has_ended_is_not_paired() {
             let one = Member::start(&net, 1, 1, &addresses(2)).await;
             let mut stale = dial_one(&net).await;
             stale.write_all(last_bytes).await.expect("the buffer has space");
-            stale.shutdown().await.expect("it is open");
+            stale.shutdown().await.expect("the connection is open");
             until_closed(&mut stale).await;
             let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
             let _outbound = answer_one(&mut listener).await;
@@ -59,11 +59,11 @@ fn early_frames_are_held_up_to_a_bound_and_delivered_after_peer_up() {
         let frame = [&1_000_u32.to_le_bytes()[..], &[7; 1_000]].concat();
         let frames = frame.repeat(1_000);
         let mut writing = Box::pin(inbound.write_all(&frames));
-        assert!(timeout(Duration::from_millis(100), &mut writing).await.is_err(), "it stops reading");
+        assert!(timeout(Duration::from_millis(100), &mut writing).await.is_err(), "the node stops reading");
         assert_eq!(one.notifications(), []);
         let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
         let _outbound = answer_one(&mut listener).await;
-        timeout(LONG, writing).await.expect("it reads again").expect("it is open");
+        timeout(LONG, writing).await.expect("the node resumes reading").expect("the connection is open");
         one.until("all frames", |notifications| notifications.len() > 1_000).await;
         let mut expected = vec![Notification::Frame(2, vec![7; 1_000].into()); 1_001];
         expected[0] = Notification::Up(2);
@@ -96,7 +96,7 @@ fn a_member_whose_links_fail_at_once_is_dialled_with_backoff() {
             let _outbound = answer_one(&mut listener).await;
             one.until_up(2, links).await;
         }
-        // In simulated time. From the sixth delay on, each is at least half a second.
+        // From the sixth dial on, each backoff delay is at least half a second of virtual time.
         assert!(begun.elapsed() >= Duration::from_secs(6), "{:?}", begun.elapsed());
     });
 }

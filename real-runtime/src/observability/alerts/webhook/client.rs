@@ -47,8 +47,8 @@ pub(super) enum AttemptError {
 
 /// Posts the JSON text `body`, through the proxy that `proxy_for` selects. Blocks the thread.
 ///
-/// Redirects are followed here, because ureq repeats a redirected POST as a GET without the body. The
-/// alert would be lost with the status 200.
+/// Redirects are followed here, because ureq repeats a redirected POST as a GET without the body.
+/// The server would then answer 200 without having received the alert.
 pub(super) fn post(
     mut url: WebhookUrl,
     body: &str,

@@ -20,8 +20,8 @@ pub(super) struct InvalidProxy {
 /// The proxy for `url`, or `None` for a direct connection. `environment` looks up a variable.
 ///
 /// # Errors
-/// If the variable that applies is not the URL of an HTTP proxy. Its value may hold a password and is
-/// not shown.
+/// If the variable that applies is not the URL of an HTTP proxy. Its value may hold a password and
+/// is not shown.
 pub(super) fn select(
     url: &WebhookUrl,
     environment: impl Fn(&str) -> Option<String>,

@@ -1,7 +1,8 @@
 //! Schedules the deliveries to the webhook.
 //!
-//! Each delivery has its own backoff, so a failing alert delays no other alert. Deliveries of the same
-//! alert keep their order: `over` never overtakes `active`.
+//! Each delivery has its own backoff, so a failing alert delays no other alert. Deliveries of the
+//! same alert keep their order: the notification that it is resolved never overtakes the one that
+//! it fired.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +18,7 @@ const QUEUED_MAX: usize = 100;
 /// A notification that is queued for the webhook.
 #[derive(Clone, Debug)]
 pub(super) struct Delivery {
-    /// The alert and its subject.
+    /// The alert's name and the affected node.
     key: String,
     pub(super) body: String,
     /// The time of the next attempt.
@@ -57,8 +58,8 @@ impl Queue {
         }
     }
 
-    /// Schedules another attempt of a delivery that [`Queue::next`] returned, and returns the pause.
-    /// `None` if no attempt is left.
+    /// Schedules another attempt of a delivery that [`Queue::next`] returned, and returns the
+    /// pause. `None` if no attempt is left.
     pub(super) fn retry(
         &mut self,
         delivery: &Delivery,

@@ -14,8 +14,8 @@ const DIALS_PER_SECOND_MAX: u64 = 7;
 pub(super) enum Invariant {
     /// `Up` and `Down` alternate, and frames come only in between.
     Alternation,
-    /// A connection belongs to one period of being up, and both connections of a link to one boot
-    /// epoch.
+    /// A connection is used in only one period between `Up` and `Down`, and both connections of a
+    /// link lead to the same boot epoch of the member.
     Pairing,
     /// The frames received in one period are a prefix of the frames sent in one period.
     Prefix,
@@ -93,8 +93,8 @@ impl Checker {
         self.dials.retain(|link, _| link.0 != node);
     }
 
-    /// Records that `link` came up. `sockets` are its outbound and inbound socket, and `boot_epochs` are
-    /// the boot epochs at their remote ends.
+    /// Records that `link` came up. `sockets` are its outbound and inbound socket, and
+    /// `boot_epochs` are the boot epochs at their remote ends.
     pub(super) fn on_up(
         &mut self,
         now: Instant,

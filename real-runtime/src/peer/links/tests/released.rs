@@ -169,7 +169,7 @@ impl Endpoint for Released {
     }
 
     fn on_connected(&mut self, id: ConnectionId, nonce: Nonce) {
-        let peer = self.connection(id).dialled.expect("it was dialled");
+        let peer = self.connection(id).dialled.expect("an outbound connection");
         let (exchange, message) = Exchange::dial(&self.identity, peer, nonce);
         self.connection(id).exchange = Some(exchange);
         self.actions.push_back(Action::Send { id, message });

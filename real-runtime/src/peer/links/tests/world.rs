@@ -161,7 +161,7 @@ impl World {
             Event::Inject(fault) => self.inject(fault),
             Event::AddMember((node, peer)) => {
                 let Some(process) = &mut self.hosts[node].process else { return Ok(()) };
-                process.endpoint.as_links().expect("it has removed the member").add_member(node_id(peer));
+                process.endpoint.as_links().expect("only `Links` removes members").add_member(node_id(peer));
                 self.checker.forget_dials((node, peer));
                 self.run_actions(node)
             }
@@ -312,7 +312,7 @@ impl World {
                 self.network.agenda.schedule(at, Event::Readable(socket));
             }
             Action::Release { id, .. } => {
-                let socket = self.process(node).sockets.remove(&id).expect("it is released once");
+                let socket = self.process(node).sockets.remove(&id).expect("a connection is released once");
                 self.network.close(socket, false);
             }
             Action::Up { peer } => {
