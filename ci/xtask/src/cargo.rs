@@ -97,6 +97,16 @@ pub(crate) fn release_quorate() -> Build {
     build("--release -p real-runtime --bin quorate", "release/quorate")
 }
 
+/// The `bench` binary, and `quorate` next to it.
+pub(crate) fn release_bench() -> Build {
+    build("--release -p real-runtime --bins", "release/bench")
+}
+
+/// The tokio server that `ci/measure connect` uses as a baseline.
+pub(crate) fn release_bare_example() -> Build {
+    build("--release -p real-runtime --example bare", "release/examples/bare")
+}
+
 /// The fixed workload whose instructions `ci/count` counts.
 pub(crate) fn release_load_example() -> Build {
     build(RELEASE_CORE, "release-core/examples/load")

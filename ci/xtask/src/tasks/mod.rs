@@ -6,8 +6,10 @@ mod determinism;
 mod fixtures;
 mod fuzz;
 mod gallery;
+mod measure;
 mod mistakes;
 mod mistakes_runtime;
+mod misuse;
 mod mutants;
 mod torture;
 mod upgrade;
@@ -30,8 +32,10 @@ pub(crate) const ALL: &[Task] = &[
     fixtures::TASK,
     fuzz::TASK,
     gallery::TASK,
+    measure::TASK,
     mistakes::TASK,
     mistakes_runtime::TASK,
+    misuse::TASK,
     mutants::TASK,
     torture::TASK,
     upgrade::TASK,

@@ -1,0 +1,275 @@
+//! The broker processes of a measurement. Each has its own loopback address and directory.
+
+use crate::error::{Error, Result};
+use crate::files;
+use crate::process::{self, CommandExt};
+use std::fs::{self, File};
+use std::io::{self, PipeWriter};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+pub(super) const STANDALONE: &str = "127.0.61.1";
+pub(super) const CLUSTER: [&str; 3] = ["127.0.62.1", "127.0.62.2", "127.0.62.3"];
+const RMQTT: [&str; 3] = ["127.0.63.1", "127.0.63.2", "127.0.63.3"];
+const MOSQUITTO: &str = "127.0.64.1";
+const BASELINE: &str = "127.0.65.1";
+const MQTT_PORT: u16 = 21883;
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Waits until its standard input is closed, then removes the directory `$0` and kills its own
+/// process group. This cleans up even if the task is ended by a signal.
+const JANITOR_SCRIPT: &str = r#"read -r _; rm -rf "$0"; kill -KILL 0"#;
+
+/// The running brokers. Dropping this kills them and removes their files.
+pub(super) struct Testbed {
+    /// The workload that checks whether a broker is ready.
+    pub(super) probe_workload: &'static str,
+    quorate: PathBuf,
+    dir: PathBuf,
+    /// Each broker process, with its IP address.
+    brokers: Vec<(&'static str, Child)>,
+    /// The arguments of `quorate bench` that select all started brokers.
+    bench_targets: Vec<String>,
+    /// Runs [`JANITOR_SCRIPT`], and leads a process group that contains only it and the brokers.
+    janitor: Child,
+    janitor_input: Option<PipeWriter>,
+}
+
+/// The MQTT addresses of the brokers on `hosts`.
+pub(super) fn addresses(hosts: &[&str]) -> Vec<String> {
+    hosts.iter().map(|host| format!("{host}:{MQTT_PORT}")).collect()
+}
+
+impl Testbed {
+    pub(super) fn new(quorate: PathBuf) -> Result<Self> {
+        let dir = files::absolute(env::temp_dir().join(format!("quorate-measure-{}", std::process::id())))?;
+        fs::create_dir(&dir).map_err(Error::file(&dir))?;
+        let spawn_error = |source| Error::Spawn { command: "sh".to_owned(), source };
+        let (reader, writer) = io::pipe().map_err(spawn_error)?;
+        let janitor =
+            Command::new("sh").args(["-c", JANITOR_SCRIPT]).arg(&dir).stdin(reader).process_group(0).spawn();
+        Ok(Testbed {
+            probe_workload: "pairs",
+            quorate,
+            dir,
+            brokers: Vec::new(),
+            bench_targets: Vec::new(),
+            janitor: janitor.map_err(spawn_error)?,
+            janitor_input: Some(writer),
+        })
+    }
+
+    /// Starts one Quorate node, which is the first column of every comparison.
+    pub(super) fn start_standalone(&mut self) -> Result<()> {
+        self.spawn_quorate(STANDALONE, "error", "")?;
+        self.add_target(None, &[STANDALONE])
+    }
+
+    pub(super) fn start_cluster(&mut self, log_level: &str) -> Result<()> {
+        let member = |(node, host)| format!("{{ node = {node}, address = '{host}:27883' }}");
+        let members = (1..).zip(CLUSTER).map(member).collect::<Vec<_>>().join(", ");
+        for (node, host) in (1..).zip(CLUSTER) {
+            let cluster = format!(
+                "cluster = {{ name = 'measure', node = {node}, listen = '{host}:27883', members = [{members}] }}"
+            );
+            self.spawn_quorate(host, log_level, &cluster)?;
+        }
+        self.add_target(Some("three"), &CLUSTER)
+    }
+
+    /// Configured like `chaos-scenarios/recipes/rmqtt-cluster.toml`, but without a session database
+    /// and with more messages in flight.
+    pub(super) fn start_rmqtt_if_installed(&mut self) -> Result<()> {
+        let Some(program) = find_or_skip("rmqttd") else { return Ok(()) };
+        let peers =
+            |port| (1..).zip(RMQTT).map(|(node, host)| format!("{node}@{host}:{port}")).collect::<Vec<_>>();
+        let raft = format!(
+            "node_grpc_addrs = {:?}\nraft_peer_addrs = {:?}\nleader_id = 1\nraft.grpc_reuseaddr = true\n",
+            peers(25363),
+            peers(26003)
+        );
+        files::write(self.dir.join("rmqtt-cluster-raft.toml"), raft)?;
+        for (node, host) in (1..).zip(RMQTT) {
+            let config = format!(
+                r#"node = {{ id = {node}, busy.check_enable = false }}
+rpc.server_addr = "{host}:25363"
+log = {{ to = "console", level = "error" }}
+plugins.dir = {:?}
+plugins.default_startups = ["rmqtt-cluster-raft"]
+plugins.disabled_default_startups = ["rmqtt-http-api", "rmqtt-acl", "rmqtt-counter"]
+[listener.tcp.external]
+addr = "{host}:{MQTT_PORT}"
+allow_anonymous = true
+max_mqueue_len = 100000
+max_inflight = 1000
+"#,
+                self.dir
+            );
+            self.spawn(host, &program, &["--config", "broker.toml"], &config)?;
+        }
+        self.add_target(Some("rmqtt"), &RMQTT)
+    }
+
+    pub(super) fn start_mosquitto_if_installed(&mut self) -> Result<()> {
+        let Some(program) = find_or_skip("mosquitto") else { return Ok(()) };
+        let config = format!(
+            "listener {MQTT_PORT} {MOSQUITTO}\nallow_anonymous true\nlog_type none\nset_tcp_nodelay true\n"
+        );
+        self.spawn(MOSQUITTO, &program, &["-c", "broker.toml"], &config)?;
+        self.add_target(Some("mosquitto"), &[MOSQUITTO])
+    }
+
+    /// Starts the example `bare`, a tokio server that answers CONNECT without parsing it.
+    pub(super) fn start_baseline(&mut self, program: &Path) -> Result<()> {
+        self.spawn(BASELINE, program, &[&format!("{BASELINE}:{MQTT_PORT}")], "")?;
+        self.add_target(Some("tokio"), &[BASELINE])
+    }
+
+    /// Runs `quorate bench` with `options` against all started brokers, and prints the results.
+    pub(super) fn compare(&self, options: &str) -> Result<()> {
+        self.bench(&self.bench_targets, options)?.run()?;
+        println!();
+        Ok(())
+    }
+
+    /// The command `quorate bench` for `targets`, with the space-separated `options`.
+    pub(super) fn bench(&self, targets: &[String], options: &str) -> Result<BenchCommand> {
+        let mut command = Command::new(&self.quorate);
+        command.arg("bench").args(targets).args(options.split_whitespace());
+        // While the benchmark holds the janitor's pipe, the brokers stay up. It can therefore finish
+        // and print its results after Ctrl-C has ended this task.
+        let input = self.janitor_input.as_ref().expect("the pipe is closed only on drop").try_clone();
+        command.stdin(input.map_err(|source| Error::Spawn { command: "quorate bench".to_owned(), source })?);
+        Ok(BenchCommand(command))
+    }
+
+    /// Waits until the brokers on `hosts` serve the probe workload together.
+    pub(super) fn wait_until_serving(&mut self, hosts: &[&str]) -> Result<()> {
+        let options = format!("--workload {} --rate 100 --seconds 1 --warm-up 0", self.probe_workload);
+        let deadline = Instant::now() + START_TIMEOUT;
+        loop {
+            let probe = self.bench(&addresses(hosts), &options)?.0.capture()?;
+            // Check this even after a successful probe, which another measurement's broker may have served.
+            for (host, child) in &mut self.brokers {
+                if let Some(status) = child.try_wait().map_err(Error::file(*host))? {
+                    return Err(Error::Check(format!(
+                        "the broker on {host} exited ({status}); is another measurement running? Its log:\n{}",
+                        files::read(self.dir.join(*host).join("log"))?
+                    )));
+                }
+            }
+            if probe.status.success() {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                return Err(Error::Check(format!(
+                    "{}\nThe brokers' logs:\n{}",
+                    probe.into_error(),
+                    self.logs()?
+                )));
+            }
+            thread::sleep(Duration::from_millis(200));
+        }
+    }
+
+    /// The resident memory of the broker on `host`, in KiB.
+    pub(super) fn resident_kib(&self, host: &str) -> Result<i64> {
+        let path = format!("/proc/{}/status", self.pid(host));
+        let status = files::read(&path)?;
+        let kib = status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse().ok());
+        kib.ok_or_else(|| Error::format(path, "no VmRSS line"))
+    }
+
+    /// The logs of all brokers, concatenated.
+    pub(super) fn logs(&self) -> Result<String> {
+        self.brokers.iter().map(|(host, _)| files::read(self.dir.join(host).join("log"))).collect()
+    }
+
+    /// Waits for the brokers on `hosts`, and adds them to the comparison as one column.
+    fn add_target(&mut self, name: Option<&str>, hosts: &[&str]) -> Result<()> {
+        self.wait_until_serving(hosts)?;
+        match name {
+            None => self.bench_targets.extend(addresses(hosts)),
+            Some(name) => self.bench_targets.push(format!("--beside={name}={}", addresses(hosts).join(","))),
+        }
+        let prefix = name.map(|name| format!("{name}=")).unwrap_or_default();
+        for host in hosts {
+            self.bench_targets.push(format!("--process={prefix}{}", self.pid(host)));
+        }
+        Ok(())
+    }
+
+    fn pid(&self, host: &str) -> u32 {
+        let (_, child) =
+            self.brokers.iter().find(|(other, _)| *other == host).expect("the broker was started");
+        child.id()
+    }
+
+    fn spawn_quorate(&mut self, host: &'static str, log_level: &str, more_config: &str) -> Result<()> {
+        let config = format!(
+            "listen = ['{host}:{MQTT_PORT}']\ndata = 'data'\nlog.level = '{log_level}'\n{more_config}\n"
+        );
+        self.spawn(host, &self.quorate.clone(), &["serve", "--config", "broker.toml"], &config)
+    }
+
+    /// Runs `program` in the directory for `host`, where `config` is stored as `broker.toml`.
+    fn spawn(&mut self, host: &'static str, program: &Path, args: &[&str], config: &str) -> Result<()> {
+        let dir = self.dir.join(host);
+        files::write(dir.join("broker.toml"), config)?;
+        let log_path = dir.join("log");
+        let log = File::create(&log_path).map_err(Error::file(&log_path))?;
+        let child = Command::new(program)
+            .args(args)
+            .current_dir(dir)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().map_err(Error::file(&log_path))?)
+            .stderr(log)
+            .process_group(self.janitor.id().cast_signed())
+            .spawn()
+            .map_err(|source| Error::Spawn { command: program.display().to_string(), source })?;
+        self.brokers.push((host, child));
+        Ok(())
+    }
+}
+
+impl Drop for Testbed {
+    fn drop(&mut self) {
+        // Errors mean that the process has already exited.
+        for (_, child) in &mut self.brokers {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+        self.janitor_input = None;
+        let _ = self.janitor.wait();
+    }
+}
+
+/// A prepared `quorate bench` command. Both ways to run it fail unless the exit status is 0.
+pub(super) struct BenchCommand(Command);
+
+impl BenchCommand {
+    /// Prints the results.
+    pub(super) fn run(mut self) -> Result<()> {
+        self.0.stdout(Stdio::inherit()).read().map(drop)
+    }
+
+    /// Discards the results.
+    pub(super) fn run_quietly(mut self) -> Result<()> {
+        self.0.read().map(drop)
+    }
+}
+
+/// Looks for `program` on the `PATH` and in `/usr/sbin`, and reports it as skipped if it is missing.
+fn find_or_skip(program: &str) -> Option<PathBuf> {
+    let candidates = [PathBuf::from(program), Path::new("/usr/sbin").join(program)];
+    let found = candidates.into_iter().find(|path| process::is_installed(path));
+    if found.is_none() {
+        println!("SKIPPED: {program} is not installed");
+    }
+    found
+}
