@@ -7,10 +7,10 @@ use std::process::Command;
 /// Runs one round, and returns the rows of the table without its header.
 fn rows(arguments: &[&str]) -> Vec<Vec<String>> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
-    let output = command.args(["--rounds", "1"]).args(arguments).output().expect("it is built");
+    let output = command.args(["--rounds", "1"]).args(arguments).output().expect("the bench binary starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let cells = |row: &str| row.split_terminator('|').map(|cell| cell.trim().to_owned()).collect();
-    let text = String::from_utf8(output.stdout).expect("text");
+    let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
     text.lines().filter_map(|line| line.strip_prefix('|')).skip(2).map(cells).collect()
 }
 

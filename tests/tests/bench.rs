@@ -1,5 +1,5 @@
-//! `quorate bench` counts what a real broker does, and leaves nothing behind. How long anything takes
-//! is not looked at.
+//! Tests that `quorate bench` counts messages correctly against a real broker, and leaves no state
+//! behind. Timings are not checked.
 
 use broker_core::codec::packet::{
     Connect, Publish, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
@@ -17,8 +17,8 @@ use tests::broker::quorate_binary;
 use tests::link::Link;
 use tests::process::{Finished, Process};
 
-/// How long a step may take.
-const LIMIT: Duration = Duration::from_secs(120);
+/// The timeout for each step.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts a broker that publishes its counters each second.
 fn serve(folder: &Path, more: &str) -> (Process, SocketAddr) {
@@ -27,8 +27,9 @@ fn serve(folder: &Path, more: &str) -> (Process, SocketAddr) {
     fs::write(&config, text).expect("the folder is writable");
     let mut command = Command::new(quorate_binary());
     let mut process = Process::start("quorate", command.args(["serve", "--config"]).arg(config));
-    let address = process
-        .expect("listening mqtt ADDR:PORT", LIMIT, |line| line.strip_prefix("listening mqtt ")?.parse().ok());
+    let address = process.expect("listening mqtt ADDR:PORT", TIMEOUT, |line| {
+        line.strip_prefix("listening mqtt ")?.parse().ok()
+    });
     (process, address)
 }
 
@@ -38,12 +39,13 @@ fn bench(address: SocketAddr, options: &str) -> Process {
     Process::start("quorate bench", &mut command)
 }
 
-/// What `finished` has measured: for each workload its name, and its only round.
+/// Parses the JSON output into the name and the only round of each workload.
 fn measured(finished: &Finished) -> Vec<(String, Value)> {
     assert!(finished.status.success(), "{finished:?}");
-    let workloads: Vec<Value> = serde_json::from_str(&finished.lines.join("\n")).expect("it is JSON");
+    let workloads: Vec<Value> =
+        serde_json::from_str(&finished.lines.join("\n")).expect("the output is valid JSON");
     let round = |workload: Value| {
-        let name = workload["workload"].as_str().expect("it has a name").to_owned();
+        let name = workload["workload"].as_str().expect("the workload has a name").to_owned();
         (name, workload["brokers"][0]["rounds"][0].clone())
     };
     workloads.into_iter().map(round).collect()
@@ -51,27 +53,28 @@ fn measured(finished: &Finished) -> Vec<(String, Value)> {
 
 /// A client that is subscribed to `filter`.
 fn subscriber(address: SocketAddr, filter: &'static str) -> Link {
-    let (mut link, _) = Link::open(address, Connect::new(Version::V5, "observer")).expect("it is let in");
+    let (mut link, _) =
+        Link::open(address, Connect::new(Version::V5, "observer")).expect("the broker accepts the client");
     subscribe(&mut link, filter);
     link
 }
 
 fn subscribe(link: &mut Link, filter: &'static str) {
     let filter = SubscribeFilter { filter: filter.into(), options: SubscriptionOptions::default() };
-    let id = PacketId::new(1).expect("it is not 0");
+    let id = PacketId::new(1).expect("1 is a valid packet identifier");
     let subscribe = Subscribe { id, properties: SubscribeProperties::default(), filters: vec![filter] };
-    link.send(&[Packet::Subscribe(subscribe)]).expect("the connection stands");
+    link.send(&[Packet::Subscribe(subscribe)]).expect("the connection is open");
 }
 
-/// The next message for which `wanted` holds. None may come that is not `allowed`.
+/// Returns the next message that is `wanted`. Panics on a message that is not `allowed`.
 fn message(
     link: &mut Link,
     wanted: impl Fn(&Publish) -> bool,
     allowed: impl Fn(&Publish) -> bool,
 ) -> Publish {
     loop {
-        if let Packet::Publish(publish) = link.receive().expect("a message comes") {
-            assert!(allowed(&publish), "{} came", publish.topic);
+        if let Packet::Publish(publish) = link.receive().expect("a packet arrives") {
+            assert!(allowed(&publish), "unexpected message on {}", publish.topic);
             if wanted(&publish) {
                 return publish;
             }
@@ -81,26 +84,26 @@ fn message(
 
 #[test]
 fn every_workload_counts_all_messages_and_leaves_nothing_behind() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let (_broker, address) = serve(folder.path(), "");
     let options = "--json --rate 200 --seconds 2 --warm-up 0 --qos 2 --workload";
     let workloads = "fan-in,fan-out,pairs,shared,persistent";
-    let finished = bench(address, &format!("{options} {workloads}")).finish(LIMIT);
+    let finished = bench(address, &format!("{options} {workloads}")).finish(TIMEOUT);
     let all = measured(&finished);
     let names: Vec<&str> = all.iter().map(|(name, _)| &**name).collect();
     assert_eq!(names, workloads.split(',').collect::<Vec<_>>());
     for (name, round) in &all {
-        let count = |what: &str| round[what].as_u64().expect(what);
+        let count = |key: &str| round[key].as_u64().expect(key);
         assert_eq!(count("sent") + count("unsent"), 400, "{name}: {round}");
-        for what in ["lost", "doubled", "reordered"] {
-            assert_eq!(count(what), 0, "{name}: {what}: {round}");
+        for key in ["lost", "doubled", "reordered"] {
+            assert_eq!(count(key), 0, "{name}: {key}: {round}");
         }
         assert_eq!(count("returns") > 0, name == "persistent", "{name}: {round}");
     }
-    let (_, connected) = measured(&bench(address, &format!("{options} connect")).finish(LIMIT)).remove(0);
+    let (_, connected) = measured(&bench(address, &format!("{options} connect")).finish(TIMEOUT)).remove(0);
     assert_eq!((&connected["failed"], connected["sent"].as_u64() > Some(0)), (&Value::from(0), true));
 
-    // Retained messages come before those of the next subscription.
+    // Any retained message of the benchmark would arrive before the messages of the next subscription.
     let mut observer = subscriber(address, "quorate-bench/#");
     subscribe(&mut observer, "$SYS/broker/clients/disconnected");
     let fresh =
@@ -109,21 +112,21 @@ fn every_workload_counts_all_messages_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_measurement_that_is_stopped_has_its_figures() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+fn interrupted_measurement_prints_its_results() {
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let (_broker, address) = serve(folder.path(), "");
     let mut observer = subscriber(address, "quorate-bench/#");
     let running = bench(address, "--json --seconds 3600 --warm-up 0 --publishers 2");
-    // Messages that only find out whether they arrive have the highest number there is.
+    // Skip the probe messages, whose sequence number is `u64::MAX`.
     message(&mut observer, |message| message.payload[4..12] != [0xFF; 8], |_| true);
-    let (_, round) = measured(&running.stop(LIMIT)).remove(0);
+    let (_, round) = measured(&running.stop(TIMEOUT)).remove(0);
     assert!(round["sent"].as_u64() > Some(0) && round["seconds"].as_f64() < Some(3600.0), "{round}");
     assert_eq!(round["lost"], 0, "{round}");
 }
 
 #[test]
-fn what_is_in_the_way_is_named_with_what_to_do() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+fn errors_name_the_cause_and_a_remedy() {
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let passwords = folder.path().join("passwords");
     let mut command = Command::new(quorate_binary());
     let mut passwd = command
@@ -131,9 +134,14 @@ fn what_is_in_the_way_is_named_with_what_to_do() {
         .args([passwords.as_os_str(), "alice".as_ref()])
         .stdin(Stdio::piped())
         .spawn()
-        .expect("it can be started");
-    passwd.stdin.take().expect("it is piped").write_all(b"secret\n").expect("it reads");
-    assert!(passwd.wait().expect("it ends").success());
+        .expect("quorate passwd starts");
+    passwd
+        .stdin
+        .take()
+        .expect("stdin is piped")
+        .write_all(b"secret\n")
+        .expect("quorate passwd reads the password");
+    assert!(passwd.wait().expect("quorate passwd exits").success());
     let rules = "[[acl]]\naccess = \"allow\"\naction = \"all\"\nfilter = \"%u/#\"\n";
     let (_broker, address) = serve(folder.path(), &format!("password_file = {passwords:?}\n{rules}"));
     let password = folder.path().join("password");
@@ -141,20 +149,20 @@ fn what_is_in_the_way_is_named_with_what_to_do() {
     let login =
         format!("--user alice --password-file {} --rate 10 --seconds 1 --warm-up 0", password.display());
     let refused = |address, options: &str, status, advice| {
-        let finished = bench(address, options).finish(LIMIT);
-        let said =
+        let finished = bench(address, options).finish(TIMEOUT);
+        let has_remedy =
             finished.lines.last().is_some_and(|line| line.starts_with("quorate: ") && line.contains(advice));
-        assert!(said && finished.status.code() == Some(status), "{options}: {finished:?}");
+        assert!(has_remedy && finished.status.code() == Some(status), "{options}: {finished:?}");
     };
     refused(address, "", 1, "--user");
     refused(address, &login, 1, "--prefix");
     refused(address, "--cafile /nowhere/ca.crt", 2, "/nowhere/ca.crt");
-    refused(address, "--process 1073741824", 1, "name a process");
-    let finished = bench(address, &format!("{login} --prefix alice/bench")).finish(LIMIT);
+    refused(address, "--process 1073741824", 1, "give the PID");
+    let finished = bench(address, &format!("{login} --prefix alice/bench")).finish(TIMEOUT);
     assert!(finished.status.success(), "{finished:?}");
 
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("127.0.0.1 has a free port");
-    let nobody = listener.local_addr().expect("a bound socket has an address");
+    let closed_port = listener.local_addr().expect("a bound socket has an address");
     drop(listener);
-    refused(nobody, "", 1, "see whether the broker runs");
+    refused(closed_port, "", 1, "check that the broker is running");
 }

@@ -1,19 +1,10 @@
-//! Draws how the figures of a deployment grow with the number of its clients.
+//! Plots the results of a deployment against its number of clients.
 
 use super::{Figures, Row};
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use real_runtime::internal::util::chart::{Axis, Chart, Line, Medium, svg};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The size of a panel, and the space around its axes.
-const WIDTH: f64 = 330.0;
-const HEIGHT: f64 = 230.0;
-const LEFT: f64 = 62.0;
-const TOP: f64 = 44.0;
-const BOTTOM: f64 = 40.0;
-/// Behind the last panel stand the names of the lines.
-const NAMES: f64 = 140.0;
-
-/// The colour of an architecture, the same as on the page with charts.
+/// The colour of an architecture, as in `compare/page.css`.
 fn colour(architecture: &str) -> &'static str {
     match architecture {
         "flooding" => "#d97706",
@@ -27,119 +18,52 @@ fn colour(architecture: &str) -> &'static str {
     }
 }
 
-/// What is drawn, and how much of it there is.
-type Measure = (&'static str, fn(&Figures) -> f64);
+/// The heading of a chart, and the function that selects its value.
+type Metric = (&'static str, fn(&Figures) -> f64);
 
-const MEASURES: [Measure; 3] = [
-    ("most packets of a node in a second", |figures| figures.packets_per_s as f64),
-    ("99 of 100 messages arrive within, ms", |figures| figures.latency_ms.p99),
-    ("between nodes, kilobytes a second", |figures| figures.frame_bytes_per_s as f64 / 1_000.0),
+const METRICS: [Metric; 3] = [
+    ("peak packets per second, busiest node", |figures| figures.packets_per_s as f64),
+    ("p99 latency, ms", |figures| figures.latency_ms.p99),
+    ("inter-node traffic, kB/s", |figures| figures.frame_bytes_per_s as f64 / 1_000.0),
 ];
 
-/// A picture as SVG, with logarithmic axes.
+/// Renders the first deployment in `rows` as SVG, with logarithmic axes.
 ///
 /// # Errors
-/// If there is no deployment with several numbers of clients.
+/// If that deployment was not run with at least two different client counts.
 pub fn plot(rows: &[Row]) -> Result<String, String> {
-    let mut lines: BTreeMap<&str, Vec<&Row>> = BTreeMap::new();
-    let first = rows.first().map(|row| row.deployment.as_str()).unwrap_or_default();
-    for row in rows.iter().filter(|row| row.deployment == first) {
-        lines.entry(&row.architecture).or_default().push(row);
+    let mut by_architecture: BTreeMap<&str, Vec<&Row>> = BTreeMap::new();
+    for row in rows.iter().filter(|row| row.deployment == rows[0].deployment) {
+        by_architecture.entry(&row.architecture).or_default().push(row);
     }
-    lines.values_mut().for_each(|rows| rows.sort_by_key(|row| row.clients));
-    let sizes = || rows.iter().filter(|row| row.deployment == first).map(|row| row.clients as f64);
-    let (least, most) = (sizes().fold(f64::MAX, f64::min), sizes().fold(0.0, f64::max));
-    if least >= most {
+    by_architecture.values_mut().for_each(|rows| rows.sort_by_key(|row| row.clients));
+    let counts: BTreeSet<u64> = by_architecture.values().flatten().map(|row| row.clients).collect();
+    let ticks: Vec<_> =
+        counts.into_iter().map(|count| ((count as f64).log10(), short(count as f64))).collect();
+    let [(min, _), .., (max, _)] = ticks[..] else {
         return Err(
             "a plot needs one deployment with several numbers of clients: --clients 1000,10000".to_owned()
         );
-    }
-    let (width, height) = (MEASURES.len() as f64 * (LEFT + WIDTH) + NAMES, TOP + HEIGHT + BOTTOM);
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width:.0} {height:.0}\" font-family=\"system-ui, sans-serif\" \
-         font-size=\"13\" fill=\"#1a1d21\">\n<rect width=\"100%\" height=\"100%\" fill=\"#fff\"/>\n"
-    );
-    for (place, measure) in MEASURES.iter().enumerate() {
-        let x = place as f64 * (LEFT + WIDTH) + LEFT;
-        panel(&mut svg, x, &lines, (least, most), *measure);
-    }
-    for (place, name) in lines.keys().enumerate() {
-        let colour = colour(name);
-        let (x, y) = (width - NAMES + 16.0, TOP + 14.0 + 22.0 * place as f64);
-        let _ = writeln!(
-            svg,
-            "<path d=\"M{x:.0} {y:.0}h18\" stroke=\"{colour}\" stroke-width=\"3\"/><text x=\"{:.0}\" y=\"{:.0}\">{name}</text>",
-            x + 24.0,
-            y + 4.0
-        );
-    }
-    svg.push_str("</svg>\n");
-    Ok(svg)
+    };
+    let x = Axis { label: "clients", min, max, ticks };
+    Ok(svg(&METRICS.map(|metric| chart(&by_architecture, x.clone(), metric)), Medium::File))
 }
 
-fn panel(
-    svg: &mut String,
-    left: f64,
-    lines: &BTreeMap<&str, Vec<&Row>>,
-    (least, most): (f64, f64),
-    (title, figure): Measure,
-) {
-    let values = || lines.values().flatten().map(|row| figure(&row.figures)).filter(|value| *value > 0.0);
-    // Whole powers of ten below and above all of them.
-    let low = 10_f64.powf(values().fold(f64::MAX, f64::min).log10().floor());
-    let high = 10_f64.powf(values().fold(low, f64::max).log10().ceil()).max(low * 10.0);
-    let right = WIDTH - 14.0;
-    let x = |clients: f64| left + (clients / least).log10() / (most / least).log10() * right;
-    let y = |value: f64| TOP + HEIGHT - (value / low).log10() / (high / low).log10() * HEIGHT;
-    // Writing to a string cannot fail.
-    let _ = writeln!(svg, "<text x=\"{left:.0}\" y=\"24\" font-weight=\"600\">{title}</text>");
-    let mut power = low;
-    while power <= high * 1.001 {
-        let at = y(power);
-        let _ = writeln!(
-            svg,
-            "<path d=\"M{left:.0} {at:.1}h{right:.0}\" stroke=\"#d5d9de\"/><text x=\"{:.0}\" y=\"{:.1}\" text-anchor=\"end\">{}</text>",
-            left - 8.0,
-            at + 4.0,
-            short(power)
-        );
-        power *= 10.0;
-    }
-    let mut sizes: Vec<u64> = lines.values().flatten().map(|row| row.clients).collect();
-    sizes.sort_unstable();
-    sizes.dedup();
-    for clients in sizes {
-        let _ = writeln!(
-            svg,
-            "<text x=\"{:.1}\" y=\"{:.0}\" text-anchor=\"middle\">{}</text>",
-            x(clients as f64),
-            TOP + HEIGHT + 18.0,
-            short(clients as f64)
-        );
-    }
-    let _ = writeln!(
-        svg,
-        "<text x=\"{:.0}\" y=\"{:.0}\" text-anchor=\"middle\" fill=\"#59616b\">clients</text>",
-        left + right / 2.0,
-        TOP + HEIGHT + 34.0
-    );
-    for (place, (name, rows)) in lines.iter().enumerate() {
-        // Lines that lie on each other are all seen: each is narrower than the one below.
-        let width = 2.0 + 1.8 * (lines.len() - 1 - place) as f64;
-        let points = rows.iter().map(|row| (row.clients as f64, figure(&row.figures)));
-        let points = points.filter(|(_, value)| *value > 0.0);
-        let points: Vec<String> =
-            points.map(|(clients, value)| format!("{:.1},{:.1}", x(clients), y(value))).collect();
-        let _ = writeln!(
-            svg,
-            "<polyline points=\"{}\" fill=\"none\" stroke=\"{}\" stroke-width=\"{width:.1}\"/>",
-            points.join(" "),
-            colour(name)
-        );
-    }
+fn chart<'a>(by_architecture: &BTreeMap<&'a str, Vec<&Row>>, x: Axis, (label, value): Metric) -> Chart<'a> {
+    let lines = by_architecture.iter().enumerate().map(|(index, (&name, rows))| {
+        let points = rows.iter().map(|row| (row.clients as f64, value(&row.figures)));
+        let points = points.filter(|(_, y)| *y > 0.0).map(|(x, y)| (x.log10(), y.log10())).collect();
+        // Each line is narrower than the previous one, so that overlapping lines stay visible.
+        let width = 2.0 + 1.8 * (by_architecture.len() - 1 - index) as f64;
+        Line { name, colour: colour(name), dashes: None, width, points }
+    });
+    let lines: Vec<Line<'a>> = lines.collect();
+    let logarithms = lines.iter().flat_map(|line| &line.points).map(|point| point.1);
+    let y = Axis::decades(label, logarithms, |exponent| short(10_f64.powi(exponent)));
+    Chart { x, y, lines }
 }
 
-/// `10000` as `10 k`.
+/// Formats a tick label, such as `10 k` for 10,000.
 fn short(value: f64) -> String {
     match value {
         value if value >= 999_500.0 => format!("{:.0} M", value / 1_000_000.0),

@@ -3,7 +3,7 @@
 use crate::commands::args::flag;
 use crate::error::Failure;
 use crate::loadgen;
-use crate::loadgen::{LoadOptions, Login, Named, Order, Plan, Speed, Workload};
+use crate::loadgen::{BenchRequest, BrokerSpec, LoadOptions, Login, Plan, PlanError, Speed, Workload};
 use crate::transport::tls::trust;
 use crate::util::address::Address;
 use crate::util::text_file;
@@ -14,11 +14,13 @@ use bytestring::ByteString;
 use clap::builder::{PossibleValuesParser, RangedU64ValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::ffi::OsString;
+use std::fmt;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::time::Duration;
 
 /// The environment variable that holds the password.
-const PASSWORD: &str = "QUORATE_PASSWORD";
+const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
 /// Maximum size of the password file, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 64 << 10;
 /// Maximum durations of the measurement and of the warm-up, in seconds. Their sum is below
@@ -94,7 +96,7 @@ pub(super) fn command() -> Command {
                 .long("beside")
                 .value_name("NAME=ADDRESS[,ADDRESS...]")
                 .action(ArgAction::Append)
-                .value_parser(peer)
+                .value_parser(parse_beside)
                 .help("Also measure this broker, alternating with the first; can be repeated"),
         )
         .arg(
@@ -102,7 +104,7 @@ pub(super) fn command() -> Command {
                 .long("process")
                 .value_name("[NAME=]PID")
                 .action(ArgAction::Append)
-                .value_parser(process)
+                .value_parser(parse_process)
                 .help("Measure CPU and memory of this broker process; NAME selects a --beside broker"),
         )
         .arg(Arg::new("user").long("user").value_name("NAME").help("The user name for all clients"))
@@ -117,7 +119,7 @@ pub(super) fn command() -> Command {
                 .long("prefix")
                 .value_name("TOPIC")
                 .default_value("quorate-bench")
-                .value_parser(topic)
+                .value_parser(parse_prefix)
                 .help("Publish under this topic prefix"),
         )
         .arg(flag("json", "Print the results as JSON"))
@@ -131,42 +133,43 @@ pub(super) fn command() -> Command {
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    loadgen::run(&order(matches, std::env::var_os(PASSWORD))?)
+    loadgen::run(&request(matches, std::env::var_os(PASSWORD_VARIABLE))?)
 }
 
 /// Builds the benchmark request from the command line. `password` is the value from the
 /// environment.
-fn order(options: &ArgMatches, password: Option<OsString>) -> Result<Order, Failure> {
+fn request(options: &ArgMatches, password: Option<OsString>) -> Result<BenchRequest, Failure> {
     let number = |name| options.get_one::<u32>(name).copied();
-    let preset = |name| number(name).expect("it has a default");
+    let number_or_default = |name| number(name).expect("the option has a default value");
     let qos = match options.get_one::<String>("qos").map(String::as_str) {
         Some("0") => QoS::AtMostOnce,
         Some("1") => QoS::AtLeastOnce,
         _ => QoS::ExactlyOnce,
     };
-    let wishes = LoadOptions {
+    let load_options = LoadOptions {
         publishers: number("publishers"),
         subscribers: number("subscribers"),
         qos,
-        size: preset("size"),
-        speed: number("rate").map_or_else(|| Speed::Window(preset("window")), Speed::Rate),
-        warm_up: Duration::from_secs(preset("warm-up").into()),
-        time: Duration::from_secs(preset("seconds").into()),
+        size: number_or_default("size"),
+        speed: number("rate").map_or_else(|| Speed::Window(number_or_default("window")), Speed::Rate),
+        warm_up: Duration::from_secs(number_or_default("warm-up").into()),
+        time: Duration::from_secs(number_or_default("seconds").into()),
     };
     let names = options.get_many::<String>("workload").into_iter().flatten();
-    let wanted = names.filter_map(|name| Workload::ALL.into_iter().find(|known| known.name() == name));
-    let plans: Result<Vec<Plan>, String> = wanted.map(|workload| Plan::new(workload, &wishes)).collect();
+    let workloads = names.filter_map(|name| Workload::ALL.into_iter().find(|known| known.name() == name));
+    let plans: Result<Vec<Plan>, PlanError> =
+        workloads.map(|workload| Plan::new(workload, &load_options)).collect();
     let tls = match options.get_one::<PathBuf>("cafile") {
         Some(path) => Some(trust::with_ca_file(path)),
         None => options.get_flag("tls").then(trust::with_system_roots),
     };
-    Ok(Order {
+    Ok(BenchRequest {
         brokers: brokers(options)?,
-        plans: plans.map_err(Failure::usage)?,
-        rounds: preset("rounds"),
+        plans: plans.map_err(|error| Failure::usage(error.to_string()))?,
+        rounds: number_or_default("rounds"),
         tls: tls.transpose().map_err(|error| Failure::usage(error.to_string()))?,
         login: login(options, password)?,
-        prefix: options.get_one::<String>("prefix").cloned().expect("it has a default"),
+        prefix: options.get_one::<String>("prefix").cloned().expect("the option has a default value"),
         json: options.get_flag("json"),
         html: options.get_one::<PathBuf>("html").cloned(),
     })
@@ -184,7 +187,7 @@ fn login(options: &ArgMatches, password: Option<OsString>) -> Result<Login, Fail
 fn read_password(path: &Path) -> Result<Password, Failure> {
     let text = text_file::read(path, PASSWORD_BYTES_MAX).map_err(|error| {
         Failure::usage(format!(
-            "cannot read the password in {}: {error}; give a file whose first line is the password",
+            "cannot read the password file {}: {error}; give a file whose first line is the password",
             path.display()
         ))
     })?;
@@ -192,21 +195,21 @@ fn read_password(path: &Path) -> Result<Password, Failure> {
 }
 
 /// The brokers to measure, each with the PIDs given for it by `--process`.
-fn brokers(options: &ArgMatches) -> Result<Vec<Named>, Failure> {
+fn brokers(options: &ArgMatches) -> Result<Vec<BrokerSpec>, Failure> {
     let addresses: Vec<Address> = options.get_many("addresses").into_iter().flatten().cloned().collect();
     let name = match &addresses[..] {
         [one] => one.to_string(),
         several => format!("{} nodes", several.len()),
     };
-    let mut brokers = vec![Named { name, addresses, processes: Vec::new() }];
-    for peer in options.get_many::<Named>("beside").into_iter().flatten() {
-        if brokers.iter().any(|broker| broker.name == peer.name) {
+    let mut brokers = vec![BrokerSpec { name, addresses, processes: Vec::new() }];
+    for other in options.get_many::<BrokerSpec>("beside").into_iter().flatten() {
+        if brokers.iter().any(|broker| broker.name == other.name) {
             return Err(Failure::usage(format!(
-                "two brokers are called `{}`; give each its own name",
-                peer.name
+                "two brokers are named `{}`; give each --beside a unique name",
+                other.name
             )));
         }
-        brokers.push(peer.clone());
+        brokers.push(other.clone());
     }
     for (name, process) in options.get_many::<(Option<String>, u32)>("process").into_iter().flatten() {
         let broker = match name {
@@ -216,8 +219,8 @@ fn brokers(options: &ArgMatches) -> Result<Vec<Named>, Failure> {
         let Some(broker) = broker else {
             let name = name.as_deref().unwrap_or_default();
             return Err(Failure::usage(format!(
-                "--process names `{name}`, and no --beside does; write --beside {name}=ADDRESS, or only the number for \
-                 the first broker"
+                "--process refers to the unknown broker `{name}`; add --beside {name}=ADDRESS, or omit the \
+                 name to select the first broker"
             )));
         };
         broker.processes.push(*process);
@@ -225,94 +228,117 @@ fn brokers(options: &ArgMatches) -> Result<Vec<Named>, Failure> {
     Ok(brokers)
 }
 
+/// An invalid option value.
+#[derive(Debug)]
+enum ValueError {
+    MissingName,
+    Address(<Address as FromStr>::Err),
+    Pid,
+    Prefix,
+}
+
+impl fmt::Display for ValueError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ValueError::MissingName => f.write_str("expected NAME=ADDRESS, such as mosquitto=localhost:1884"),
+            ValueError::Address(error) => write!(f, "{error}"),
+            ValueError::Pid => f.write_str("expected a process ID, such as 1234 or mosquitto=1234"),
+            ValueError::Prefix => {
+                f.write_str("expected a topic without wildcards or a leading $, such as lab/bench")
+            }
+        }
+    }
+}
+
+impl std::error::Error for ValueError {}
+
 /// Parses `NAME=ADDRESS[,ADDRESS...]`.
-fn peer(text: &str) -> Result<Named, String> {
-    let (name, addresses) = text
-        .split_once('=')
-        .filter(|(name, _)| !name.is_empty())
-        .ok_or("write it like mosquitto=localhost:1884")?;
+fn parse_beside(text: &str) -> Result<BrokerSpec, ValueError> {
+    let (name, addresses) =
+        text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or(ValueError::MissingName)?;
     let addresses: Result<Vec<Address>, _> = addresses.split(',').map(str::parse).collect();
-    let addresses = addresses.map_err(|error| error.to_string())?;
-    Ok(Named { name: name.to_owned(), addresses, processes: Vec::new() })
+    let addresses = addresses.map_err(ValueError::Address)?;
+    Ok(BrokerSpec { name: name.to_owned(), addresses, processes: Vec::new() })
 }
 
 /// Parses `[NAME=]PID`.
-fn process(text: &str) -> Result<(Option<String>, u32), String> {
+fn parse_process(text: &str) -> Result<(Option<String>, u32), ValueError> {
     let (name, number) = match text.rsplit_once('=') {
         Some((name, number)) => (Some(name.to_owned()), number),
         None => (None, text),
     };
-    let number = number.parse().map_err(|_| "write the number of a process, like 1234 or mosquitto=1234")?;
+    let number = number.parse().map_err(|_| ValueError::Pid)?;
     Ok((name, number))
 }
 
 /// Parses a topic prefix, which must not contain wildcards or begin with `$`.
-fn topic(text: &str) -> Result<String, String> {
+fn parse_prefix(text: &str) -> Result<String, ValueError> {
     let text = text.trim_end_matches('/');
     match TopicName::parse(ByteString::from(text)) {
         Ok(_) if !text.starts_with('$') => Ok(text.to_owned()),
-        _ => Err("write a topic without +, #, and $ at its beginning, like lab/bench".to_owned()),
+        _ => Err(ValueError::Prefix),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::command;
-    use super::{Order, OsString, Speed, Workload, order};
+    use super::{BenchRequest, OsString, Speed, Workload, request};
     use crate::error::Failure;
     use std::fs;
 
-    fn asked(line: &str) -> Result<Order, Failure> {
-        let matches = command().try_get_matches_from(line.split(' ').skip(1)).expect("a valid line");
-        order(&matches, Some(OsString::from("of the environment")))
+    fn parse(line: &str) -> Result<BenchRequest, Failure> {
+        let matches =
+            command().try_get_matches_from(line.split(' ').skip(1)).expect("the command line parses");
+        request(&matches, Some(OsString::from("from the environment")))
     }
 
-    fn refused(line: &str) -> String {
-        asked(line).err().expect("it cannot be").to_string()
+    fn error_message(line: &str) -> String {
+        parse(line).err().expect("the options are invalid").to_string()
     }
 
     #[test]
-    fn an_address_is_enough() {
-        let order = asked("quorate bench localhost:1883").expect("the defaults are valid");
-        assert_eq!(order.brokers[0].name, "localhost:1883");
-        assert_eq!((order.plans.len(), order.plans[0].workload), (1, Workload::Pairs));
-        assert_eq!((order.plans[0].speed, order.rounds), (Speed::Window(16), 1));
-        assert!(order.tls.is_none() && order.login.user.is_none() && order.login.password.is_none());
+    fn only_the_address_is_required() {
+        let request = parse("quorate bench localhost:1883").expect("the defaults are valid");
+        assert_eq!(request.brokers[0].name, "localhost:1883");
+        assert_eq!((request.plans.len(), request.plans[0].workload), (1, Workload::Pairs));
+        assert_eq!((request.plans[0].speed, request.rounds), (Speed::Window(16), 1));
+        assert!(request.tls.is_none() && request.login.user.is_none() && request.login.password.is_none());
     }
 
     #[test]
     fn brokers_have_names_and_processes() {
         let line = "quorate bench a:1 b:1 --beside m=c:2,d:2 --process 7 --process m=8 --process 9 --rate 5";
-        let order = asked(line).expect("it is valid");
-        let brokers = order
+        let request = parse(line).expect("the options are valid");
+        let brokers = request
             .brokers
             .iter()
             .map(|broker| (broker.name.as_str(), broker.addresses.len(), broker.processes.clone()));
         assert_eq!(brokers.collect::<Vec<_>>(), [("2 nodes", 2, vec![7, 9]), ("m", 2, vec![8])]);
-        assert_eq!(order.plans[0].speed, Speed::Rate(5));
-        assert!(refused("quorate bench a:1 --process m=8").contains("--beside m=ADDRESS"));
-        assert!(refused("quorate bench a:1 --beside m=b:1 --beside m=c:1").contains("its own name"));
+        assert_eq!(request.plans[0].speed, Speed::Rate(5));
+        assert!(error_message("quorate bench a:1 --process m=8").contains("--beside m=ADDRESS"));
+        assert!(error_message("quorate bench a:1 --beside m=b:1 --beside m=c:1").contains("a unique name"));
     }
 
     #[test]
     fn a_password_comes_from_a_file_or_from_the_environment() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let path = folder.path().join("password");
-        fs::write(&path, "of the file\nnot this\n").expect("writable");
+        fs::write(&path, "from the file\nnot this\n").expect("the directory is writable");
         let password = |line: &str| {
-            let login = asked(line).expect("it is valid").login;
+            let login = parse(line).expect("the options are valid").login;
             login.password.map(|password| password.reveal().to_vec())
         };
         assert_eq!(password("quorate bench a:1").as_deref(), None);
-        assert_eq!(password("quorate bench a:1 --user u").as_deref(), Some(&b"of the environment"[..]));
+        assert_eq!(password("quorate bench a:1 --user u").as_deref(), Some(&b"from the environment"[..]));
         let line = format!("quorate bench a:1 --user u --password-file {}", path.display());
-        assert_eq!(password(&line).as_deref(), Some(&b"of the file"[..]));
-        assert!(refused(&format!("{line}.not")).contains("give a file"));
+        assert_eq!(password(&line).as_deref(), Some(&b"from the file"[..]));
+        assert!(error_message(&format!("{line}.not")).contains("give a file"));
     }
 
     #[test]
     fn invalid_arguments_are_rejected() {
-        for wrong in [
+        for invalid in [
             "",
             "here",
             "a:1 --rate 0",
@@ -326,9 +352,9 @@ mod tests {
             "a:1 --prefix $SYS",
             "a:1 --password-file f",
         ] {
-            let line = format!("quorate bench {wrong}");
+            let line = format!("quorate bench {invalid}");
             assert!(command().try_get_matches_from(line.split_whitespace()).is_err(), "{line}");
         }
-        assert!(refused("quorate bench a:1 --workload persistent --qos 0").contains("--qos 1 or 2"));
+        assert!(error_message("quorate bench a:1 --workload persistent --qos 0").contains("--qos 1 or 2"));
     }
 }

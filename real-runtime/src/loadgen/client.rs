@@ -21,9 +21,9 @@ use tokio::time::timeout;
 const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 64 << 10;
 /// Timeout for connecting and receiving CONNACK.
-const CONNECT_MAX: Duration = Duration::from_secs(30);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the broker to close the connection after DISCONNECT.
-const FAREWELL_MAX: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connected MQTT 3.1.1 client.
 #[derive(Debug)]
@@ -33,10 +33,10 @@ pub struct BenchClient {
     buffer: BytesMut,
     out: BytesMut,
     read_bytes: usize,
-    had_session: bool,
+    session_present: bool,
     /// Packets that were read together with a CONNACK or SUBACK, such as the messages of a resumed
     /// session.
-    ahead: Vec<Packet>,
+    read_ahead: Vec<Packet>,
 }
 
 /// A request that the broker refused.
@@ -47,7 +47,7 @@ pub(crate) enum Refusal {
     /// SUBSCRIBE was refused.
     Subscribe,
     /// The broker granted a lower QoS than this requested one.
-    Quality(QoS),
+    Qos(QoS),
 }
 
 impl BenchClient {
@@ -55,34 +55,34 @@ impl BenchClient {
     ///
     /// # Errors
     /// If the broker is unreachable or refuses the connection.
-    pub async fn connect(door: &Endpoint, id: String, clean: bool) -> io::Result<Self> {
-        timeout(CONNECT_MAX, BenchClient::enter(door, id, clean)).await?
+    pub async fn connect(endpoint: &Endpoint, id: String, clean: bool) -> io::Result<Self> {
+        timeout(CONNECT_TIMEOUT, BenchClient::handshake(endpoint, id, clean)).await?
     }
 
-    async fn enter(door: &Endpoint, id: String, clean: bool) -> io::Result<Self> {
+    async fn handshake(endpoint: &Endpoint, id: String, clean: bool) -> io::Result<Self> {
         let mut client = BenchClient {
-            stream: door.enter().await?,
+            stream: endpoint.open().await?,
             framer: Framer::new(PACKET_BYTES_MAX),
             buffer: BytesMut::new(),
             out: BytesMut::new(),
             read_bytes: READ_BYTES_MIN,
-            had_session: false,
-            ahead: Vec::new(),
+            session_present: false,
+            read_ahead: Vec::new(),
         };
-        client.queue(&Packet::Connect(Box::new(door.greeting(id, clean))));
+        client.queue(&Packet::Connect(Box::new(endpoint.connect_packet(id, clean))));
         client.send().await?;
-        match client.wait().await? {
-            Packet::ConnAck(answer) if answer.reason.is_error() => {
-                Err(io::Error::other(Refusal::Connect(answer.reason)))
+        match client.next_packet().await? {
+            Packet::ConnAck(reply) if reply.reason.is_error() => {
+                Err(io::Error::other(Refusal::Connect(reply.reason)))
             }
-            Packet::ConnAck(answer) => Ok(BenchClient { had_session: answer.session_present, ..client }),
+            Packet::ConnAck(reply) => Ok(BenchClient { session_present: reply.session_present, ..client }),
             other => Err(unexpected("CONNACK", &other)),
         }
     }
 
     /// The Session Present flag of the CONNACK.
-    pub(crate) fn had_session(&self) -> bool {
-        self.had_session
+    pub(crate) fn session_present(&self) -> bool {
+        self.session_present
     }
 
     /// Subscribes and waits for SUBACK.
@@ -90,23 +90,17 @@ impl BenchClient {
     /// # Errors
     /// If the broker refuses the subscription or grants a lower QoS, or the connection is lost.
     pub async fn subscribe(&mut self, filter: &str, qos: QoS) -> io::Result<()> {
-        let filter = SubscribeFilter {
-            filter: ByteString::from(filter),
-            options: SubscriptionOptions { qos, ..SubscriptionOptions::default() },
-        };
-        let id = PacketId::new(1).expect("1 is an identifier");
-        let subscribe = Subscribe { id, properties: SubscribeProperties::default(), filters: vec![filter] };
-        self.queue(&Packet::Subscribe(subscribe));
+        self.queue(&subscribe_packet([filter], qos));
         self.send().await?;
-        let answer = match self.wait().await? {
-            Packet::SubAck(answer) => answer.reasons.first().copied(),
+        let reply = match self.next_packet().await? {
+            Packet::SubAck(reply) => reply.reasons.first().copied(),
             other => return Err(unexpected("SUBACK", &other)),
         };
-        match answer {
+        match reply {
             Some(reason) if reason.is_error() => Err(io::Error::other(Refusal::Subscribe)),
-            Some(granted) if (granted as u8) < qos as u8 => Err(io::Error::other(Refusal::Quality(qos))),
+            Some(granted) if (granted as u8) < qos as u8 => Err(io::Error::other(Refusal::Qos(qos))),
             Some(_) => Ok(()),
-            None => Err(io::Error::other("SUBACK without an answer")),
+            None => Err(io::Error::other("the SUBACK has no return code")),
         }
     }
 
@@ -136,8 +130,8 @@ impl BenchClient {
     /// # Errors
     /// If the connection is lost, or the broker sends malformed MQTT.
     pub async fn receive(&mut self, into: &mut Vec<Packet>) -> io::Result<()> {
-        if !self.ahead.is_empty() {
-            into.append(&mut self.ahead);
+        if !self.read_ahead.is_empty() {
+            into.append(&mut self.read_ahead);
             return Ok(());
         }
         self.buffer.reserve(self.read_bytes);
@@ -159,7 +153,7 @@ impl BenchClient {
     ///
     /// # Errors
     /// If the connection is already lost.
-    pub(crate) async fn leave(mut self) -> io::Result<()> {
+    pub(crate) async fn disconnect(mut self) -> io::Result<()> {
         self.queue(&Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
         self.send().await?;
         // Let the broker close first. The side that closes first holds the port in TIME_WAIT for a
@@ -171,22 +165,41 @@ impl BenchClient {
             }
         };
         // Ignore a timeout: DISCONNECT was sent even if the broker keeps the connection open.
-        let _ = timeout(FAREWELL_MAX, closed).await;
+        let _ = timeout(CLOSE_TIMEOUT, closed).await;
         Ok(())
     }
 
-    async fn wait(&mut self) -> io::Result<Packet> {
+    async fn next_packet(&mut self) -> io::Result<Packet> {
         let mut packets = Vec::new();
         while packets.is_empty() {
             self.receive(&mut packets).await?;
         }
-        self.ahead = packets.split_off(1);
+        self.read_ahead = packets.split_off(1);
         Ok(packets.remove(0))
     }
 }
 
-fn unexpected(wanted: &str, found: &Packet) -> io::Error {
-    io::Error::other(format!("{:?} instead of {wanted}", found.packet_type()))
+/// A SUBSCRIBE for `filters` with packet identifier 1.
+pub(crate) fn subscribe_packet(filters: impl IntoIterator<Item: Into<ByteString>>, qos: QoS) -> Packet {
+    let options = SubscriptionOptions { qos, ..SubscriptionOptions::default() };
+    let filters = filters.into_iter().map(|filter| SubscribeFilter { filter: filter.into(), options });
+    let id = PacketId::new(1).expect("1 is a valid packet identifier");
+    Packet::Subscribe(Subscribe {
+        id,
+        properties: SubscribeProperties::default(),
+        filters: filters.collect(),
+    })
+}
+
+/// Encodes `packet` as MQTT 3.1.1, for clients that write to a socket directly.
+pub(crate) fn encoded(packet: &Packet) -> Vec<u8> {
+    let mut bytes = BytesMut::new();
+    encode(Version::V3, packet, &mut bytes);
+    bytes.into()
+}
+
+fn unexpected(expected: &str, found: &Packet) -> io::Error {
+    io::Error::other(format!("expected {expected}, but received {:?}", found.packet_type()))
 }
 
 impl fmt::Display for Refusal {
@@ -194,7 +207,7 @@ impl fmt::Display for Refusal {
         match self {
             Refusal::Connect(reason) => write!(f, "CONNECT was refused: {reason}"),
             Refusal::Subscribe => f.write_str("SUBSCRIBE was refused"),
-            Refusal::Quality(qos) => write!(f, "QoS {} was refused", *qos as u8),
+            Refusal::Qos(qos) => write!(f, "the subscription was granted a QoS below {}", *qos as u8),
         }
     }
 }

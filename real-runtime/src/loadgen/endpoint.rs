@@ -56,12 +56,12 @@ impl From<SocketAddr> for Endpoint {
 
 impl Endpoint {
     /// Creates a TLS endpoint. The broker's certificate must be signed by the CA in the file
-    /// `authority`. Every connection performs a full handshake, as after a restart of the broker.
+    /// `ca_file`. Every connection performs a full handshake, as after a restart of the broker.
     ///
     /// # Errors
     /// If the file contains no usable CA certificate.
-    pub fn encrypted(address: SocketAddr, authority: &Path) -> Result<Self, Failure> {
-        let tls = trust::with_ca_file(authority)?;
+    pub fn encrypted(address: SocketAddr, ca_file: &Path) -> Result<Self, Failure> {
+        let tls = trust::with_ca_file(ca_file)?;
         Ok(Endpoint { tls: Some(tls), ..Endpoint::from(address) })
     }
 
@@ -79,17 +79,15 @@ impl Endpoint {
         tls: Option<TlsConnector>,
         login: Login,
     ) -> io::Result<Self> {
-        let (found, name) = match address.host() {
-            Host::Number(number) => {
-                (TcpStream::connect((number, address.port())).await, ServerName::from(number))
-            }
+        let (stream, name) = match address.host() {
+            Host::Number(ip) => (TcpStream::connect((ip, address.port())).await, ServerName::from(ip)),
             Host::Name(name) => {
-                let numbers: Vec<_> = lookup_host((name.as_str(), address.port())).await?.collect();
+                let addresses: Vec<_> = lookup_host((name.as_str(), address.port())).await?.collect();
                 let name = ServerName::try_from(name.as_str().to_owned()).map_err(io::Error::other)?;
-                (TcpStream::connect(&*numbers).await, name)
+                (TcpStream::connect(&*addresses).await, name)
             }
         };
-        Ok(Endpoint { address: found?.peer_addr()?, name, tls, login })
+        Ok(Endpoint { address: stream?.peer_addr()?, name, tls, login })
     }
 
     /// The broker's socket address.
@@ -98,7 +96,7 @@ impl Endpoint {
     }
 
     /// Opens a TCP connection, and performs the TLS handshake if configured.
-    pub(crate) async fn enter(&self) -> io::Result<SecureStream<TcpStream>> {
+    pub(crate) async fn open(&self) -> io::Result<SecureStream<TcpStream>> {
         let stream = TcpStream::connect(self.address).await?;
         stream.set_nodelay(true)?;
         match &self.tls {
@@ -111,7 +109,7 @@ impl Endpoint {
     }
 
     /// Builds the CONNECT packet for the client identifier `id`.
-    pub(crate) fn greeting(&self, id: String, clean: bool) -> Connect {
+    pub(crate) fn connect_packet(&self, id: String, clean: bool) -> Connect {
         let mut connect = Connect::new(Version::V3, id);
         connect.clean_start = clean;
         connect.keep_alive_s = self.login.keep_alive_s;
@@ -123,6 +121,6 @@ impl Endpoint {
 
 impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Door").field("address", &self.address).finish_non_exhaustive()
+        f.debug_struct("Endpoint").field("address", &self.address).finish_non_exhaustive()
     }
 }

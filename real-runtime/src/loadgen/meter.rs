@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub(crate) struct Meter<'a> {
     processes: &'a [u32],
-    begun: Instant,
+    started: Instant,
     cpu: Duration,
-    own: Duration,
+    own_cpu: Duration,
     memory_bytes: u64,
 }
 
 /// The combined resource usage of a broker's processes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Used {
+pub(crate) struct Usage {
     /// CPU usage, where 100 is one core.
     pub(crate) cpu_percent: f64,
     pub(crate) cpu_us_per_message: Option<f64>,
@@ -32,9 +32,14 @@ impl<'a> Meter<'a> {
     /// # Errors
     /// If one of the processes does not exist.
     pub(crate) fn start(processes: &'a [u32]) -> Result<Self, Failure> {
-        let mut meter =
-            Meter { processes, begun: Instant::now(), cpu: sum(processes)?, own: own(), memory_bytes: 0 };
-        meter.look()?;
+        let mut meter = Meter {
+            processes,
+            started: Instant::now(),
+            cpu: total_cpu(processes)?,
+            own_cpu: own_cpu(),
+            memory_bytes: 0,
+        };
+        meter.sample_memory()?;
         Ok(meter)
     }
 
@@ -42,10 +47,18 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes has exited.
-    pub(crate) fn look(&mut self) -> Result<(), Failure> {
+    pub(crate) fn sample_memory(&mut self) -> Result<(), Failure> {
         let now = self.processes.iter().map(|process| resident(*process)).sum::<Result<u64, Failure>>()?;
         self.memory_bytes = self.memory_bytes.max(now);
         Ok(())
+    }
+
+    /// Returns the CPU time per message since `start`, in microseconds.
+    ///
+    /// # Errors
+    /// If one of the processes has exited.
+    pub(crate) fn cpu_us_per_message(self, messages: u64) -> Result<f64, Failure> {
+        Ok(total_cpu(self.processes)?.saturating_sub(self.cpu).as_secs_f64() * 1e6 / messages as f64)
     }
 
     /// Returns the broker's usage for `messages` deliveries (`None` if no process IDs were given),
@@ -53,25 +66,25 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes has exited.
-    pub(crate) fn stop(mut self, messages: u64) -> Result<(Option<Used>, f64), Failure> {
-        self.look()?;
-        let time = self.begun.elapsed().as_secs_f64().max(f64::MIN_POSITIVE);
+    pub(crate) fn stop(mut self, messages: u64) -> Result<(Option<Usage>, f64), Failure> {
+        self.sample_memory()?;
+        let time = self.started.elapsed().as_secs_f64().max(f64::MIN_POSITIVE);
         let percent = |cpu: Duration| cpu.as_secs_f64() / time * 100.0;
-        let cpu = sum(self.processes)?.saturating_sub(self.cpu);
-        let used = (!self.processes.is_empty()).then(|| Used {
+        let cpu = total_cpu(self.processes)?.saturating_sub(self.cpu);
+        let usage = (!self.processes.is_empty()).then(|| Usage {
             cpu_percent: percent(cpu),
             cpu_us_per_message: (messages > 0).then(|| cpu.as_secs_f64() * 1e6 / messages as f64),
             memory_bytes: self.memory_bytes,
         });
-        Ok((used, percent(own().saturating_sub(self.own))))
+        Ok((usage, percent(own_cpu().saturating_sub(self.own_cpu))))
     }
 }
 
-fn sum(processes: &[u32]) -> Result<Duration, Failure> {
+fn total_cpu(processes: &[u32]) -> Result<Duration, Failure> {
     processes.iter().map(|process| cpu(*process)).sum()
 }
 
-fn own() -> Duration {
+fn own_cpu() -> Duration {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     Duration::from_secs(cpu.tv_sec.unsigned_abs()) + Duration::from_nanos(cpu.tv_nsec.unsigned_abs())
 }
@@ -84,13 +97,13 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn running_process_is_measured_and_missing_process_is_reported() {
         let own = [std::process::id()];
-        let meter = Meter::start(&own).expect("this process is there");
-        let (used, _) = meter.stop(10).expect("it still is");
-        let used = used.expect("a process was named");
-        assert!(used.memory_bytes > 100_000 && used.cpu_us_per_message.is_some());
-        assert!(Meter::start(&[]).expect("nothing to read").stop(0).expect("the same").0.is_none());
+        let meter = Meter::start(&own).expect("this process exists");
+        let (usage, _) = meter.stop(10).expect("this process exists");
+        let usage = usage.expect("a PID was given");
+        assert!(usage.memory_bytes > 100_000 && usage.cpu_us_per_message.is_some());
+        assert!(Meter::start(&[]).expect("no PID to read").stop(0).expect("no PID to read").0.is_none());
         // Linux never assigns a PID above 2^22.
-        let missing = Meter::start(&[1 << 30]).expect_err("there is none").to_string();
-        assert!(missing.contains("/proc/1073741824/") && missing.contains("name a process"), "{missing}");
+        let missing = Meter::start(&[1 << 30]).expect_err("the PID is unused").to_string();
+        assert!(missing.contains("/proc/1073741824/") && missing.contains("give the PID"), "{missing}");
     }
 }

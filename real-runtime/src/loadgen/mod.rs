@@ -5,10 +5,14 @@
 //! Publishers send as their credit allows: on a fixed [schedule], or as fast as messages are
 //! delivered. Subscribers read the [stamp] in each payload, and count lost, duplicate and reordered
 //! messages. The [results] go into a [report].
+//!
+//! The [experiments] of the `bench` binary start their own brokers, and share the [client], the
+//! [meter] and the report formats with `quorate bench`.
 
 mod client;
 mod clients;
 mod endpoint;
+pub mod experiments;
 mod meter;
 mod plan;
 mod proc_stats;
@@ -27,28 +31,28 @@ pub use endpoint::Endpoint;
 pub use proc_stats::{cpu, peak, resident};
 
 pub(crate) use endpoint::Login;
-pub(crate) use plan::{LoadOptions, Plan, Speed, Workload};
-pub(crate) use target::Named;
+pub(crate) use plan::{LoadOptions, Plan, PlanError, Speed, Workload};
+pub(crate) use target::BrokerSpec;
 
 use crate::error::Failure;
 use crate::os::limits::raise_open_files;
 use meter::Meter;
-use progress::Watcher;
+use progress::Progress;
 use report::{html, json, table};
 use results::Comparison;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use target::Target;
-use tokio::runtime::{Builder, LocalOptions};
+use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio_rustls::TlsConnector;
 
 /// File descriptors that this process needs in addition to its connections.
-const OTHER_FILES: u64 = 32;
+const EXTRA_FILES: u64 = 32;
 
 /// The benchmark options from the command line.
-pub(crate) struct Order {
-    pub(crate) brokers: Vec<Named>,
+pub(crate) struct BenchRequest {
+    pub(crate) brokers: Vec<BrokerSpec>,
     pub(crate) plans: Vec<Plan>,
     pub(crate) rounds: u32,
     pub(crate) tls: Option<TlsConnector>,
@@ -64,23 +68,16 @@ pub(crate) struct Order {
 ///
 /// # Errors
 /// Returns a one-sentence message with the cause and a remedy.
-pub(crate) fn run(order: &Order) -> Result<(), Failure> {
-    let files = raise_open_files()
-        .map_err(|error| Failure::run(format!("cannot raise the limit of open files: {error}")))?;
-    check_files(&order.plans, files)?;
+pub(crate) fn run(request: &BenchRequest) -> Result<(), Failure> {
+    check_files(&request.plans, raise_file_limit()?)?;
     // Create the report file first, so that a bad path does not waste a long measurement.
     let open = |path: &PathBuf| File::create(path).map_err(|error| cannot_write(path, &error));
-    let mut file = order.html.as_ref().map(open).transpose()?;
-    let runtime = Builder::new_current_thread()
-        .enable_io()
-        .enable_time()
-        .build_local(LocalOptions::default())
-        .map_err(|error| Failure::run(format!("cannot start: {error}")))?;
-    let comparisons = runtime.block_on(measure(order))?;
-    if let (Some(path), Some(file)) = (&order.html, &mut file) {
+    let mut file = request.html.as_ref().map(open).transpose()?;
+    let comparisons = local_runtime()?.block_on(measure(request))?;
+    if let (Some(path), Some(file)) = (&request.html, &mut file) {
         file.write_all(html::html(&comparisons).as_bytes()).map_err(|error| cannot_write(path, &error))?;
     }
-    let text = match order.json {
+    let text = match request.json {
         true => {
             json::text(&comparisons).map_err(|error| Failure::run(format!("cannot write JSON: {error}")))?
         }
@@ -91,17 +88,29 @@ pub(crate) fn run(order: &Order) -> Result<(), Failure> {
         .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
 }
 
+/// Raises the limit on open files as far as allowed, and returns the new limit.
+fn raise_file_limit() -> Result<Option<u64>, Failure> {
+    raise_open_files().map_err(|error| Failure::run(format!("cannot raise the limit on open files: {error}")))
+}
+
+/// Creates the single-threaded runtime for a set of clients.
+fn local_runtime() -> Result<LocalRuntime, Failure> {
+    let runtime =
+        Builder::new_current_thread().enable_io().enable_time().build_local(LocalOptions::default());
+    runtime.map_err(|error| Failure::run(format!("cannot start the async runtime: {error}")))
+}
+
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     Failure::run(format!("cannot write {}: {error}; choose another file", path.display()))
 }
 
 fn check_files(plans: &[Plan], files: Option<u64>) -> Result<(), Failure> {
     let clients = plans.iter().map(Plan::clients).max().unwrap_or(0);
-    let needed = u64::from(clients) + OTHER_FILES;
+    let needed = u64::from(clients) + EXTRA_FILES;
     match files {
         Some(files) if files < needed => Err(Failure::usage(format!(
-            "{clients} clients need {needed} open files, and this process may open {files}; let root raise \
-             the limit with `ulimit -n {needed}`, or take fewer clients"
+            "{clients} clients need {needed} open files, but the limit is {files}; raise it as root with \
+             `ulimit -n {needed}`, or use fewer clients"
         ))),
         _ => Ok(()),
     }
@@ -109,51 +118,51 @@ fn check_files(plans: &[Plan], files: Option<u64>) -> Result<(), Failure> {
 
 /// Runs each workload on all brokers. The brokers alternate within each round, so that background
 /// load on the host affects them equally.
-async fn measure(order: &Order) -> Result<Vec<Comparison>, Failure> {
-    let mut watcher =
-        Watcher::new().map_err(|error| Failure::run(format!("cannot catch signals: {error}")))?;
-    let mut targets = Vec::with_capacity(order.brokers.len());
-    for broker in &order.brokers {
+async fn measure(request: &BenchRequest) -> Result<Vec<Comparison>, Failure> {
+    let mut progress = Progress::new()
+        .map_err(|error| Failure::run(format!("cannot install the signal handlers: {error}")))?;
+    let mut targets = Vec::with_capacity(request.brokers.len());
+    for broker in &request.brokers {
         Meter::start(&broker.processes)?;
-        let finding = Target::find(broker, order.tls.as_ref(), &order.login);
-        let found = watcher.unless_stopped(finding).await;
-        targets.push(found.ok_or_else(|| Failure::run("stopped before a broker was reached"))??);
+        let finding = Target::find(broker, request.tls.as_ref(), &request.login);
+        let found = progress.unless_stopped(finding).await;
+        targets.push(found.ok_or_else(|| Failure::run("interrupted while connecting to the brokers"))??);
     }
     let mut comparisons: Vec<Comparison> = Vec::new();
-    'all: for plan in &order.plans {
+    'all: for plan in &request.plans {
         let brokers = targets.iter().map(|target| (target.name.clone(), Vec::new())).collect();
         comparisons.push(Comparison { plan: plan.clone(), brokers });
-        let comparison = comparisons.last_mut().expect("there is one now");
-        for round in 1..=order.rounds {
-            for (target, (_, figures)) in targets.iter().zip(&mut comparison.brokers) {
+        let comparison = comparisons.last_mut().expect("a comparison was just added");
+        for round in 1..=request.rounds {
+            for (target, (_, results)) in targets.iter().zip(&mut comparison.brokers) {
                 let name = plan.workload.name();
-                watcher.begin(format!("{}: {name}, round {round} of {}", target.name, order.rounds));
-                let measured = round::measure(target, plan, &order.prefix, &mut watcher).await;
-                watcher.end();
-                figures.extend(measured?);
-                if watcher.has_stopped() {
+                progress.begin(format!("{}: {name}, round {round} of {}", target.name, request.rounds));
+                let measured = round::measure(target, plan, &request.prefix, &mut progress).await;
+                progress.end();
+                results.extend(measured?);
+                if progress.has_stopped() {
                     break 'all;
                 }
             }
         }
     }
     // After an interruption, keep only the workloads that have results.
-    comparisons.retain(|comparison| comparison.brokers.iter().any(|(_, figures)| !figures.is_empty()));
+    comparisons.retain(|comparison| comparison.brokers.iter().any(|(_, results)| !results.is_empty()));
     match comparisons.is_empty() {
-        true => Err(Failure::run("stopped before anything was measured; see --warm-up")),
+        true => Err(Failure::run("interrupted before the measurement began; let it run past --warm-up")),
         false => Ok(comparisons),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::results::tests::figures;
+    use super::results::tests::sample_results;
     use super::{Comparison, LoadOptions, Plan, Speed, Workload, check_files, html, json, table};
     use broker_core::codec::QoS;
     use std::time::Duration;
 
     fn plan(publishers: u32) -> Plan {
-        let wishes = LoadOptions {
+        let options = LoadOptions {
             publishers: Some(publishers),
             subscribers: None,
             qos: QoS::AtMostOnce,
@@ -162,7 +171,7 @@ mod tests {
             warm_up: Duration::ZERO,
             time: Duration::from_secs(2),
         };
-        Plan::new(Workload::Pairs, &wishes).expect("it can be")
+        Plan::new(Workload::Pairs, &options).expect("the options are valid")
     }
 
     #[test]
@@ -170,16 +179,16 @@ mod tests {
         let plans = [plan(1_000)];
         assert_eq!(check_files(&plans, Some(2_032)), Ok(()));
         assert_eq!(check_files(&plans, None), Ok(()));
-        let refused = check_files(&plans, Some(2_031)).expect_err("one too few");
+        let refused = check_files(&plans, Some(2_031)).expect_err("the limit is one too low");
         assert!(refused.to_string().contains("`ulimit -n 2032`"), "{refused}");
         assert_eq!(refused.status(), 2);
     }
 
     #[test]
     fn results_are_compared_in_text_html_and_json() {
-        let mut slow = figures(&[4_000; 10]);
+        let mut slow = sample_results(&[4_000; 10]);
         (slow.unsent, slow.lost, slow.own_cpu_percent) = (3, 2, 95.0);
-        let rounds = vec![figures(&[100; 10]), figures(&[300; 10]), figures(&[200; 10])];
+        let rounds = vec![sample_results(&[100; 10]), sample_results(&[300; 10]), sample_results(&[200; 10])];
         let brokers = vec![("<ours>".to_owned(), rounds), ("other".to_owned(), vec![slow])];
         let comparisons = [Comparison { plan: plan(1), brokers }];
 
@@ -193,8 +202,8 @@ mod tests {
             (line("lost"), line("not sent")),
             ("lost 0 2".to_owned(), "not sent in time 0 3".to_owned())
         );
-        assert!(text.contains("\nother: the benchmark itself was busy (95 %"), "{text}");
-        assert!(text.contains("does not manage 5 a second") && !text.contains("\n<ours>: "), "{text}");
+        assert!(text.contains("\nother: the load generator used 95 %"), "{text}");
+        assert!(text.contains("cannot sustain the rate of 5/s") && !text.contains("\n<ours>: "), "{text}");
 
         let html = html::html(&comparisons);
         assert!(html.contains("&lt;ours&gt;") && !html.contains("<ours>"), "{html}");
@@ -202,8 +211,8 @@ mod tests {
         // One line per broker in the latency chart, and one per round in the throughput chart.
         assert_eq!(html.matches("<polyline").count(), 2 + 4);
 
-        let json = json::text(&comparisons).expect("it can be written");
-        let read: serde_json::Value = serde_json::from_str(&json).expect("it is JSON");
+        let json = json::text(&comparisons).expect("the results are serializable");
+        let read: serde_json::Value = serde_json::from_str(&json).expect("the output is valid JSON");
         assert_eq!((&read[0]["workload"], &read[0]["rate"]), (&"pairs".into(), &5.into()));
         assert_eq!(read[0]["brokers"][0]["rounds"][2]["latency"]["p50_us"], 200);
     }

@@ -49,7 +49,7 @@ impl Workload {
     }
 
     /// The default numbers of publishers and subscribers.
-    fn usual(self) -> (u32, u32) {
+    fn default_clients(self) -> (u32, u32) {
         match self {
             Workload::FanIn => (25, 1),
             Workload::FanOut => (1, 25),
@@ -60,7 +60,16 @@ impl Workload {
         }
     }
 
-    fn is_paired(self) -> bool {
+    /// The number of deliveries per published message.
+    pub(crate) fn copies(self, subscribers: u64) -> u64 {
+        match self {
+            Workload::FanIn | Workload::FanOut => subscribers,
+            Workload::Pairs | Workload::Shared | Workload::Persistent | Workload::Connect => 1,
+        }
+    }
+
+    /// Whether each publisher has a subscriber of its own.
+    pub(crate) fn is_paired(self) -> bool {
         matches!(self, Workload::Pairs | Workload::Persistent)
     }
 }
@@ -103,57 +112,77 @@ pub(crate) struct Plan {
     pub(crate) time: Duration,
 }
 
+/// The reason why the load options are invalid for a workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PlanError {
+    SubscribersForConnect,
+    UnequalPairs(Workload),
+    PersistentWithQos0,
+    TooManyPairs { publishers: u32, subscribers: u32 },
+}
+
+impl fmt::Display for PlanError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            PlanError::SubscribersForConnect => f.write_str(
+                "workload `connect` has no subscribers; omit --subscribers, and set the number of concurrent \
+                 clients with --publishers",
+            ),
+            PlanError::UnequalPairs(workload) => write!(
+                f,
+                "workload `{}` has one subscriber per publisher; omit --publishers or --subscribers",
+                workload.name()
+            ),
+            PlanError::PersistentWithQos0 => f.write_str(
+                "workload `persistent` needs --qos 1 or 2, because brokers do not queue QoS 0 messages for \
+                 offline clients",
+            ),
+            PlanError::TooManyPairs { publishers, subscribers } => write!(
+                f,
+                "cannot track message loss for {publishers} publishers and {subscribers} subscribers; reduce \
+                 their product to {PAIRS_MAX} at most"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for PlanError {}
+
 impl Plan {
     /// Builds the plan for `workload` from the command-line options.
     ///
     /// # Errors
-    /// Returns a one-sentence message with a remedy if the options conflict or exceed a limit.
-    pub(crate) fn new(workload: Workload, wishes: &LoadOptions) -> Result<Self, String> {
-        let name = workload.name();
-        let (publishers, subscribers) = match (workload, wishes.publishers, wishes.subscribers) {
-            (Workload::Connect, _, Some(_)) => {
-                return Err(
-                    "`connect` has no subscribers; leave out --subscribers, and say with --publishers how \
-                            many clients connect at once"
-                        .to_owned(),
-                );
-            }
+    /// If the options conflict or exceed a limit.
+    pub(crate) fn new(workload: Workload, options: &LoadOptions) -> Result<Self, PlanError> {
+        let (publishers, subscribers) = match (workload, options.publishers, options.subscribers) {
+            (Workload::Connect, _, Some(_)) => return Err(PlanError::SubscribersForConnect),
             (_, Some(publishers), Some(subscribers)) if workload.is_paired() && publishers != subscribers => {
-                return Err(format!(
-                    "`{name}` has a subscriber for each publisher; leave out --publishers or --subscribers"
-                ));
+                return Err(PlanError::UnequalPairs(workload));
             }
             (_, publishers, subscribers) if workload.is_paired() => {
-                let pairs = publishers.or(subscribers).unwrap_or(workload.usual().0);
+                let pairs = publishers.or(subscribers).unwrap_or(workload.default_clients().0);
                 (pairs, pairs)
             }
             (_, publishers, subscribers) => {
-                let usual = workload.usual();
-                (publishers.unwrap_or(usual.0), subscribers.unwrap_or(usual.1))
+                let defaults = workload.default_clients();
+                (publishers.unwrap_or(defaults.0), subscribers.unwrap_or(defaults.1))
             }
         };
-        if workload == Workload::Persistent && wishes.qos == QoS::AtMostOnce {
-            return Err(
-                "brokers keep no messages of QoS 0 for clients that are away; give --qos 1 or 2 for \
-                        `persistent`"
-                    .to_owned(),
-            );
+        if workload == Workload::Persistent && options.qos == QoS::AtMostOnce {
+            return Err(PlanError::PersistentWithQos0);
         }
         let plan = Plan {
             workload,
             publishers,
             subscribers,
-            qos: wishes.qos,
-            size: usize::try_from(wishes.size).unwrap_or(usize::MAX).max(STAMP_BYTES),
-            speed: wishes.speed,
-            warm_up: wishes.warm_up,
-            time: wishes.time,
+            qos: options.qos,
+            size: usize::try_from(options.size).unwrap_or(usize::MAX).max(STAMP_BYTES),
+            speed: options.speed,
+            warm_up: options.warm_up,
+            time: options.time,
         };
         if plan.streams() > PAIRS_MAX {
-            return Err(format!(
-                "{publishers} publishers that each reach {subscribers} subscribers are too many to check every \
-                 message; their product may be {PAIRS_MAX} at most"
-            ));
+            return Err(PlanError::TooManyPairs { publishers, subscribers });
         }
         Ok(plan)
     }
@@ -165,10 +194,7 @@ impl Plan {
 
     /// The number of deliveries per published message.
     pub(crate) fn copies(&self) -> u64 {
-        match self.workload {
-            Workload::FanIn | Workload::FanOut => u64::from(self.subscribers),
-            Workload::Pairs | Workload::Shared | Workload::Persistent | Workload::Connect => 1,
-        }
+        self.workload.copies(self.subscribers.into())
     }
 
     /// The number of publisher-subscriber pairs. A shared subscription counts as one subscriber.
@@ -192,7 +218,7 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Plan { workload, publishers, subscribers, qos, size, speed, time, .. } = self;
         if *workload == Workload::Connect {
-            write!(f, "connect: {publishers} clients at once")?;
+            write!(f, "connect: {publishers} concurrent clients")?;
         } else {
             write!(
                 f,
@@ -202,9 +228,9 @@ impl fmt::Display for Plan {
             )?;
         }
         match speed {
-            Speed::Rate(rate) => write!(f, ", {rate} a second")?,
-            Speed::Window(_) if *workload == Workload::Connect => f.write_str(", one after the other")?,
-            Speed::Window(window) => write!(f, ", {window} under way for each publisher")?,
+            Speed::Rate(rate) => write!(f, ", {rate} per second")?,
+            Speed::Window(_) if *workload == Workload::Connect => f.write_str(", closed loop")?,
+            Speed::Window(window) => write!(f, ", {window} in flight per publisher")?,
         }
         write!(f, ", {} s", time.as_secs())
     }
@@ -215,7 +241,7 @@ mod tests {
     use super::{LoadOptions, Plan, QoS, Speed, Workload};
     use std::time::Duration;
 
-    fn wishes(publishers: Option<u32>, subscribers: Option<u32>) -> LoadOptions {
+    fn options(publishers: Option<u32>, subscribers: Option<u32>) -> LoadOptions {
         LoadOptions {
             publishers,
             subscribers,
@@ -228,7 +254,7 @@ mod tests {
     }
 
     fn counts(workload: Workload, publishers: Option<u32>, subscribers: Option<u32>) -> (u32, u32) {
-        let plan = Plan::new(workload, &wishes(publishers, subscribers)).expect("it can be");
+        let plan = Plan::new(workload, &options(publishers, subscribers)).expect("the options are valid");
         (plan.publishers, plan.subscribers)
     }
 
@@ -244,12 +270,15 @@ mod tests {
     #[test]
     fn invalid_options_are_rejected_with_a_remedy() {
         let refused = |workload, publishers, subscribers| {
-            Plan::new(workload, &wishes(publishers, subscribers)).expect_err("it cannot be")
+            Plan::new(workload, &options(publishers, subscribers))
+                .expect_err("the options are invalid")
+                .to_string()
         };
-        assert!(refused(Workload::Pairs, Some(1), Some(2)).contains("leave out --publishers"));
-        assert!(refused(Workload::Connect, None, Some(2)).contains("leave out --subscribers"));
+        assert!(refused(Workload::Pairs, Some(1), Some(2)).contains("omit --publishers"));
+        assert!(refused(Workload::Connect, None, Some(2)).contains("omit --subscribers"));
         assert!(refused(Workload::FanIn, Some(10_000), Some(101)).contains("1000000 at most"));
-        let volatile = LoadOptions { qos: QoS::AtMostOnce, ..wishes(None, None) };
-        assert!(Plan::new(Workload::Persistent, &volatile).expect_err("QoS 0").contains("--qos 1 or 2"));
+        let volatile = LoadOptions { qos: QoS::AtMostOnce, ..options(None, None) };
+        let error = Plan::new(Workload::Persistent, &volatile).expect_err("QoS 0 is invalid");
+        assert!(error.to_string().contains("--qos 1 or 2"));
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the CPU and memory usage of a process from Linux's `/proc`.
+//! Reads the CPU and memory usage of a process, and the host's CPU model, from Linux's `/proc`.
 
 use crate::error::Failure;
 use std::fs;
@@ -6,7 +6,8 @@ use std::time::Duration;
 
 /// The unit of the times in `/proc/PID/stat`.
 fn tick() -> Duration {
-    Duration::from_secs(1) / u32::try_from(rustix::param::clock_ticks_per_second()).expect("a small number")
+    Duration::from_secs(1)
+        / u32::try_from(rustix::param::clock_ticks_per_second()).expect("the tick rate fits in a u32")
 }
 
 /// CPU time of all threads, in user and in system mode.
@@ -20,7 +21,7 @@ pub fn cpu(process: u32) -> Result<Duration, Failure> {
     let rest = stat.rsplit(')').next().unwrap_or_default();
     let ticks: Option<u32> =
         rest.split_whitespace().skip(11).take(2).map(|field| field.parse::<u32>().ok()).sum::<Option<u32>>();
-    ticks.map(|ticks| tick() * ticks).ok_or_else(|| not_understood(process, "stat"))
+    ticks.map(|ticks| tick() * ticks).ok_or_else(|| parse_error(process, "stat"))
 }
 
 /// Resident memory in bytes.
@@ -39,23 +40,31 @@ pub fn peak(process: u32) -> Result<u64, Failure> {
     memory(process, "VmHWM:")
 }
 
+/// Describes the host's core count and CPU model, to give context to results.
+pub(crate) fn host_description() -> String {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let model = text.lines().find_map(|line| line.strip_prefix("model name")?.split_once(':'));
+    format!("{cores} cores, {}", model.map_or(std::env::consts::ARCH, |(_, name)| name.trim()))
+}
+
 fn memory(process: u32, name: &str) -> Result<u64, Failure> {
     let status = read(process, "status")?;
     let line = status.lines().find_map(|line| line.strip_prefix(name));
     let kilobytes =
         line.and_then(|line| line.split_whitespace().next()).and_then(|field| field.parse::<u64>().ok());
-    kilobytes.map(|kilobytes| kilobytes << 10).ok_or_else(|| not_understood(process, "status"))
+    kilobytes.map(|kilobytes| kilobytes << 10).ok_or_else(|| parse_error(process, "status"))
 }
 
 fn read(process: u32, file: &str) -> Result<String, Failure> {
     let path = format!("/proc/{process}/{file}");
     fs::read_to_string(&path).map_err(|error| {
         Failure::run(format!(
-            "cannot read {path}: {error}; name a process that runs on this machine, which has to be Linux"
+            "cannot read {path}: {error}; give the PID of a running process on this host (Linux only)"
         ))
     })
 }
 
-fn not_understood(process: u32, file: &str) -> Failure {
-    Failure::run(format!("cannot understand /proc/{process}/{file}"))
+fn parse_error(process: u32, file: &str) -> Failure {
+    Failure::run(format!("cannot parse /proc/{process}/{file}"))
 }

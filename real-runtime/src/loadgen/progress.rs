@@ -11,12 +11,13 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 /// The update interval of the progress line.
-const EVERY: Duration = Duration::from_millis(500);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 /// The escape sequence that moves to the start of the line and clears it.
-const EMPTY: &str = "\r\x1b[K";
+const CLEAR_LINE: &str = "\r\x1b[K";
 
+/// Draws the progress line on a terminal, and watches for stop signals.
 #[derive(Debug)]
-pub(crate) struct Watcher {
+pub(crate) struct Progress {
     signals: StopSignals,
     has_stopped: bool,
     is_terminal: bool,
@@ -25,7 +26,7 @@ pub(crate) struct Watcher {
     last: Option<(Instant, u64)>,
 }
 
-impl Watcher {
+impl Progress {
     /// Installs the signal handlers.
     ///
     /// # Errors
@@ -33,7 +34,7 @@ impl Watcher {
     pub(crate) fn new() -> io::Result<Self> {
         let is_terminal = io::stderr().is_terminal();
         let signals = StopSignals::install()?;
-        Ok(Watcher { signals, has_stopped: false, is_terminal, title: String::new(), last: None })
+        Ok(Progress { signals, has_stopped: false, is_terminal, title: String::new(), last: None })
     }
 
     /// Starts a new progress line with the label `title`.
@@ -45,9 +46,9 @@ impl Watcher {
 
     /// Whether a stop signal has arrived since the previous call.
     pub(crate) async fn is_stopped(&mut self) -> bool {
-        let asked = poll_fn(|context| Poll::Ready(self.signals.poll_next(context).is_ready())).await;
-        self.has_stopped |= asked;
-        asked
+        let is_signalled = poll_fn(|context| Poll::Ready(self.signals.poll_next(context).is_ready())).await;
+        self.has_stopped |= is_signalled;
+        is_signalled
     }
 
     /// Runs `work` to completion, or cancels it and returns `None` if a stop signal arrives first.
@@ -69,17 +70,17 @@ impl Watcher {
 
     /// Updates the progress line for `run`.
     pub(crate) fn show(&mut self, run: &Run) {
-        let arrived = run.tally.borrow().arrived;
+        let arrived = run.stats.borrow().arrived;
         let Some((at, before)) = self.last else {
             self.last = Some((Instant::now(), arrived));
             return;
         };
-        let passed = at.elapsed();
-        if passed >= EVERY {
-            let per_second = (arrived - before) as f64 / passed.as_secs_f64();
+        let elapsed = at.elapsed();
+        if elapsed >= UPDATE_INTERVAL {
+            let per_second = (arrived - before) as f64 / elapsed.as_secs_f64();
             let since = run.first_due().elapsed().as_secs();
-            let all = (run.plan.warm_up + run.plan.time).as_secs();
-            self.write(&format!(", {} of {all} s, {per_second:.0} a second", since.min(all)));
+            let total = (run.plan.warm_up + run.plan.time).as_secs();
+            self.write(&format!(", {} of {total} s, {per_second:.0} per second", since.min(total)));
             self.last = Some((Instant::now(), arrived));
         }
     }
@@ -88,14 +89,14 @@ impl Watcher {
     pub(crate) fn end(&mut self) {
         if self.is_terminal {
             // Ignore write errors: the progress line is cosmetic.
-            let _ = write!(io::stderr(), "{EMPTY}");
+            let _ = write!(io::stderr(), "{CLEAR_LINE}");
         }
     }
 
-    fn write(&self, more: &str) {
+    fn write(&self, suffix: &str) {
         if self.is_terminal {
             // A closed stderr must not abort the measurement.
-            let _ = write!(io::stderr(), "{EMPTY}{}{more}", self.title);
+            let _ = write!(io::stderr(), "{CLEAR_LINE}{}{suffix}", self.title);
         }
     }
 }

@@ -1,12 +1,13 @@
 //! The results of one benchmark run.
 
-use super::meter::Used;
+use super::meter::Usage;
 use super::plan::{Plan, Workload};
 use super::run::Run;
-use super::run::stats::Slice;
+use super::run::stats::{Interval, histogram};
 use broker_core::codec::QoS;
 use hdrhistogram::Histogram;
 use serde::Serialize;
+use std::time::Duration;
 
 /// The results of one workload, per broker and round.
 #[derive(Debug)]
@@ -24,26 +25,29 @@ pub(crate) struct RunResults {
     /// second.
     pub(crate) per_second: f64,
     /// The time from a message's scheduled send time to its delivery.
-    pub(crate) latency: Spread,
+    pub(crate) latency: Percentiles,
     /// The time from a message's scheduled send time to the broker's acknowledgement.
-    pub(crate) acknowledged: Option<Spread>,
+    pub(crate) acknowledged: Option<Percentiles>,
     /// The number of published messages, including the warm-up.
     pub(crate) sent: u64,
     pub(crate) lost: u64,
-    pub(crate) doubled: u64,
+    #[serde(rename = "doubled")]
+    pub(crate) duplicates: u64,
     pub(crate) reordered: u64,
     /// The number of scheduled messages that could not be sent in time.
     pub(crate) unsent: u64,
     /// The number of subscriber reconnections.
-    pub(crate) returns: u64,
+    #[serde(rename = "returns")]
+    pub(crate) reconnects: u64,
     /// The number of failed connections. `failure` holds the first error.
     pub(crate) failed: u64,
     pub(crate) failure: Option<String>,
-    pub(crate) broker: Option<Used>,
+    pub(crate) broker: Option<Usage>,
     /// The CPU usage of the benchmark itself. 100 is one core, which is its maximum.
     pub(crate) own_cpu_percent: f64,
     /// Throughput and latency over time.
-    pub(crate) slices: Vec<Slice>,
+    #[serde(rename = "slices")]
+    pub(crate) intervals: Vec<Interval>,
     /// The histogram of delivery latencies, in microseconds.
     #[serde(skip)]
     pub(crate) latencies: Histogram<u64>,
@@ -51,7 +55,7 @@ pub(crate) struct RunResults {
 
 /// Latency percentiles, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Spread {
+pub(crate) struct Percentiles {
     pub(crate) p50_us: u64,
     pub(crate) p90_us: u64,
     pub(crate) p99_us: u64,
@@ -59,67 +63,81 @@ pub(crate) struct Spread {
     pub(crate) max_us: u64,
 }
 
-impl Spread {
+impl Percentiles {
+    pub(crate) fn from_samples(samples: impl IntoIterator<Item = Duration>) -> Self {
+        let mut times = histogram();
+        for sample in samples {
+            times.saturating_record(u64::try_from(sample.as_micros()).unwrap_or(u64::MAX));
+        }
+        Percentiles::of(&times)
+    }
+
     pub(crate) fn of(times: &Histogram<u64>) -> Self {
         // The histogram returns the upper bound of a bucket, which may exceed the maximum.
         let at = |quantile| times.value_at_quantile(quantile).min(times.max());
-        Spread { p50_us: at(0.5), p90_us: at(0.9), p99_us: at(0.99), p999_us: at(0.999), max_us: times.max() }
+        Percentiles {
+            p50_us: at(0.5),
+            p90_us: at(0.9),
+            p99_us: at(0.99),
+            p999_us: at(0.999),
+            max_us: times.max(),
+        }
     }
 }
 
 impl RunResults {
     /// Collects the results of a finished run.
-    pub(crate) fn of(run: &Run, broker: Option<Used>, own_cpu_percent: f64) -> Self {
+    pub(crate) fn of(run: &Run, broker: Option<Usage>, own_cpu_percent: f64) -> Self {
         let Plan { workload, qos, .. } = run.plan;
-        let tally = run.tally.borrow();
-        let seconds = (tally.window.end - tally.window.start) as f64 / 1e9;
+        let stats = run.stats.borrow();
+        let seconds = (stats.window.end - stats.window.start) as f64 / 1e9;
         let connects = workload == Workload::Connect;
         RunResults {
             seconds,
-            per_second: tally.delivered as f64 / seconds,
-            latency: Spread::of(&tally.latency),
-            acknowledged: (!connects && qos != QoS::AtMostOnce).then(|| Spread::of(&tally.acknowledged)),
+            per_second: stats.delivered as f64 / seconds,
+            latency: Percentiles::of(&stats.latency),
+            acknowledged: (!connects && qos != QoS::AtMostOnce).then(|| Percentiles::of(&stats.acknowledged)),
             sent: run.sent(),
             lost: run.lost(),
-            doubled: tally.doubled,
-            reordered: tally.reordered,
+            duplicates: stats.duplicates,
+            reordered: stats.reordered,
             unsent: run.all_due().map_or(0, |due| due.saturating_sub(run.sent())),
-            returns: tally.returns,
-            failed: tally.failed,
-            failure: tally.failure.clone(),
+            reconnects: stats.reconnects,
+            failed: stats.failed,
+            failure: stats.failure.clone(),
             broker,
             own_cpu_percent,
-            slices: tally.slices.clone(),
-            latencies: tally.latency.clone(),
+            intervals: stats.intervals.clone(),
+            latencies: stats.latency.clone(),
         }
     }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use super::{RunResults, Spread};
-    use crate::loadgen::run::stats::{Slice, histogram};
+    use super::{Percentiles, RunResults};
+    use crate::loadgen::run::stats::{Interval, histogram};
 
     /// The results of a round with the latencies `us`, in microseconds.
-    pub(crate) fn figures(us: &[u64]) -> RunResults {
+    pub(crate) fn sample_results(us: &[u64]) -> RunResults {
         let mut latencies = histogram();
         us.iter().for_each(|us| latencies.saturating_record(*us));
         RunResults {
             seconds: 2.0,
             per_second: us.len() as f64 / 2.0,
-            latency: Spread::of(&latencies),
+            latency: Percentiles::of(&latencies),
             acknowledged: None,
             sent: us.len() as u64,
             lost: 0,
-            doubled: 0,
+            duplicates: 0,
             reordered: 0,
             unsent: 0,
-            returns: 0,
+            reconnects: 0,
             failed: 0,
             failure: None,
             broker: None,
             own_cpu_percent: 10.0,
-            slices: vec![Slice { at_s: 2.0, per_second: 5.0, p50_us: 1, p99_us: 2 }],
+            intervals: vec![Interval { at_s: 2.0, per_second: 5.0, p50_us: 1, p99_us: 2 }],
             latencies,
         }
     }
@@ -127,8 +145,8 @@ pub(crate) mod tests {
     #[test]
     fn percentiles_match_recorded_latencies() {
         let times: Vec<u64> = (1..=1_000).collect();
-        let Spread { p50_us, p90_us, p99_us, p999_us, max_us } = figures(&times).latency;
+        let Percentiles { p50_us, p90_us, p99_us, p999_us, max_us } = sample_results(&times).latency;
         assert_eq!([p50_us, p90_us, p99_us, p999_us, max_us], [500, 900, 990, 999, 1_000]);
-        assert_eq!(figures(&[]).latency.max_us, 0);
+        assert_eq!(sample_results(&[]).latency.max_us, 0);
     }
 }

@@ -1,9 +1,9 @@
 //! Drives one run against one broker, from connecting the clients to disconnecting them.
 
 use super::clients::{ClientTasks, delete_sessions};
-use super::meter::{Meter, Used};
+use super::meter::{Meter, Usage};
 use super::plan::{Plan, Speed, Workload};
-use super::progress::Watcher;
+use super::progress::Progress;
 use super::results::RunResults;
 use super::run::send_credit::SendCredit;
 use super::run::{Run, Stage};
@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 /// The interval at which the run's progress is checked.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between a publisher's probe messages, until they have reached all subscribers.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for probing. The nodes of a cluster need time to propagate subscriptions.
@@ -36,7 +36,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the subscribers to disconnect.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of intervals that the measurement window is divided into.
-const SLICES_MAX: u32 = 600;
+const INTERVALS_MAX: u32 = 600;
 
 /// Runs `plan` against `target`. Returns `None` if interrupted before the measurement starts.
 ///
@@ -47,86 +47,91 @@ pub(crate) async fn measure(
     target: &Target,
     plan: &Plan,
     prefix: &str,
-    watcher: &mut Watcher,
+    progress: &mut Progress,
 ) -> Result<Option<RunResults>, Failure> {
-    let run = Run::new(plan, target.doors.clone(), prefix)
-        .map_err(|error| Failure::run(format!("cannot begin: {error}")))?;
+    let run = Run::new(plan, target.endpoints.clone(), prefix)
+        .map_err(|error| Failure::run(format!("cannot generate a random run identifier: {error}")))?;
     let run = Rc::new(run);
-    let measured = drive(&run, target, watcher).await;
-    let forgotten = delete_sessions(&run).await;
-    let figures = measured?;
-    forgotten.map_err(|error| target.failure("cannot remove the sessions of this run", &error))?;
-    Ok(figures)
+    let measured = drive(&run, target, progress).await;
+    let deleted = delete_sessions(&run).await;
+    let results = measured?;
+    deleted.map_err(|error| target.failure("cannot delete the sessions of this run", &error))?;
+    Ok(results)
 }
 
-async fn drive(run: &Rc<Run>, target: &Target, watcher: &mut Watcher) -> Result<Option<RunResults>, Failure> {
-    let failed = |error| target.failure("a client cannot go on", &error);
-    let Some(crew) = watcher.unless_stopped(ClientTasks::connect(run)).await else { return Ok(None) };
-    let mut crew = crew.map_err(|error| target.failure("cannot prepare the clients", &error))?;
-    if !greet(run, target, &mut crew, watcher).await? {
+async fn drive(
+    run: &Rc<Run>,
+    target: &Target,
+    progress: &mut Progress,
+) -> Result<Option<RunResults>, Failure> {
+    let failed = |error| target.failure("a client failed", &error);
+    let Some(clients) = progress.unless_stopped(ClientTasks::connect(run)).await else { return Ok(None) };
+    let mut clients =
+        clients.map_err(|error| target.failure("cannot connect and subscribe the clients", &error))?;
+    if !probe_subscriptions(run, target, &mut clients, progress).await? {
         return Ok(None);
     }
     run.start_publishing();
-    let mut ticking = JoinSet::new();
+    let mut timer_task = JoinSet::new();
     match run.plan.speed {
         Speed::Window(_) if run.plan.workload == Workload::Connect => {
-            run.paces.iter().for_each(|pace| pace.allow(u64::MAX));
+            run.credits.iter().for_each(|credit| credit.grant(u64::MAX));
         }
-        Speed::Window(window) => run.paces.iter().for_each(|pace| pace.allow(window.into())),
+        Speed::Window(window) => run.credits.iter().for_each(|credit| credit.grant(window.into())),
         Speed::Rate(_) => {
-            ticking.spawn_local(grant_scheduled_credit(run.clone()));
+            timer_task.spawn_local(grant_scheduled_credit(run.clone()));
         }
     }
-    let Some((used, own_cpu)) = flow(run, target, &mut crew, watcher).await? else { return Ok(None) };
-    if let Some(ended) = ticking.try_join_next() {
+    let Some((usage, own_cpu)) = monitor(run, target, &mut clients, progress).await? else { return Ok(None) };
+    if let Some(ended) = timer_task.try_join_next() {
         let ended = ended.map_err(io::Error::other).flatten();
-        ended.map_err(|error| Failure::run(format!("cannot keep time: {error}")))?;
+        ended.map_err(|error| Failure::run(format!("the schedule timer failed: {error}")))?;
     }
-    drop(ticking);
-    finish(run, &mut crew, watcher).await.map_err(failed)?;
-    run.enter(Stage::Over);
-    let farewell = Instant::now() + DISCONNECT_TIMEOUT;
-    while !crew.subscribers.is_empty() && Instant::now() < farewell {
-        crew.check().map_err(failed)?;
-        sleep(LOOK_EVERY).await;
+    drop(timer_task);
+    drain(run, &mut clients, progress).await.map_err(failed)?;
+    run.enter(Stage::Finished);
+    let deadline = Instant::now() + DISCONNECT_TIMEOUT;
+    while !clients.subscribers.is_empty() && Instant::now() < deadline {
+        clients.check().map_err(failed)?;
+        sleep(POLL_INTERVAL).await;
     }
-    Ok(Some(RunResults::of(run, used, own_cpu)))
+    Ok(Some(RunResults::of(run, usage, own_cpu)))
 }
 
 /// Sends probe messages until every subscriber has received one from each of its publishers.
 /// Returns false if interrupted.
-async fn greet(
+async fn probe_subscriptions(
     run: &Run,
     target: &Target,
-    crew: &mut ClientTasks,
-    watcher: &mut Watcher,
+    clients: &mut ClientTasks,
+    progress: &mut Progress,
 ) -> Result<bool, Failure> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut last = None;
-    while run.unheard.get() > 0 {
+    while run.unconfirmed_streams.get() > 0 {
         if last.is_none_or(|last: Instant| last.elapsed() >= PROBE_INTERVAL) {
-            run.paces.iter().for_each(SendCredit::request_probe);
+            run.credits.iter().for_each(SendCredit::request_probe);
             last = Some(Instant::now());
         }
-        if begun.elapsed() > PROBE_TIMEOUT {
-            let nodes = match target.doors.len() {
+        if started.elapsed() > PROBE_TIMEOUT {
+            let nodes = match target.endpoints.len() {
                 1 => "",
-                _ => "the addresses are nodes of one cluster, and ",
+                _ => "all addresses belong to one cluster and that ",
             };
             return Err(Failure::run(format!(
-                "{}: messages do not arrive from {} of {} publishers, counted for each subscriber; see whether {nodes}the user \
-                 may publish and subscribe there, or give another --prefix",
+                "{}: no message arrived for {} of {} publisher-subscriber pairs; check that {nodes}the user may \
+                 publish and subscribe below --prefix",
                 target.name,
-                run.unheard.get(),
+                run.unconfirmed_streams.get(),
                 run.plan.streams()
             )));
         }
-        crew.check().map_err(|error| target.failure("a client cannot go on", &error))?;
-        if watcher.is_stopped().await {
+        clients.check().map_err(|error| target.failure("a client failed", &error))?;
+        if progress.is_stopped().await {
             return Ok(false);
         }
         // Poll often, so that probing adds little time to a short run.
-        sleep(LOOK_EVERY / 10).await;
+        sleep(POLL_INTERVAL / 10).await;
     }
     Ok(true)
 }
@@ -134,7 +139,7 @@ async fn greet(
 /// Grants credit to the publishers as their scheduled messages become due.
 async fn grant_scheduled_credit(run: Rc<Run>) -> io::Result<()> {
     let Some(schedule) = run.plan.schedule() else { return Ok(()) };
-    let mut metronome = ScheduleTimer::start(schedule, run.first_due())?;
+    let mut timer = ScheduleTimer::start(schedule, run.first_due())?;
     let end = nanos(run.plan.warm_up + run.plan.time) - 1;
     let mut last = 0;
     loop {
@@ -142,92 +147,95 @@ async fn grant_scheduled_credit(run: Rc<Run>) -> io::Result<()> {
         let total = schedule.total(elapsed);
         let publishers = u64::from(schedule.publishers);
         for number in last..total.min(last + publishers) {
-            let publisher = u32::try_from(number % publishers).expect("there are no more publishers");
-            run.paces[publisher as usize].allow_until(schedule.count(publisher, elapsed));
+            let publisher = u32::try_from(number % publishers).expect("the publisher count is a u32");
+            run.credits[publisher as usize].grant_until(schedule.count(publisher, elapsed));
         }
         last = total;
         if elapsed == end {
             return Ok(());
         }
-        metronome.tick().await?;
+        timer.tick().await?;
     }
 }
 
 /// Monitors the run until the measurement window ends. Returns the resource usage of the broker and
 /// of this process, or `None` if interrupted during the warm-up.
-async fn flow(
+async fn monitor(
     run: &Run,
     target: &Target,
-    crew: &mut ClientTasks,
-    watcher: &mut Watcher,
-) -> Result<Option<(Option<Used>, f64)>, Failure> {
-    let window = run.tally.borrow().window.clone();
-    let slice = Duration::from_secs(1).max(run.plan.time / SLICES_MAX);
+    clients: &mut ClientTasks,
+    progress: &mut Progress,
+) -> Result<Option<(Option<Usage>, f64)>, Failure> {
+    let window = run.stats.borrow().window.clone();
+    let interval = Duration::from_secs(1).max(run.plan.time / INTERVALS_MAX);
     let mut meter = None;
-    let mut cut = window.start;
-    let mut revived = Instant::now();
+    let mut interval_start = window.start;
+    let mut last_stall_check = Instant::now();
     loop {
-        crew.check().map_err(|error| target.failure("a client cannot go on", &error))?;
+        clients.check().map_err(|error| target.failure("a client failed", &error))?;
         let now = run.now();
-        let is_stopped = watcher.is_stopped().await;
+        let is_stopped = progress.is_stopped().await;
         if now >= window.start && meter.is_none() {
             meter = Some(Meter::start(&target.processes)?);
         }
         if is_stopped {
-            run.tally.borrow_mut().window.end = now.min(window.end);
+            run.stats.borrow_mut().window.end = now.min(window.end);
         }
         let is_over = is_stopped || now >= window.end;
-        if now >= cut + nanos(slice) || (is_over && now > cut) {
+        if now >= interval_start + nanos(interval) || (is_over && now > interval_start) {
             let until = now.min(window.end);
-            run.tally.borrow_mut().cut(until, Duration::from_nanos((until - cut).max(1)));
-            cut = now;
+            run.stats
+                .borrow_mut()
+                .close_interval(until, Duration::from_nanos((until - interval_start).max(1)));
+            interval_start = now;
             if let Some(meter) = &mut meter {
-                meter.look()?;
+                meter.sample_memory()?;
             }
         }
         if is_over {
-            let delivered = run.tally.borrow().delivered;
+            let delivered = run.stats.borrow().delivered;
             return meter.map(|meter| meter.stop(delivered)).transpose();
         }
         if let Speed::Window(window) = run.plan.speed
-            && revived.elapsed() >= STALL_CHECK_INTERVAL
+            && last_stall_check.elapsed() >= STALL_CHECK_INTERVAL
         {
-            run.paces.iter().for_each(|pace| pace.grant_if_stalled(window.into()));
-            revived = Instant::now();
+            run.credits.iter().for_each(|credit| credit.grant_if_stalled(window.into()));
+            last_stall_check = Instant::now();
         }
-        watcher.show(run);
-        sleep(LOOK_EVERY).await;
+        progress.show(run);
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Stops publishing and waits for in-flight messages. A stop signal ends the wait early.
-async fn finish(run: &Run, crew: &mut ClientTasks, watcher: &mut Watcher) -> io::Result<()> {
-    let begun = Instant::now();
+async fn drain(run: &Run, clients: &mut ClientTasks, progress: &mut Progress) -> io::Result<()> {
+    let started = Instant::now();
     run.enter(Stage::CatchingUp);
     run.grant_all_due_credit();
     if run.plan.workload != Workload::Connect || run.plan.schedule().is_some() {
-        while begun.elapsed() < CATCH_UP_TIMEOUT && !run.paces.iter().all(SendCredit::is_done) {
-            crew.check()?;
-            sleep(LOOK_EVERY).await;
+        while started.elapsed() < CATCH_UP_TIMEOUT && !run.credits.iter().all(SendCredit::is_exhausted) {
+            clients.check()?;
+            sleep(POLL_INTERVAL).await;
         }
     }
-    run.enter(Stage::Ending);
-    let quiet_max = if run.plan.qos == QoS::AtMostOnce { DRAIN_IDLE_TIMEOUT.0 } else { DRAIN_IDLE_TIMEOUT.1 };
-    let (mut before, mut changed) = (0, Instant::now());
+    run.enter(Stage::Draining);
+    let idle_timeout =
+        if run.plan.qos == QoS::AtMostOnce { DRAIN_IDLE_TIMEOUT.0 } else { DRAIN_IDLE_TIMEOUT.1 };
+    let (mut before, mut last_arrival) = (0, Instant::now());
     loop {
-        crew.check()?;
-        let arrived = run.tally.borrow().arrived;
+        clients.check()?;
+        let arrived = run.stats.borrow().arrived;
         if arrived != before {
-            (before, changed) = (arrived, Instant::now());
+            (before, last_arrival) = (arrived, Instant::now());
         }
         let is_complete = run.plan.workload == Workload::Connect || arrived >= run.sent() * run.plan.copies();
-        if (crew.publishers.is_empty() && is_complete)
-            || changed.elapsed() > quiet_max
-            || begun.elapsed() > DRAIN_TIMEOUT
-            || watcher.is_stopped().await
+        if (clients.publishers.is_empty() && is_complete)
+            || last_arrival.elapsed() > idle_timeout
+            || started.elapsed() > DRAIN_TIMEOUT
+            || progress.is_stopped().await
         {
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -29,16 +29,16 @@ impl Schedule {
     pub(crate) fn total(self, elapsed: u64) -> u64 {
         // All messages in the same `GRID` slot are due at the start of the slot.
         let until = u128::from(elapsed / GRID * GRID + GRID);
-        clip((until * u128::from(self.rate)).div_ceil(SECOND))
+        saturate((until * u128::from(self.rate)).div_ceil(SECOND))
     }
 
     /// When the message with the zero-based overall index `total` is due, in nanoseconds.
     pub(crate) fn due_of(self, total: u64) -> u64 {
-        clip(u128::from(total) * SECOND / u128::from(self.rate)) / GRID * GRID
+        saturate(u128::from(total) * SECOND / u128::from(self.rate)) / GRID * GRID
     }
 }
 
-fn clip(number: u128) -> u64 {
+fn saturate(number: u128) -> u64 {
     u64::try_from(number).unwrap_or(u64::MAX)
 }
 
@@ -47,7 +47,7 @@ mod tests {
     use super::{GRID, Schedule};
 
     #[test]
-    fn every_message_is_due_once_and_in_its_second() {
+    fn each_second_schedules_exactly_the_rate() {
         for (rate, publishers) in [(1, 1), (3, 2), (1_000, 7), (4_000, 1), (99_999, 25), (1_000_000, 1_000)] {
             let schedule = Schedule { rate, publishers };
             for second in 1..4 {
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_counts_from_the_moment_when_it_is_due() {
+    fn count_includes_a_message_from_its_due_time() {
         for (rate, publishers) in [(1, 1), (7, 3), (1_000, 4), (33_333, 25)] {
             let schedule = Schedule { rate, publishers };
             for publisher in 0..publishers {

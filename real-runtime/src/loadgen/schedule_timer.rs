@@ -22,7 +22,7 @@ impl ScheduleTimer {
     /// If the pipe or the thread cannot be created.
     pub(crate) fn start(schedule: Schedule, begin: Instant) -> io::Result<Self> {
         let (reader, mut writer) = io::pipe()?;
-        thread::Builder::new().name("metronome".to_owned()).spawn(move || {
+        thread::Builder::new().name("schedule-timer".to_owned()).spawn(move || {
             let mut total = 0;
             // The write fails, and ends the thread, once the receiver is dropped.
             loop {

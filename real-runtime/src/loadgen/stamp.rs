@@ -8,7 +8,7 @@ pub(crate) const STAMP_BYTES: usize = 20;
 
 /// The sequence number that marks a probe message, which only checks that subscribers are
 /// reachable.
-const GREETING: u64 = u64::MAX;
+const PROBE_SEQUENCE: u64 = u64::MAX;
 
 /// The header of a payload. Publisher indexes and sequence numbers start at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,12 +21,12 @@ pub(crate) struct Stamp {
 
 impl Stamp {
     /// The header of a probe message, which is not counted in the results.
-    pub(crate) fn greeting(publisher: u32) -> Self {
-        Stamp { publisher, sequence: GREETING, due: 0 }
+    pub(crate) fn probe(publisher: u32) -> Self {
+        Stamp { publisher, sequence: PROBE_SEQUENCE, due: 0 }
     }
 
     pub(crate) fn is_probe(self) -> bool {
-        self.sequence == GREETING
+        self.sequence == PROBE_SEQUENCE
     }
 
     /// Builds a payload of `size` bytes that starts with this header.
@@ -57,13 +57,13 @@ mod tests {
     use super::{STAMP_BYTES, Stamp};
 
     #[test]
-    fn a_payload_has_its_size_and_its_stamp() {
+    fn stamp_round_trips_at_any_payload_size() {
         let stamp = Stamp { publisher: 7, sequence: 1 << 40, due: 123_456_789_012 };
         for size in [STAMP_BYTES, 64, 1_000_000] {
             let payload = stamp.payload(size);
             assert_eq!((payload.len(), Stamp::of(&payload)), (size, Some(stamp)));
         }
         assert_eq!(Stamp::of(&[0; STAMP_BYTES - 1]), None);
-        assert!(Stamp::greeting(1).is_probe() && !stamp.is_probe());
+        assert!(Stamp::probe(1).is_probe() && !stamp.is_probe());
     }
 }

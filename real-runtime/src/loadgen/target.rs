@@ -10,7 +10,7 @@ use tokio_rustls::TlsConnector;
 
 /// A broker as specified on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Named {
+pub(crate) struct BrokerSpec {
     pub(crate) name: String,
     pub(crate) addresses: Vec<Address>,
     /// The PIDs of the broker's processes on this host.
@@ -21,7 +21,7 @@ pub(crate) struct Named {
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) name: String,
-    pub(crate) doors: Vec<Endpoint>,
+    pub(crate) endpoints: Vec<Endpoint>,
     pub(crate) processes: Vec<u32>,
 }
 
@@ -31,65 +31,69 @@ impl Target {
     /// # Errors
     /// Returns a message with a remedy if a node is unreachable or refuses the client.
     pub(crate) async fn find(
-        named: &Named,
+        spec: &BrokerSpec,
         tls: Option<&TlsConnector>,
         login: &Login,
     ) -> Result<Self, Failure> {
         let mut target =
-            Target { name: named.name.clone(), doors: Vec::new(), processes: named.processes.clone() };
-        for address in &named.addresses {
-            let doing = format!("cannot connect to {address}");
-            let door = Endpoint::find(address, tls.cloned(), login.clone()).await.map_err(|error| {
+            Target { name: spec.name.clone(), endpoints: Vec::new(), processes: spec.processes.clone() };
+        for address in &spec.addresses {
+            let context = format!("cannot connect to {address}");
+            let endpoint = Endpoint::find(address, tls.cloned(), login.clone()).await.map_err(|error| {
                 Failure::run(format!(
-                    "{doing}: {}; see whether the broker runs, and listens there",
-                    plain(&error)
+                    "{context}: {}; check that the broker is running and listens on this address",
+                    without_os_code(&error)
                 ))
             })?;
             let name = format!("bench{:08x}", getrandom::u32().unwrap_or_default());
-            let knock = async { BenchClient::connect(&door, name, true).await?.leave().await };
-            knock.await.map_err(|error| {
-                let hint = if was_closed(&error) { ", or it expects the opposite of --tls" } else { "" };
-                Failure::run(format!("{doing}: {}{hint}", explained(&error)))
+            let test_connection =
+                async { BenchClient::connect(&endpoint, name, true).await?.disconnect().await };
+            test_connection.await.map_err(|error| {
+                let hint = if was_closed(&error) {
+                    ", and whether this port needs --tls or is plain TCP"
+                } else {
+                    ""
+                };
+                Failure::run(format!("{context}: {}{hint}", with_remedy(&error)))
             })?;
-            target.doors.push(door);
+            target.endpoints.push(endpoint);
         }
         Ok(target)
     }
 
-    /// Builds a failure message from the broker's name, the context `doing`, the error and a
+    /// Builds a failure message from the broker's name, the context `context`, the error and a
     /// remedy.
-    pub(crate) fn failure(&self, doing: &str, error: &io::Error) -> Failure {
-        Failure::run(format!("{}: {doing}: {}", self.name, explained(error)))
+    pub(crate) fn failure(&self, context: &str, error: &io::Error) -> Failure {
+        Failure::run(format!("{}: {context}: {}", self.name, with_remedy(error)))
     }
 }
 
 /// Formats an error together with a suggested remedy.
-fn explained(error: &io::Error) -> String {
+fn with_remedy(error: &io::Error) -> String {
     let cause = error.get_ref();
     let refusal = cause.and_then(|cause| cause.downcast_ref::<Refusal>());
-    let advice = match refusal {
+    let remedy = match refusal {
         Some(Refusal::Connect(ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized)) => {
-            "give a user that the broker knows with --user, and the password with --password-file or \
-                 QUORATE_PASSWORD"
+            "give a valid user name with --user, and its password with --password-file or QUORATE_PASSWORD"
         }
-        Some(Refusal::Connect(_)) => "see the log of the broker",
+        Some(Refusal::Connect(_)) => "check the broker's log",
         Some(Refusal::Subscribe) => {
-            "give a --prefix below which the user may subscribe, or let the broker allow it"
+            "give a --prefix that the user may subscribe to, or change the broker's access rules"
         }
-        Some(Refusal::Quality(_)) => "give a lower --qos",
+        Some(Refusal::Qos(_)) => "give a lower --qos",
         None if cause.is_some_and(|cause| cause.is::<rustls::Error>()) => {
-            "see whether the broker encrypts there, and give the authority of its certificate with --cafile"
+            "check that this port uses TLS, and give the broker's CA certificate with --cafile"
         }
         None if cause.is_some_and(|cause| cause.is::<DecodeError>()) => {
-            "if a broker listens there, it encrypts: give --tls or --cafile"
+            "if this port uses TLS, give --tls or --cafile"
         }
-        None if was_closed(error) => "the broker has closed the connection; its log says why",
-        None => "see the log of the broker",
+        None if was_closed(error) => "the broker closed the connection; check its log",
+        None => "check the broker's log",
     };
     if cause.is_some_and(|cause| cause.is::<DecodeError>()) {
-        return format!("the answer is not MQTT; {advice}");
+        return format!("the response is not MQTT; {remedy}");
     }
-    format!("{}; {advice}", plain(error))
+    format!("{}; {remedy}", without_os_code(error))
 }
 
 fn was_closed(error: &io::Error) -> bool {
@@ -97,7 +101,7 @@ fn was_closed(error: &io::Error) -> bool {
 }
 
 /// The error's message without the "(os error N)" suffix.
-fn plain(error: &io::Error) -> String {
+fn without_os_code(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or(&text).to_owned()
 }
@@ -108,13 +112,13 @@ mod tests {
 
     #[test]
     fn failure_includes_a_remedy() {
-        let target = Target { name: "lab".to_owned(), doors: Vec::new(), processes: Vec::new() };
-        let said = |refusal| target.failure("cannot begin", &io::Error::other(refusal)).to_string();
-        let refused = said(Refusal::Connect(ReasonCode::NotAuthorized));
-        assert!(refused.starts_with("lab: cannot begin: CONNECT was refused"), "{refused}");
+        let target = Target { name: "lab".to_owned(), endpoints: Vec::new(), processes: Vec::new() };
+        let message = |refusal| target.failure("cannot connect", &io::Error::other(refusal)).to_string();
+        let refused = message(Refusal::Connect(ReasonCode::NotAuthorized));
+        assert!(refused.starts_with("lab: cannot connect: CONNECT was refused"), "{refused}");
         assert!(refused.contains("--user"), "{refused}");
-        assert!(said(Refusal::Subscribe).contains("--prefix"));
-        let closed = target.failure("cannot begin", &io::ErrorKind::UnexpectedEof.into()).to_string();
-        assert!(closed.contains("its log says why"), "{closed}");
+        assert!(message(Refusal::Subscribe).contains("--prefix"));
+        let closed = target.failure("cannot connect", &io::ErrorKind::UnexpectedEof.into()).to_string();
+        assert!(closed.contains("check its log"), "{closed}");
     }
 }

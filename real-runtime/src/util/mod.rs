@@ -1,6 +1,7 @@
 //! Building blocks that depend on no other module of this crate.
 
 pub mod address;
+pub mod chart;
 pub mod clock;
 pub mod deadline_timer;
 pub(crate) mod escape;

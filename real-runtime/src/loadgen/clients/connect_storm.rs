@@ -6,39 +6,40 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// The delay after a failed connection.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Connects and disconnects once per credit, until the run ends.
 pub(crate) async fn storm(run: &Run, index: u32) {
-    let pace = &run.paces[index as usize];
-    for time in 0.. {
+    let credit = &run.credits[index as usize];
+    for attempt in 0.. {
         let sequence = loop {
-            if run.stage() >= Stage::Ending {
+            if run.stage() >= Stage::Draining {
                 return;
             }
-            match pace.next() {
+            match credit.next() {
                 Some(sequence) => break sequence,
-                None => pace.changed().await,
+                None => credit.changed().await,
             }
         };
         let due = run.due(index, sequence);
-        let left = match BenchClient::connect(run.publisher_endpoint(index, time), run.publisher(index), true)
-            .await
-        {
-            Ok(client) => {
-                let now = run.now();
-                run.tally.borrow_mut().deliver(due, due, now);
-                client.leave().await
-            }
-            Err(error) => Err(error),
-        };
-        if let Err(error) = left {
+        let result =
+            match BenchClient::connect(run.publisher_endpoint(index, attempt), run.publisher_id(index), true)
+                .await
             {
-                let mut tally = run.tally.borrow_mut();
-                tally.failed += 1;
-                tally.failure.get_or_insert_with(|| error.to_string());
+                Ok(client) => {
+                    let now = run.now();
+                    run.stats.borrow_mut().deliver(due, due, now);
+                    client.disconnect().await
+                }
+                Err(error) => Err(error),
+            };
+        if let Err(error) = result {
+            {
+                let mut stats = run.stats.borrow_mut();
+                stats.failed += 1;
+                stats.failure.get_or_insert_with(|| error.to_string());
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }

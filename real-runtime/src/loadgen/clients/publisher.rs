@@ -30,16 +30,16 @@ struct Publisher<'a> {
 pub(crate) async fn publish(run: &Run, index: u32, client: BenchClient) -> io::Result<()> {
     let topic = ByteString::from(run.topic(index));
     let mut publisher = Publisher { run, topic, client, last_id: 0, unacknowledged: HashMap::new() };
-    let pace = &run.paces[index as usize];
+    let credit = &run.credits[index as usize];
     let mut packets = Vec::new();
     loop {
-        if pace.greets() && publisher.has_room() {
-            publisher.queue(Stamp::greeting(index));
+        if credit.take_probe_request() && publisher.can_queue() {
+            publisher.queue(Stamp::probe(index));
         }
-        let is_ending = run.stage() >= Stage::Ending;
-        while !is_ending
-            && publisher.has_room()
-            && let Some(sequence) = pace.next()
+        let is_draining = run.stage() >= Stage::Draining;
+        while !is_draining
+            && publisher.can_queue()
+            && let Some(sequence) = credit.next()
         {
             let due = run.due(index, sequence);
             publisher.queue(Stamp { publisher: index, sequence, due });
@@ -48,19 +48,19 @@ pub(crate) async fn publish(run: &Run, index: u32, client: BenchClient) -> io::R
             publisher.client.send().await?;
             continue;
         }
-        if is_ending && publisher.unacknowledged.is_empty() {
-            return publisher.client.leave().await;
+        if is_draining && publisher.unacknowledged.is_empty() {
+            return publisher.client.disconnect().await;
         }
-        match select(pin!(publisher.client.receive(&mut packets)), pin!(pace.changed())).await {
+        match select(pin!(publisher.client.receive(&mut packets)), pin!(credit.changed())).await {
             Either::Left((received, _)) => received?,
             Either::Right(_) => {}
         }
-        publisher.hear(&mut packets);
+        publisher.handle_acks(&mut packets);
     }
 }
 
 impl Publisher<'_> {
-    fn has_room(&self) -> bool {
+    fn can_queue(&self) -> bool {
         self.unacknowledged.len() < UNACKNOWLEDGED_MAX && self.client.queued_bytes() < WRITE_BATCH_BYTES
     }
 
@@ -69,7 +69,7 @@ impl Publisher<'_> {
         let mut publish = Publish::new(self.topic.clone(), stamp.payload(plan.size));
         publish.qos = plan.qos;
         if plan.qos != QoS::AtMostOnce {
-            let id = self.free_id();
+            let id = self.unused_packet_id();
             // Probe messages are due at time 0, outside the measurement window.
             self.unacknowledged.insert(id, stamp.due);
             publish.id = Some(id);
@@ -78,7 +78,7 @@ impl Publisher<'_> {
     }
 
     /// Returns a packet identifier that is not in use.
-    fn free_id(&mut self) -> PacketId {
+    fn unused_packet_id(&mut self) -> PacketId {
         loop {
             self.last_id = self.last_id.wrapping_add(1);
             if let Some(id) = PacketId::new(self.last_id)
@@ -89,13 +89,13 @@ impl Publisher<'_> {
         }
     }
 
-    fn hear(&mut self, packets: &mut Vec<Packet>) {
+    fn handle_acks(&mut self, packets: &mut Vec<Packet>) {
         let now = self.run.now();
         for packet in packets.drain(..) {
             match packet {
                 Packet::PubAck(ack) | Packet::PubComp(ack) => {
                     if let Some(due) = self.unacknowledged.remove(&ack.id) {
-                        self.run.tally.borrow_mut().acknowledge(due, now);
+                        self.run.stats.borrow_mut().acknowledge(due, now);
                     }
                 }
                 Packet::PubRec(ack) => {

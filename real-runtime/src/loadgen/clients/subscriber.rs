@@ -16,9 +16,9 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a subscriber with a persistent session stays connected. `AWAY` is its time offline.
-const STAY: Duration = Duration::from_secs(2);
-const AWAY: Duration = Duration::from_millis(500);
+/// How long a subscriber with a persistent session stays connected. `OFFLINE_TIME` is its time offline.
+const ONLINE_TIME: Duration = Duration::from_secs(2);
+const OFFLINE_TIME: Duration = Duration::from_millis(500);
 
 pub(crate) struct Subscriber<'a> {
     run: &'a Run,
@@ -29,52 +29,57 @@ pub(crate) struct Subscriber<'a> {
     /// messages.
     unreleased: HashSet<PacketId>,
     /// When the subscriber last reconnected. The latency of older messages counts from this time.
-    back_at: u64,
+    reconnected_at: u64,
 }
 
 impl<'a> Subscriber<'a> {
     pub(crate) fn new(run: &'a Run, index: u32) -> Self {
-        Subscriber { run, index, newest: HashMap::new(), unreleased: HashSet::new(), back_at: 0 }
+        Subscriber { run, index, newest: HashMap::new(), unreleased: HashSet::new(), reconnected_at: 0 }
     }
 
     /// Receives messages until the run is over, then disconnects.
-    pub(crate) async fn stay(mut self, mut client: BenchClient) -> io::Result<()> {
-        self.listen(&mut client, self.run.until(Stage::Over)).await?;
-        client.leave().await
+    pub(crate) async fn receive_until_finished(mut self, mut client: BenchClient) -> io::Result<()> {
+        self.receive_until(&mut client, self.run.until(Stage::Finished)).await?;
+        client.disconnect().await
     }
 
     /// Receives messages until the run is over, periodically disconnecting and resuming the
     /// session. The subscribers' disconnects are staggered.
     pub(crate) async fn run_with_reconnects(mut self, mut client: BenchClient) -> io::Result<()> {
         let run = self.run;
-        self.listen(&mut client, run.until(Stage::Flowing)).await?;
-        let mut stay = STAY * (self.index + 1) / run.plan.subscribers;
-        for time in 1.. {
+        self.receive_until(&mut client, run.until(Stage::Publishing)).await?;
+        let mut online = ONLINE_TIME * (self.index + 1) / run.plan.subscribers;
+        for attempt in 1.. {
             let end = async {
-                select(pin!(sleep(stay)), pin!(run.until(Stage::Ending))).await;
+                select(pin!(sleep(online)), pin!(run.until(Stage::Draining))).await;
             };
-            self.listen(&mut client, end).await?;
-            if run.stage() != Stage::Flowing {
+            self.receive_until(&mut client, end).await?;
+            if run.stage() != Stage::Publishing {
                 break;
             }
-            client.leave().await?;
-            sleep(AWAY).await;
-            self.back_at = run.now();
-            let door = run.subscriber_endpoint(self.index, time);
-            client = BenchClient::connect(door, run.subscriber(self.index), false).await?;
-            if !client.had_session() {
+            client.disconnect().await?;
+            sleep(OFFLINE_TIME).await;
+            self.reconnected_at = run.now();
+            let endpoint = run.subscriber_endpoint(self.index, attempt);
+            client = BenchClient::connect(endpoint, run.subscriber_id(self.index), false).await?;
+            if !client.session_present() {
                 return Err(io::Error::other(
-                    "the session is lost; let the broker keep sessions, and give only addresses of one cluster",
+                    "a persistent session was lost on reconnect (Session Present is 0); the broker must keep \
+                     sessions, and all addresses must belong to one cluster",
                 ));
             }
-            run.tally.borrow_mut().returns += 1;
-            stay = STAY;
+            run.stats.borrow_mut().reconnects += 1;
+            online = ONLINE_TIME;
         }
-        self.stay(client).await
+        self.receive_until_finished(client).await
     }
 
     /// Receives and acknowledges messages until `end` completes.
-    async fn listen(&mut self, client: &mut BenchClient, end: impl Future<Output = ()>) -> io::Result<()> {
+    async fn receive_until(
+        &mut self,
+        client: &mut BenchClient,
+        end: impl Future<Output = ()>,
+    ) -> io::Result<()> {
         let mut end = pin!(end);
         let mut packets = Vec::new();
         loop {
@@ -85,8 +90,8 @@ impl<'a> Subscriber<'a> {
             }
             let now = self.run.now();
             for packet in packets.drain(..) {
-                if let Some(answer) = self.hear(packet, now)? {
-                    client.queue(&answer);
+                if let Some(reply) = self.handle_packet(packet, now)? {
+                    client.queue(&reply);
                 }
             }
             if client.queued_bytes() > 0 {
@@ -96,19 +101,19 @@ impl<'a> Subscriber<'a> {
     }
 
     /// Handles a packet and returns the acknowledgement to send, if any.
-    fn hear(&mut self, packet: Packet, now: u64) -> io::Result<Option<Packet>> {
+    fn handle_packet(&mut self, packet: Packet, now: u64) -> io::Result<Option<Packet>> {
         Ok(match packet {
             Packet::Publish(publish) => {
-                let answer = publish.id.map(|id| match publish.qos {
+                let reply = publish.id.map(|id| match publish.qos {
                     QoS::ExactlyOnce => Packet::PubRec(Ack::new(id, ReasonCode::Success)),
                     _ => Packet::PubAck(Ack::new(id, ReasonCode::Success)),
                 });
-                let is_known = publish.qos == QoS::ExactlyOnce
+                let is_resend = publish.qos == QoS::ExactlyOnce
                     && publish.id.is_some_and(|id| !self.unreleased.insert(id));
-                if !is_known {
-                    self.count(&publish, now)?;
+                if !is_resend {
+                    self.record(&publish, now)?;
                 }
-                answer
+                reply
             }
             Packet::PubRel(ack) => {
                 self.unreleased.remove(&ack.id);
@@ -118,44 +123,44 @@ impl<'a> Subscriber<'a> {
         })
     }
 
-    fn count(&mut self, publish: &Publish, now: u64) -> io::Result<()> {
+    fn record(&mut self, publish: &Publish, now: u64) -> io::Result<()> {
         let run = self.run;
         let stamp = Stamp::of(&publish.payload).filter(|stamp| stamp.publisher < run.plan.publishers);
         let Some(Stamp { publisher, sequence, due }) = stamp else {
             return Err(io::Error::other(format!(
-                "a message on {} is not what was published",
+                "received a message on {} that this run did not publish",
                 publish.topic
             )));
         };
         let is_shared = run.plan.workload == Workload::Shared;
-        let mut heard = run.heard[if is_shared { 0 } else { self.index as usize }].borrow_mut();
-        let arrivals = match heard.entry(publisher) {
+        let mut received = run.received[if is_shared { 0 } else { self.index as usize }].borrow_mut();
+        let arrivals = match received.entry(publisher) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                run.unheard.set(run.unheard.get().saturating_sub(1));
+                run.unconfirmed_streams.set(run.unconfirmed_streams.get().saturating_sub(1));
                 new.insert(Default::default())
             }
         };
         if stamp.is_some_and(Stamp::is_probe) {
             return Ok(());
         }
-        let mut tally = run.tally.borrow_mut();
-        let arrival = arrivals.take(sequence);
+        let mut stats = run.stats.borrow_mut();
+        let arrival = arrivals.record(sequence);
         let newest = self.newest.entry(publisher).or_default();
         match arrival {
-            Arrival::Again => {
-                tally.doubled += 1;
+            Arrival::Duplicate => {
+                stats.duplicates += 1;
                 return Ok(());
             }
-            _ if sequence < *newest => tally.reordered += 1,
+            _ if sequence < *newest => stats.reordered += 1,
             _ => *newest = sequence,
         }
-        tally.deliver(due, due.max(self.back_at), now);
+        stats.deliver(due, due.max(self.reconnected_at), now);
         // Members of a shared subscription progress at different speeds, so a skipped sequence
         // number may still be in flight to another member.
         let settled = match arrival {
             _ if is_shared => 1,
-            Arrival::Next(passed) => passed,
+            Arrival::Next(advanced) => advanced,
             _ => 0,
         };
         run.settle(publisher, settled);

@@ -1,14 +1,15 @@
-//! The benchmark workloads. Clients publish as fast as the broker delivers.
+//! Runs a workload for a fixed number of deliveries, so that every broker does the same work.
 //!
-//! The load is a closed loop with a bounded number of outstanding deliveries. No broker therefore
-//! needs to drop messages, and every broker does the same work.
+//! Unlike a timed run of `quorate bench`, this load writes batches of a fixed size, which makes system
+//! call counts comparable. It is a closed loop with a bounded number of outstanding deliveries, so no
+//! broker needs to drop messages.
 
+use crate::loadgen::{BenchClient, Endpoint, Workload};
 use broker_core::codec::packet::{Ack, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
 use bytes::Bytes;
 use bytestring::ByteString;
-use real_runtime::internal::loadgen::{BenchClient, Endpoint};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
@@ -21,93 +22,89 @@ use tokio::time::timeout;
 /// Maximum number of outstanding deliveries per subscriber.
 const OUTSTANDING_MAX: u64 = 400;
 /// The number of messages that a publisher sends per write.
-pub(crate) const BATCH: u64 = 4;
+const BATCH: u64 = 4;
 /// Maximum number of unacknowledged messages per publisher.
 const UNACKNOWLEDGED_MAX: u64 = 64;
 const PAYLOAD_BYTES: usize = 64;
 /// The timeout for one workload. A broker that exceeds it is assumed to have lost messages.
-const LONG: Duration = Duration::from_secs(120);
+const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The traffic pattern of a workload.
+/// A workload with its client counts and QoS: one row or column of a result table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shape {
-    /// 50 publishers, one subscriber.
-    FanIn,
-    /// One publisher, 50 subscribers.
-    FanOut,
-    /// 25 publishers with a subscriber each.
-    Pairs,
-    /// 25 publishers with a subscriber each, where the subscribers have persistent sessions.
-    DurablePairs,
-    /// One publisher and one subscriber, with a single message in flight.
-    OneByOne,
+pub(super) struct Case {
+    workload: Workload,
+    publishers: u64,
+    subscribers: u64,
+    qos: QoS,
 }
 
-/// A traffic pattern and its QoS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Workload {
-    pub(crate) shape: Shape,
-    pub(crate) qos: QoS,
-}
+impl Case {
+    /// Pairs whose subscribers have persistent sessions, and stay connected.
+    pub(super) const DURABLE_PAIRS: Case =
+        Case { workload: Workload::Persistent, ..Case::pairs(QoS::AtLeastOnce) };
 
-impl Workload {
-    pub(crate) const ALL: [Workload; 9] = [
-        Workload { shape: Shape::FanIn, qos: QoS::AtMostOnce },
-        Workload { shape: Shape::FanIn, qos: QoS::AtLeastOnce },
-        Workload { shape: Shape::FanOut, qos: QoS::AtMostOnce },
-        Workload { shape: Shape::FanOut, qos: QoS::AtLeastOnce },
-        Workload { shape: Shape::Pairs, qos: QoS::AtMostOnce },
-        Workload { shape: Shape::Pairs, qos: QoS::AtLeastOnce },
-        Workload { shape: Shape::DurablePairs, qos: QoS::AtLeastOnce },
-        Workload { shape: Shape::OneByOne, qos: QoS::AtMostOnce },
-        Workload { shape: Shape::OneByOne, qos: QoS::AtLeastOnce },
+    pub(super) const ALL: [Case; 9] = [
+        Case::fan_in(QoS::AtMostOnce),
+        Case::fan_in(QoS::AtLeastOnce),
+        Case::fan_out(QoS::AtMostOnce),
+        Case::fan_out(QoS::AtLeastOnce),
+        Case::pairs(QoS::AtMostOnce),
+        Case::pairs(QoS::AtLeastOnce),
+        Case::DURABLE_PAIRS,
+        Case::one_by_one(QoS::AtMostOnce),
+        Case::one_by_one(QoS::AtLeastOnce),
     ];
 
-    pub(crate) fn name(self) -> String {
-        let shape = match self.shape {
-            Shape::FanIn => "fan-in 50:1",
-            Shape::FanOut => "fan-out 1:50",
-            Shape::Pairs => "25 pairs",
-            Shape::DurablePairs => "25 pairs, durable sessions",
-            Shape::OneByOne => "one by one",
+    pub(super) const fn fan_in(qos: QoS) -> Self {
+        Case { workload: Workload::FanIn, publishers: 50, subscribers: 1, qos }
+    }
+
+    pub(super) const fn fan_out(qos: QoS) -> Self {
+        Case { workload: Workload::FanOut, publishers: 1, subscribers: 50, qos }
+    }
+
+    pub(super) const fn pairs(qos: QoS) -> Self {
+        Case { workload: Workload::Pairs, publishers: 25, subscribers: 25, qos }
+    }
+
+    /// One pair with a single message in flight.
+    const fn one_by_one(qos: QoS) -> Self {
+        Case { workload: Workload::Pairs, publishers: 1, subscribers: 1, qos }
+    }
+
+    pub(super) fn is_one_by_one(self) -> bool {
+        self == Case::one_by_one(self.qos)
+    }
+
+    pub(super) fn name(self) -> String {
+        let Case { publishers, subscribers, .. } = self;
+        let pattern = match self.workload {
+            _ if self.is_one_by_one() => "one by one".to_owned(),
+            Workload::Pairs => format!("{publishers} pairs"),
+            Workload::Persistent => format!("{publishers} pairs, durable sessions"),
+            other => format!("{} {publishers}:{subscribers}", other.name()),
         };
-        format!("{shape}, QoS {}", self.qos as u8)
-    }
-
-    fn publishers(self) -> u64 {
-        match self.shape {
-            Shape::FanIn => 50,
-            Shape::FanOut | Shape::OneByOne => 1,
-            Shape::Pairs | Shape::DurablePairs => 25,
-        }
-    }
-
-    fn subscribers(self) -> u64 {
-        match self.shape {
-            Shape::FanIn | Shape::OneByOne => 1,
-            Shape::FanOut => 50,
-            Shape::Pairs | Shape::DurablePairs => 25,
-        }
+        format!("{pattern}, QoS {}", self.qos as u8)
     }
 
     /// The number of messages per write.
     fn batch(self) -> u64 {
-        if self.shape == Shape::OneByOne { 1 } else { BATCH }
+        if self.is_one_by_one() { 1 } else { BATCH }
     }
 
     /// Maximum total number of outstanding deliveries.
     fn outstanding_max(self) -> u64 {
-        if self.shape == Shape::OneByOne { 1 } else { OUTSTANDING_MAX * self.subscribers() }
+        if self.is_one_by_one() { 1 } else { OUTSTANDING_MAX * self.subscribers }
     }
 
     fn deliveries_per_message(self) -> u64 {
-        if self.shape == Shape::FanOut { self.subscribers() } else { 1 }
+        self.workload.copies(self.subscribers)
     }
 }
 
-/// A workload whose clients are connected and subscribed.
-pub(crate) struct Load {
-    workload: Workload,
+/// A case whose clients are connected and subscribed.
+pub(super) struct Load {
+    case: Case,
     payload: Bytes,
     publishers: Vec<BenchClient>,
     subscribers: Vec<BenchClient>,
@@ -115,24 +112,24 @@ pub(crate) struct Load {
 
 /// The delivery counters shared by the tasks of one workload.
 #[derive(Default)]
-struct Count {
+struct Counters {
     sent: Cell<u64>,
     received: Cell<u64>,
-    waiting: RefCell<Vec<Waker>>,
+    wakers: RefCell<Vec<Waker>>,
 }
 
-impl Count {
+impl Counters {
     fn receive(&self, deliveries: u64) {
         self.received.set(self.received.get() + deliveries);
-        self.waiting.borrow_mut().drain(..).for_each(Waker::wake);
+        self.wakers.borrow_mut().drain(..).for_each(Waker::wake);
     }
 
-    async fn until(&self, reached: impl Fn(&Count) -> bool) {
+    async fn until(&self, reached: impl Fn(&Counters) -> bool) {
         poll_fn(|context| {
             if reached(self) {
                 return Poll::Ready(());
             }
-            self.waiting.borrow_mut().push(context.waker().clone());
+            self.wakers.borrow_mut().push(context.waker().clone());
             Poll::Pending
         })
         .await;
@@ -140,76 +137,80 @@ impl Count {
 }
 
 impl Load {
-    /// Connects the publishers and subscribers of `workload` to their endpoints, which may be the
+    /// Connects the publishers and subscribers of `case` to their endpoints, which may be the
     /// same.
-    pub(crate) async fn prepare(
-        publishers_at: &Endpoint,
-        subscribers_at: &Endpoint,
-        workload: Workload,
+    pub(super) async fn prepare(
+        publisher_endpoint: &Endpoint,
+        subscriber_endpoint: &Endpoint,
+        case: Case,
     ) -> io::Result<Self> {
         let payload = Bytes::from_static(&[b'x'; PAYLOAD_BYTES]);
-        let mut load = Load { workload, payload, publishers: Vec::new(), subscribers: Vec::new() };
-        for index in 0..workload.subscribers() {
-            let clean = workload.shape != Shape::DurablePairs;
-            let mut client = BenchClient::connect(subscribers_at, format!("sub-{index}"), clean).await?;
-            let filter = match workload.shape {
-                Shape::FanIn => "bench/+".to_owned(),
-                Shape::FanOut | Shape::OneByOne => "bench/0".to_owned(),
-                Shape::Pairs | Shape::DurablePairs => format!("bench/{index}"),
+        let mut load = Load { case, payload, publishers: Vec::new(), subscribers: Vec::new() };
+        for index in 0..case.subscribers {
+            let clean = case.workload != Workload::Persistent;
+            let mut client = BenchClient::connect(subscriber_endpoint, format!("sub-{index}"), clean).await?;
+            let filter = match case.workload {
+                paired if paired.is_paired() => format!("bench/{index}"),
+                Workload::FanOut => "bench/0".to_owned(),
+                _ => "bench/+".to_owned(),
             };
-            client.subscribe(&filter, workload.qos).await?;
+            client.subscribe(&filter, case.qos).await?;
             load.subscribers.push(client);
         }
-        for index in 0..workload.publishers() {
-            load.publishers.push(BenchClient::connect(publishers_at, format!("pub-{index}"), true).await?);
+        for index in 0..case.publishers {
+            load.publishers
+                .push(BenchClient::connect(publisher_endpoint, format!("pub-{index}"), true).await?);
         }
         Ok(load)
     }
 
     /// Sets the payload of the messages.
-    pub(crate) fn carrying(self, payload: Bytes) -> Self {
+    pub(super) fn with_payload(self, payload: Bytes) -> Self {
         Load { payload, ..self }
     }
 
     /// Publishes until about `deliveries` messages are delivered, rounded to whole batches. Returns
     /// the actual number of deliveries.
-    pub(crate) async fn run(self, deliveries: u64) -> io::Result<u64> {
-        let workload = self.workload;
-        let messages = deliveries / workload.deliveries_per_message() / workload.publishers();
-        let messages = messages.div_ceil(workload.batch()) * workload.batch();
-        let expected = messages * workload.publishers() * workload.deliveries_per_message();
-        let count = Rc::new(Count::default());
-        let listening: Vec<JoinHandle<io::Result<()>>> = self
+    pub(super) async fn run(self, deliveries: u64) -> io::Result<u64> {
+        let case = self.case;
+        let messages = deliveries / case.deliveries_per_message() / case.publishers;
+        let messages = messages.div_ceil(case.batch()) * case.batch();
+        let expected = messages * case.publishers * case.deliveries_per_message();
+        let counters = Rc::new(Counters::default());
+        let subscriber_tasks: Vec<JoinHandle<io::Result<()>>> = self
             .subscribers
             .into_iter()
-            .map(|client| tokio::task::spawn_local(subscribe(client, count.clone())))
+            .map(|client| tokio::task::spawn_local(subscribe(client, counters.clone())))
             .collect();
-        let publishing: Vec<_> = (0..)
+        let publisher_tasks: Vec<_> = (0..)
             .zip(self.publishers)
             .map(|(index, client)| {
                 let payload = self.payload.clone();
-                tokio::task::spawn_local(publish(client, workload, index, payload, messages, count.clone()))
+                tokio::task::spawn_local(publish(client, case, index, payload, messages, counters.clone()))
             })
             .collect();
         let all = async {
-            let mut publishers = Vec::with_capacity(publishing.len());
-            for publisher in publishing {
+            let mut publishers = Vec::with_capacity(publisher_tasks.len());
+            for publisher in publisher_tasks {
                 publishers.push(publisher.await.map_err(io::Error::other)??);
             }
-            count.until(|count| count.received.get() >= expected).await;
+            counters.until(|counters| counters.received.get() >= expected).await;
             Ok(publishers)
         };
-        let done = timeout(LONG, all).await;
-        listening.iter().for_each(JoinHandle::abort);
+        let done = timeout(RUN_TIMEOUT, all).await;
+        subscriber_tasks.iter().for_each(JoinHandle::abort);
         match done {
             Ok(Ok(_)) => Ok(expected),
             Ok(Err(error)) => Err(error),
-            Err(_) => Err(io::Error::other(format!("{} of {expected} deliveries", count.received.get()))),
+            Err(_) => Err(io::Error::other(format!(
+                "timed out after {} of {expected} deliveries",
+                counters.received.get()
+            ))),
         }
     }
 }
 
-async fn subscribe(mut client: BenchClient, count: Rc<Count>) -> io::Result<()> {
+async fn subscribe(mut client: BenchClient, counters: Rc<Counters>) -> io::Result<()> {
     let mut packets = Vec::new();
     loop {
         client.receive(&mut packets).await?;
@@ -222,31 +223,33 @@ async fn subscribe(mut client: BenchClient, count: Rc<Count>) -> io::Result<()> 
             }
         }
         client.send().await?;
-        count.receive(deliveries);
+        counters.receive(deliveries);
     }
 }
 
 async fn publish(
     mut client: BenchClient,
-    workload: Workload,
+    case: Case,
     index: u64,
     payload: Bytes,
     messages: u64,
-    count: Rc<Count>,
+    counters: Rc<Counters>,
 ) -> io::Result<BenchClient> {
     let topic = ByteString::from(format!("bench/{index}"));
-    let deliveries = workload.batch() * workload.deliveries_per_message();
-    let outstanding_max = workload.outstanding_max();
+    let deliveries = case.batch() * case.deliveries_per_message();
+    let outstanding_max = case.outstanding_max();
     let mut unacknowledged = 0;
     let mut packets = Vec::new();
-    for batch in 0..messages / workload.batch() {
-        count.until(|count| count.sent.get() + deliveries <= count.received.get() + outstanding_max).await;
-        count.sent.set(count.sent.get() + deliveries);
-        for message in batch * workload.batch()..(batch + 1) * workload.batch() {
+    for batch in 0..messages / case.batch() {
+        counters
+            .until(|counters| counters.sent.get() + deliveries <= counters.received.get() + outstanding_max)
+            .await;
+        counters.sent.set(counters.sent.get() + deliveries);
+        for message in batch * case.batch()..(batch + 1) * case.batch() {
             let mut publish = Publish::new(topic.clone(), payload.clone());
-            publish.qos = workload.qos;
-            if workload.qos != QoS::AtMostOnce {
-                let id = u16::try_from(message % 60_000 + 1).expect("below 65,536");
+            publish.qos = case.qos;
+            if case.qos != QoS::AtMostOnce {
+                let id = u16::try_from(message % 60_000 + 1).expect("the identifier is below 65,536");
                 publish.id = PacketId::new(id);
                 unacknowledged += 1;
             }

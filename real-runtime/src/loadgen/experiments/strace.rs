@@ -1,22 +1,13 @@
-//! Measures a process's resource usage and system calls, using `/proc` and `strace`.
+//! Counts the system calls of a process with `strace`.
 
-use crate::failed;
-use real_runtime::Failure;
-pub(crate) use real_runtime::internal::loadgen::{cpu, peak, resident};
+use super::failed;
+use crate::error::Failure;
 use std::fs;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Describes the host's core count and CPU model, to give context to the results.
-pub(crate) fn machine() -> String {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let model = text.lines().find_map(|line| line.strip_prefix("model name")?.split_once(':'));
-    format!("{cores} cores, {}", model.map_or(std::env::consts::ARCH, |(_, name)| name.trim()))
-}
-
 /// A running `strace -c` that counts the system calls of a process.
-pub(crate) struct Trace {
+pub(super) struct Trace {
     strace: Child,
     output: tempfile::NamedTempFile,
 }
@@ -24,9 +15,9 @@ pub(crate) struct Trace {
 impl Trace {
     /// Attaches to all threads of `process`. Returns `None` if strace is not installed or may not
     /// attach.
-    pub(crate) fn attach(process: u32) -> Result<Option<Trace>, Failure> {
+    pub(super) fn attach(process: u32) -> Result<Option<Trace>, Failure> {
         let output =
-            tempfile::NamedTempFile::new().map_err(|error| failed("make a temporary file", error))?;
+            tempfile::NamedTempFile::new().map_err(|error| failed("create a temporary file", error))?;
         let spawned = Command::new("strace")
             .args(["-f", "-c", "-o"])
             .arg(output.path())
@@ -35,10 +26,10 @@ impl Trace {
             .stderr(Stdio::null())
             .spawn();
         let Ok(mut strace) = spawned else { return Ok(None) };
-        let begun = Instant::now();
+        let started = Instant::now();
         while !is_traced(process) {
             if strace.try_wait().is_ok_and(|ended| ended.is_some())
-                || begun.elapsed() > Duration::from_secs(5)
+                || started.elapsed() > Duration::from_secs(5)
             {
                 // strace may have exited already.
                 let _ = strace.kill();
@@ -51,17 +42,18 @@ impl Trace {
     }
 
     /// Detaches, and returns the number of system calls.
-    pub(crate) fn detach(mut self) -> Result<u64, Failure> {
-        let id = rustix::process::Pid::from_raw(self.strace.id().cast_signed()).expect("a process");
+    pub(super) fn detach(mut self) -> Result<u64, Failure> {
+        let id = rustix::process::Pid::from_raw(self.strace.id().cast_signed())
+            .expect("a child has a positive PID");
         rustix::process::kill_process(id, rustix::process::Signal::INT)
             .map_err(|error| failed("stop strace", error))?;
         self.strace.wait().map_err(|error| failed("wait for strace", error))?;
-        let table =
-            fs::read_to_string(self.output.path()).map_err(|error| failed("read strace's table", error))?;
+        let table = fs::read_to_string(self.output.path())
+            .map_err(|error| failed("read the strace summary", error))?;
         let total = table.lines().find(|line| line.trim_end().ends_with(" total"));
         let calls =
             total.and_then(|line| line.split_whitespace().nth(3)).and_then(|field| field.parse().ok());
-        calls.ok_or_else(|| failed("understand strace's table", &table))
+        calls.ok_or_else(|| failed("parse the strace summary", &table))
     }
 }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 /// The parameters and results of one workload.
 #[derive(Serialize)]
-struct Measured<'a> {
+struct WorkloadReport<'a> {
     workload: &'static str,
     publishers: u32,
     subscribers: u32,
@@ -15,22 +15,22 @@ struct Measured<'a> {
     size: usize,
     rate: Option<u32>,
     window: Option<u32>,
-    brokers: Vec<Broker<'a>>,
+    brokers: Vec<BrokerReport<'a>>,
 }
 
 #[derive(Serialize)]
-struct Broker<'a> {
+struct BrokerReport<'a> {
     name: &'a str,
     rounds: &'a [RunResults],
 }
 
 /// Renders a JSON array of workloads, each with the results per broker and round.
 pub(crate) fn text(comparisons: &[Comparison]) -> serde_json::Result<String> {
-    let measured: Vec<Measured<'_>> = comparisons.iter().map(Measured::from).collect();
-    serde_json::to_string_pretty(&measured).map(|text| text + "\n")
+    let reports: Vec<WorkloadReport<'_>> = comparisons.iter().map(WorkloadReport::from).collect();
+    serde_json::to_string_pretty(&reports).map(|text| text + "\n")
 }
 
-impl<'a> From<&'a Comparison> for Measured<'a> {
+impl<'a> From<&'a Comparison> for WorkloadReport<'a> {
     fn from(comparison: &'a Comparison) -> Self {
         let plan = &comparison.plan;
         let (rate, window) = match plan.speed {
@@ -38,7 +38,7 @@ impl<'a> From<&'a Comparison> for Measured<'a> {
             Speed::Window(window) => (None, Some(window)),
         };
         let brokers = comparison.brokers.iter();
-        Measured {
+        WorkloadReport {
             workload: plan.workload.name(),
             publishers: plan.publishers,
             subscribers: plan.subscribers,
@@ -46,7 +46,7 @@ impl<'a> From<&'a Comparison> for Measured<'a> {
             size: plan.size,
             rate,
             window,
-            brokers: brokers.map(|(name, rounds)| Broker { name, rounds }).collect(),
+            brokers: brokers.map(|(name, rounds)| BrokerReport { name, rounds }).collect(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The output formats of benchmark results.
 
-mod chart;
 pub(crate) mod html;
 pub(crate) mod json;
+pub(crate) mod markdown;
 pub(crate) mod table;

@@ -2,13 +2,13 @@
 
 use crate::loadgen::plan::{Speed, Workload};
 use crate::loadgen::results::Comparison;
-use crate::loadgen::results::{RunResults, Spread};
+use crate::loadgen::results::{Percentiles, RunResults};
 
 /// The CPU usage, in percent of a core, at which the benchmark itself may be the bottleneck.
 const BUSY_PERCENT: f64 = 80.0;
 
 /// A table row: its title, and one cell per broker.
-pub(crate) struct Line {
+pub(crate) struct Row {
     pub(crate) title: &'static str,
     pub(crate) cells: Vec<String>,
 }
@@ -24,9 +24,9 @@ fn table(comparison: &Comparison) -> String {
     let width = |text: &str| text.chars().count();
     let first = lines.iter().map(|line| width(line.title)).max().unwrap_or(0);
     let widths: Vec<usize> = (0..comparison.brokers.len())
-        .map(|place| lines.iter().map(|line| width(&line.cells[place])).max().unwrap_or(0))
+        .map(|index| lines.iter().map(|line| width(&line.cells[index])).max().unwrap_or(0))
         .collect();
-    for Line { title, cells } in lines {
+    for Row { title, cells } in lines {
         out += &format!("{title:first$}");
         for (cell, width) in cells.iter().zip(&widths) {
             out += &format!("  {cell:>width$}");
@@ -34,76 +34,73 @@ fn table(comparison: &Comparison) -> String {
         out.push('\n');
     }
     for note in notes(comparison) {
-        out += &format!(
-            "
-{note}
-"
-        );
+        out += &format!("\n{note}\n");
     }
     out
 }
 
 /// The table rows: a header with the broker names, then one row per metric.
-pub(crate) fn lines(comparison: &Comparison) -> Vec<Line> {
+pub(crate) fn lines(comparison: &Comparison) -> Vec<Row> {
     let connects = comparison.plan.workload == Workload::Connect;
-    let line = |title: &'static str, cell: &dyn Fn(&[RunResults]) -> String| Line {
+    let line = |title: &'static str, cell: &dyn Fn(&[RunResults]) -> String| Row {
         title,
         cells: comparison.brokers.iter().map(|(_, rounds)| cell(rounds)).collect(),
     };
     let time = |title: &'static str, of: fn(&RunResults) -> Option<u64>| {
-        line(title, &|rounds| spread(rounds, |figures| of(figures).map(|us| us as f64), &duration))
+        line(title, &|rounds| median_and_range(rounds, |results| of(results).map(|us| us as f64), &duration))
     };
     let count = |title: &'static str, of: fn(&RunResults) -> u64| {
         line(title, &|rounds| grouped(rounds.iter().map(of).sum()))
     };
-    let rate = if connects { "connections a second" } else { "messages a second" };
+    let rate = if connects { "connections per second" } else { "messages per second" };
     let names = comparison.brokers.iter().map(|(name, _)| name.clone()).collect();
     let mut lines = vec![
-        Line { title: "", cells: names },
+        Row { title: "", cells: names },
         line(rate, &|rounds| {
-            spread(rounds, |figures| Some(figures.per_second), &|rate| grouped(rate as u64))
+            median_and_range(rounds, |results| Some(results.per_second), &|rate| grouped(rate as u64))
         }),
-        time("latency, p50", |figures| Some(figures.latency.p50_us)),
-        time("latency, p90", |figures| Some(figures.latency.p90_us)),
-        time("latency, p99", |figures| Some(figures.latency.p99_us)),
-        time("latency, p99.9", |figures| Some(figures.latency.p999_us)),
-        time("latency, max", |figures| Some(figures.latency.max_us)),
+        time("latency, p50", |results| Some(results.latency.p50_us)),
+        time("latency, p90", |results| Some(results.latency.p90_us)),
+        time("latency, p99", |results| Some(results.latency.p99_us)),
+        time("latency, p99.9", |results| Some(results.latency.p999_us)),
+        time("latency, max", |results| Some(results.latency.max_us)),
     ];
     if connects {
-        lines.push(count("failed", |figures| figures.failed));
+        lines.push(count("failed", |results| results.failed));
     } else {
-        let acknowledged = |of: fn(Spread) -> u64| move |figures: &RunResults| figures.acknowledged.map(of);
+        let acknowledged =
+            |of: fn(Percentiles) -> u64| move |results: &RunResults| results.acknowledged.map(of);
         if comparison.plan.qos as u8 > 0 {
             for (title, of) in [
-                ("acknowledged, p50", (|spread| spread.p50_us) as fn(Spread) -> u64),
-                ("acknowledged, p99", |spread| spread.p99_us),
+                ("acknowledged, p50", (|latency| latency.p50_us) as fn(Percentiles) -> u64),
+                ("acknowledged, p99", |latency| latency.p99_us),
             ] {
                 let of = acknowledged(of);
                 lines.push(line(title, &|rounds| {
-                    spread(rounds, |figures| of(figures).map(|us| us as f64), &duration)
+                    median_and_range(rounds, |results| of(results).map(|us| us as f64), &duration)
                 }));
             }
         }
-        lines.push(count("lost", |figures| figures.lost));
-        lines.push(count("doubled", |figures| figures.doubled));
-        lines.push(count("reordered", |figures| figures.reordered));
+        lines.push(count("lost", |results| results.lost));
+        lines.push(count("duplicated", |results| results.duplicates));
+        lines.push(count("reordered", |results| results.reordered));
     }
     if matches!(comparison.plan.speed, Speed::Rate(_)) {
-        lines.push(count("not sent in time", |figures| figures.unsent));
+        lines.push(count("not sent in time", |results| results.unsent));
     }
     if comparison.plan.workload == Workload::Persistent {
-        lines.push(count("subscribers came back", |figures| figures.returns));
+        lines.push(count("subscriber reconnects", |results| results.reconnects));
     }
-    if comparison.brokers.iter().any(|(_, rounds)| rounds.iter().any(|figures| figures.broker.is_some())) {
-        let used = |title, of: fn(&RunResults) -> Option<f64>, show: &dyn Fn(f64) -> String| {
-            line(title, &|rounds| spread(rounds, of, show))
+    if comparison.brokers.iter().any(|(_, rounds)| rounds.iter().any(|results| results.broker.is_some())) {
+        let usage = |title, of: fn(&RunResults) -> Option<f64>, show: &dyn Fn(f64) -> String| {
+            line(title, &|rounds| median_and_range(rounds, of, show))
         };
-        lines.push(used("broker's CPU", |figures| Some(figures.broker?.cpu_percent), &|percent| {
+        lines.push(usage("broker CPU", |results| Some(results.broker?.cpu_percent), &|percent| {
             format!("{percent:.0} %")
         }));
-        let title = if connects { "CPU a connection" } else { "CPU a message" };
-        lines.push(used(title, |figures| figures.broker?.cpu_us_per_message, &|us| format!("{us:.1} µs")));
-        lines.push(used("broker's memory", |figures| Some(figures.broker?.memory_bytes as f64), &|bytes| {
+        let title = if connects { "CPU per connection" } else { "CPU per message" };
+        lines.push(usage(title, |results| results.broker?.cpu_us_per_message, &|us| format!("{us:.1} µs")));
+        lines.push(usage("broker memory", |results| Some(results.broker?.memory_bytes as f64), &|bytes| {
             format!("{:.1} MiB", bytes / f64::from(1 << 20))
         }));
     }
@@ -120,48 +117,48 @@ pub(crate) fn notes(comparison: &Comparison) -> Vec<String> {
 
 fn notes_of(comparison: &Comparison, rounds: &[RunResults]) -> Vec<String> {
     let mut notes = Vec::new();
-    let whole = comparison.plan.time.as_secs_f64();
-    let short = rounds.iter().map(|figures| figures.seconds).find(|seconds| *seconds < whole);
-    notes.extend(short.map(|seconds| format!("a round was stopped after {seconds:.1} s")));
-    let busy = rounds.iter().map(|figures| figures.own_cpu_percent).fold(0.0, f64::max);
+    let planned_s = comparison.plan.time.as_secs_f64();
+    let short = rounds.iter().map(|results| results.seconds).find(|seconds| *seconds < planned_s);
+    notes.extend(short.map(|seconds| format!("a round was interrupted after {seconds:.1} s")));
+    let busy = rounds.iter().map(|results| results.own_cpu_percent).fold(0.0, f64::max);
     if busy >= BUSY_PERCENT {
         notes.push(format!(
-            "the benchmark itself was busy ({busy:.0} % of a core), so the broker may be faster than this"
+            "the load generator used {busy:.0} % of its core, so the broker may be faster than measured"
         ));
     }
     if let Speed::Rate(rate) = comparison.plan.speed
-        && rounds.iter().any(|figures| figures.unsent > 0)
+        && rounds.iter().any(|results| results.unsent > 0)
     {
         notes.push(format!(
-            "the broker, the network or this machine does not manage {rate} a second, so latency grows with the length of \
-             the run"
+            "the broker, the network or this host cannot sustain the rate of {rate}/s, so latency grows with \
+             the duration of the run"
         ));
     }
-    let failure = rounds.iter().find_map(|figures| figures.failure.as_ref());
-    notes.extend(failure.map(|failure| format!("the first connection that failed: {failure}")));
+    let failure = rounds.iter().find_map(|results| results.failure.as_ref());
+    notes.extend(failure.map(|failure| format!("first connection error: {failure}")));
     notes
 }
 
 /// Formats the median over all rounds, followed by the minimum and maximum if there are several
 /// rounds.
-fn spread(
+fn median_and_range(
     rounds: &[RunResults],
     of: impl Fn(&RunResults) -> Option<f64>,
     show: &dyn Fn(f64) -> String,
 ) -> String {
-    let mut figures: Vec<f64> = rounds.iter().filter_map(of).collect();
-    figures.sort_by(f64::total_cmp);
-    match &figures[..] {
+    let mut values: Vec<f64> = rounds.iter().filter_map(of).collect();
+    values.sort_by(f64::total_cmp);
+    match &values[..] {
         [] => "–".to_owned(),
-        [one] => show(*one),
-        [least, .., most] => format!("{} ({}–{})", show(median(&figures)), show(*least), show(*most)),
+        [value] => show(*value),
+        [min, .., max] => format!("{} ({}–{})", show(median(&values)), show(*min), show(*max)),
     }
 }
 
 /// The median of a sorted, non-empty slice.
-fn median(figures: &[f64]) -> f64 {
-    let half = figures.len() / 2;
-    if figures.len() % 2 == 1 { figures[half] } else { f64::midpoint(figures[half - 1], figures[half]) }
+pub(crate) fn median(values: &[f64]) -> f64 {
+    let half = values.len() / 2;
+    if values.len() % 2 == 1 { values[half] } else { f64::midpoint(values[half - 1], values[half]) }
 }
 
 /// Formats a duration given in microseconds, with about three significant digits.
@@ -179,8 +176,8 @@ fn duration(us: f64) -> String {
 pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() * 4 / 3);
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             out.push(',');
         }
         out.push(digit);

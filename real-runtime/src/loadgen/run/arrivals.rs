@@ -13,7 +13,7 @@ pub(crate) struct Arrivals {
     /// The missing ranges below `next`, as a map from start (inclusive) to end (exclusive).
     gaps: BTreeMap<u64, u64>,
     /// The number of messages in gaps that were evicted from `gaps`.
-    forgotten: u64,
+    evicted: u64,
 }
 
 /// How a message relates to the messages received before it.
@@ -24,24 +24,24 @@ pub(crate) enum Arrival {
     /// Out of order: the message fills a gap.
     Late,
     /// A duplicate.
-    Again,
+    Duplicate,
 }
 
 impl Arrivals {
     /// Records a received sequence number.
-    pub(crate) fn take(&mut self, sequence: u64) -> Arrival {
+    pub(crate) fn record(&mut self, sequence: u64) -> Arrival {
         if sequence >= self.next {
-            let passed = sequence + 1 - self.next;
-            if passed > 1 {
+            let advanced = sequence + 1 - self.next;
+            if advanced > 1 {
                 self.gaps.insert(self.next, sequence);
                 if self.gaps.len() > GAPS_MAX
                     && let Some((begin, end)) = self.gaps.pop_first()
                 {
-                    self.forgotten += end - begin;
+                    self.evicted += end - begin;
                 }
             }
             self.next = sequence + 1;
-            return Arrival::Next(passed);
+            return Arrival::Next(advanced);
         }
         match self.gaps.range(..=sequence).next_back() {
             Some((&begin, &end)) if sequence < end => {
@@ -54,14 +54,14 @@ impl Arrivals {
                 }
                 Arrival::Late
             }
-            _ => Arrival::Again,
+            _ => Arrival::Duplicate,
         }
     }
 
     /// How many of the first `sent` messages have not arrived.
     pub(crate) fn lost(&self, sent: u64) -> u64 {
         let in_gaps: u64 = self.gaps.iter().map(|(begin, end)| end - begin).sum();
-        self.forgotten + in_gaps + sent.saturating_sub(self.next)
+        self.evicted + in_gaps + sent.saturating_sub(self.next)
     }
 }
 
@@ -69,34 +69,34 @@ impl Arrivals {
 mod tests {
     use super::{Arrival, Arrivals, GAPS_MAX};
 
-    fn take(numbers: &[u64]) -> (Arrivals, Vec<Arrival>) {
+    fn record(numbers: &[u64]) -> (Arrivals, Vec<Arrival>) {
         let mut arrivals = Arrivals::default();
-        let said = numbers.iter().map(|number| arrivals.take(*number)).collect();
-        (arrivals, said)
+        let outcomes = numbers.iter().map(|number| arrivals.record(*number)).collect();
+        (arrivals, outcomes)
     }
 
     #[test]
     fn in_order_messages_leave_no_gaps() {
-        let (arrivals, said) = take(&[0, 1, 2]);
-        assert_eq!(said, [Arrival::Next(1); 3]);
+        let (arrivals, outcomes) = record(&[0, 1, 2]);
+        assert_eq!(outcomes, [Arrival::Next(1); 3]);
         assert_eq!((arrivals.lost(3), arrivals.lost(5)), (0, 2));
     }
 
     #[test]
     fn gap_counts_as_lost_until_filled_in_any_order() {
-        let (arrivals, said) = take(&[0, 6, 3, 1, 5, 3, 6]);
-        let (late, again) = (Arrival::Late, Arrival::Again);
-        assert_eq!(said, [Arrival::Next(1), Arrival::Next(6), late, late, late, again, again]);
+        let (arrivals, outcomes) = record(&[0, 6, 3, 1, 5, 3, 6]);
+        let (late, duplicate) = (Arrival::Late, Arrival::Duplicate);
+        assert_eq!(outcomes, [Arrival::Next(1), Arrival::Next(6), late, late, late, duplicate, duplicate]);
         // 2 and 4 are missing.
         assert_eq!(arrivals.lost(7), 2);
-        let (arrivals, _) = take(&[0, 6, 3, 1, 5, 4, 2]);
+        let (arrivals, _) = record(&[0, 6, 3, 1, 5, 4, 2]);
         assert_eq!(arrivals, Arrivals { next: 7, ..Arrivals::default() });
     }
 
     #[test]
     fn many_gaps_take_bounded_memory_and_are_still_counted() {
-        let every_second: Vec<u64> = (0..10_000).map(|number| number * 2 + 1).collect();
-        let (arrivals, _) = take(&every_second);
+        let odd_numbers: Vec<u64> = (0..10_000).map(|number| number * 2 + 1).collect();
+        let (arrivals, _) = record(&odd_numbers);
         assert_eq!((arrivals.gaps.len(), arrivals.lost(20_000)), (GAPS_MAX, 10_000));
     }
 }

@@ -21,41 +21,41 @@ use tokio::sync::watch;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
     /// Probe messages verify that every publisher reaches its subscribers.
-    Greeting,
+    Probing,
     /// The warm-up and the measurement.
-    Flowing,
+    Publishing,
     /// No new messages are scheduled, and publishers send their overdue messages.
     CatchingUp,
     /// Publishers have stopped, and subscribers wait for in-flight messages.
-    Ending,
+    Draining,
     /// Subscribers disconnect.
-    Over,
+    Finished,
 }
 
 /// The sequence numbers that a subscriber or shared subscription group has received, by publisher.
 /// A publisher has no entry until its first message arrives.
-pub(crate) type Heard = Rc<RefCell<HashMap<u32, Arrivals>>>;
+pub(crate) type Received = Rc<RefCell<HashMap<u32, Arrivals>>>;
 
 /// One run, on one broker or cluster.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) plan: Plan,
     /// The endpoints: one per cluster node, or one for a single broker.
-    pub(crate) doors: Vec<Endpoint>,
+    pub(crate) endpoints: Vec<Endpoint>,
     /// The prefix of this run's topics.
     topics: String,
     /// The prefix of this run's client identifiers.
     name: String,
-    begun: Instant,
-    /// When the `Flowing` stage began, in nanoseconds since the start of the run.
-    flowing_since: Cell<u64>,
+    started: Instant,
+    /// When the `Publishing` stage began, in nanoseconds since the start of the run.
+    publishing_since: Cell<u64>,
     /// The send credit of each publisher.
-    pub(crate) paces: Vec<SendCredit>,
+    pub(crate) credits: Vec<SendCredit>,
     /// The received messages of each subscriber, or a single entry for a shared subscription.
-    pub(crate) heard: Vec<Heard>,
+    pub(crate) received: Vec<Received>,
     /// The number of publisher-subscriber pairs that have not had a delivery yet.
-    pub(crate) unheard: Cell<u64>,
-    pub(crate) tally: RefCell<RunStats>,
+    pub(crate) unconfirmed_streams: Cell<u64>,
+    pub(crate) stats: RefCell<RunStats>,
     stage: watch::Sender<Stage>,
 }
 
@@ -64,47 +64,47 @@ impl Run {
     ///
     /// # Errors
     /// If the OS random number generator fails.
-    pub(crate) fn new(plan: &Plan, doors: Vec<Endpoint>, prefix: &str) -> io::Result<Self> {
+    pub(crate) fn new(plan: &Plan, endpoints: Vec<Endpoint>, prefix: &str) -> io::Result<Self> {
         let number = getrandom::u32().map_err(io::Error::other)?;
         let groups = if plan.workload == Workload::Shared { 1 } else { plan.subscribers };
         Ok(Run {
             plan: plan.clone(),
-            doors,
+            endpoints,
             topics: format!("{prefix}/{number:08x}"),
             name: format!("bench{number:08x}"),
-            begun: Instant::now(),
-            flowing_since: Cell::new(0),
-            paces: (0..plan.publishers).map(|_| SendCredit::default()).collect(),
-            heard: (0..groups).map(|_| Heard::default()).collect(),
-            unheard: Cell::new(plan.streams()),
-            tally: RefCell::default(),
-            stage: watch::Sender::new(Stage::Greeting),
+            started: Instant::now(),
+            publishing_since: Cell::new(0),
+            credits: (0..plan.publishers).map(|_| SendCredit::default()).collect(),
+            received: (0..groups).map(|_| Received::default()).collect(),
+            unconfirmed_streams: Cell::new(plan.streams()),
+            stats: RefCell::default(),
+            stage: watch::Sender::new(Stage::Probing),
         })
     }
 
     /// The current time, in nanoseconds since the start of the run.
     pub(crate) fn now(&self) -> u64 {
-        nanos(self.begun.elapsed())
+        nanos(self.started.elapsed())
     }
 
-    /// Enters the `Flowing` stage, and schedules the measurement window to follow the warm-up.
+    /// Enters the `Publishing` stage, and schedules the measurement window to follow the warm-up.
     pub(crate) fn start_publishing(&self) {
         let (now, Plan { warm_up, time, .. }) = (self.now(), &self.plan);
-        self.flowing_since.set(now);
+        self.publishing_since.set(now);
         let begin = now + nanos(*warm_up);
-        self.tally.borrow_mut().window = begin..begin + nanos(*time);
-        self.enter(Stage::Flowing);
+        self.stats.borrow_mut().window = begin..begin + nanos(*time);
+        self.enter(Stage::Publishing);
     }
 
     /// When the first message is due.
     pub(crate) fn first_due(&self) -> Instant {
-        self.begun + Duration::from_nanos(self.flowing_since.get())
+        self.started + Duration::from_nanos(self.publishing_since.get())
     }
 
     /// The scheduled send time of a message, or the current time if there is no schedule.
     pub(crate) fn due(&self, publisher: u32, sequence: u64) -> u64 {
         match self.plan.schedule() {
-            Some(schedule) => self.flowing_since.get() + schedule.due(publisher, sequence),
+            Some(schedule) => self.publishing_since.get() + schedule.due(publisher, sequence),
             None => self.now(),
         }
     }
@@ -116,7 +116,7 @@ impl Run {
     /// Enters `stage` and wakes the tasks that wait for it.
     pub(crate) fn enter(&self, stage: Stage) {
         self.stage.send_replace(stage);
-        self.paces.iter().for_each(SendCredit::wake);
+        self.credits.iter().for_each(SendCredit::wake);
     }
 
     /// Waits until the run is in `stage`, or beyond it.
@@ -135,14 +135,14 @@ impl Run {
     /// Grants every publisher credit for all its messages that were scheduled during the run.
     pub(crate) fn grant_all_due_credit(&self) {
         let Some(schedule) = self.plan.schedule() else { return };
-        for (publisher, pace) in (0..).zip(&self.paces) {
-            pace.allow_until(schedule.count(publisher, self.last_due()));
+        for (publisher, credit) in (0..).zip(&self.credits) {
+            credit.grant_until(schedule.count(publisher, self.last_due()));
         }
     }
 
     /// The last moment of the run, in nanoseconds since the first message was due.
     fn last_due(&self) -> u64 {
-        (self.tally.borrow().window.end - self.flowing_since.get()).saturating_sub(1)
+        (self.stats.borrow().window.end - self.publishing_since.get()).saturating_sub(1)
     }
 
     /// The topic of publisher `index`.
@@ -160,58 +160,58 @@ impl Run {
     }
 
     /// The client identifier of publisher `index`.
-    pub(crate) fn publisher(&self, index: u32) -> String {
+    pub(crate) fn publisher_id(&self, index: u32) -> String {
         format!("{}p{index}", self.name)
     }
 
     /// The client identifier of subscriber `index`.
-    pub(crate) fn subscriber(&self, index: u32) -> String {
+    pub(crate) fn subscriber_id(&self, index: u32) -> String {
         format!("{}s{index}", self.name)
     }
 
-    /// The endpoint for connection number `time` of publisher `index`. Clients are spread over the
+    /// The endpoint for connection number `attempt` of publisher `index`. Clients are spread over the
     /// nodes, and move to the next node each time they reconnect.
-    pub(crate) fn publisher_endpoint(&self, index: u32, time: u32) -> &Endpoint {
-        &self.doors[(index as usize + time as usize) % self.doors.len()]
+    pub(crate) fn publisher_endpoint(&self, index: u32, attempt: u32) -> &Endpoint {
+        &self.endpoints[(index as usize + attempt as usize) % self.endpoints.len()]
     }
 
-    /// The endpoint for connection number `time` of subscriber `index`. The offset puts some
+    /// The endpoint for connection number `attempt` of subscriber `index`. The offset puts some
     /// publisher-subscriber pairs on the same node, and most on different nodes.
-    pub(crate) fn subscriber_endpoint(&self, index: u32, time: u32) -> &Endpoint {
-        let round = index as usize / self.doors.len();
-        &self.doors[(index as usize + round + 1 + time as usize) % self.doors.len()]
+    pub(crate) fn subscriber_endpoint(&self, index: u32, attempt: u32) -> &Endpoint {
+        let round = index as usize / self.endpoints.len();
+        &self.endpoints[(index as usize + round + 1 + attempt as usize) % self.endpoints.len()]
     }
 
     /// In a closed loop, credits publisher `index` for `copies` deliveries that arrived or were
     /// skipped.
     pub(crate) fn settle(&self, index: u32, copies: u64) {
         if matches!(self.plan.speed, Speed::Window(_))
-            && self.stage() == Stage::Flowing
-            && let Some(pace) = self.paces.get(index as usize)
+            && self.stage() == Stage::Publishing
+            && let Some(credit) = self.credits.get(index as usize)
         {
-            pace.settle(copies, self.plan.copies());
+            credit.settle(copies, self.plan.copies());
         }
     }
 
     /// How many messages were published.
     pub(crate) fn sent(&self) -> u64 {
-        self.paces.iter().map(SendCredit::sent).sum()
+        self.credits.iter().map(SendCredit::sent).sum()
     }
 
     /// How many deliveries are missing.
     pub(crate) fn lost(&self) -> u64 {
         let publishers: Vec<u32> = (0..self.plan.publishers).collect();
-        let of = |index: usize| match self.plan.workload {
+        let publishers_of = |index: usize| match self.plan.workload {
             Workload::Pairs | Workload::Persistent => &publishers[index..=index],
             _ => &publishers[..],
         };
-        let missing = self.heard.iter().enumerate().flat_map(|(index, heard)| {
-            let heard = heard.borrow();
+        let missing = self.received.iter().enumerate().flat_map(|(index, received)| {
+            let received = received.borrow();
             let lost = |publisher: &u32| {
-                let sent = self.paces[*publisher as usize].sent();
-                heard.get(publisher).map_or(sent, |arrivals| arrivals.lost(sent))
+                let sent = self.credits[*publisher as usize].sent();
+                received.get(publisher).map_or(sent, |arrivals| arrivals.lost(sent))
             };
-            of(index).iter().map(lost).collect::<Vec<_>>()
+            publishers_of(index).iter().map(lost).collect::<Vec<_>>()
         });
         missing.sum()
     }

@@ -9,10 +9,10 @@ pub(crate) struct SendCredit {
     sent: Cell<u64>,
     allowed: Cell<u64>,
     /// The value of `allowed` at the previous stall check, in `grant_if_stalled`.
-    seen: Cell<u64>,
+    allowed_at_last_check: Cell<u64>,
     /// Settled deliveries that do not yet add up to the credit for one message.
     copies: Cell<u64>,
-    greets: Cell<bool>,
+    probe_requested: Cell<bool>,
     changed: Notify,
 }
 
@@ -23,7 +23,7 @@ impl SendCredit {
     }
 
     /// Whether the publisher has used all its credit.
-    pub(crate) fn is_done(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.sent.get() >= self.allowed.get()
     }
 
@@ -33,43 +33,43 @@ impl SendCredit {
     }
 
     /// Grants credit for `more` messages.
-    pub(crate) fn allow(&self, more: u64) {
-        self.allow_until(self.allowed.get().saturating_add(more));
+    pub(crate) fn grant(&self, more: u64) {
+        self.grant_until(self.allowed.get().saturating_add(more));
     }
 
     /// Raises the cumulative credit to `total` messages. Never lowers it.
-    pub(crate) fn allow_until(&self, total: u64) {
+    pub(crate) fn grant_until(&self, total: u64) {
         if total > self.allowed.get() {
             self.allowed.set(total);
             self.changed.notify_one();
         }
     }
 
-    /// Records `copies` settled deliveries, and grants one credit for every `a_message` of them.
-    pub(crate) fn settle(&self, copies: u64, a_message: u64) {
+    /// Records `copies` settled deliveries, and grants one credit for every `copies_per_message` of them.
+    pub(crate) fn settle(&self, copies: u64, copies_per_message: u64) {
         let copies = self.copies.get() + copies;
-        self.copies.set(copies % a_message);
-        self.allow(copies / a_message);
+        self.copies.set(copies % copies_per_message);
+        self.grant(copies / copies_per_message);
     }
 
     /// Grants `window` more credits if all credit is used and none was granted since the previous
     /// call. Otherwise messages that the broker loses would stall the publisher forever.
     pub(crate) fn grant_if_stalled(&self, window: u64) {
         let allowed = self.allowed.get();
-        if self.seen.replace(allowed) == allowed && self.sent.get() == allowed {
-            self.allow(window);
+        if self.allowed_at_last_check.replace(allowed) == allowed && self.sent.get() == allowed {
+            self.grant(window);
         }
     }
 
-    /// Requests a probe message (a greeting), which is not counted in the results.
+    /// Requests a probe message, which is not counted in the results.
     pub(crate) fn request_probe(&self) {
-        self.greets.set(true);
+        self.probe_requested.set(true);
         self.changed.notify_one();
     }
 
     /// Returns whether a probe message was requested, and clears the request.
-    pub(crate) fn greets(&self) -> bool {
-        self.greets.take()
+    pub(crate) fn take_probe_request(&self) -> bool {
+        self.probe_requested.take()
     }
 
     /// Wakes the publisher without granting credit, for example when the stage changes.
@@ -89,16 +89,16 @@ mod tests {
 
     #[test]
     fn publisher_respects_credit_and_recovers_from_lost_messages() {
-        let pace = SendCredit::default();
-        assert_eq!(pace.next(), None);
-        pace.allow(2);
-        assert_eq!([pace.next(), pace.next(), pace.next()], [Some(0), Some(1), None]);
+        let credit = SendCredit::default();
+        assert_eq!(credit.next(), None);
+        credit.grant(2);
+        assert_eq!([credit.next(), credit.next(), credit.next()], [Some(0), Some(1), None]);
         // The first check only records the baseline.
-        pace.grant_if_stalled(2);
-        assert_eq!(pace.next(), None);
-        pace.grant_if_stalled(2);
-        assert_eq!([pace.next(), pace.next(), pace.next()], [Some(2), Some(3), None]);
-        pace.allow_until(3);
-        assert_eq!((pace.next(), pace.sent()), (None, 4));
+        credit.grant_if_stalled(2);
+        assert_eq!(credit.next(), None);
+        credit.grant_if_stalled(2);
+        assert_eq!([credit.next(), credit.next(), credit.next()], [Some(2), Some(3), None]);
+        credit.grant_until(3);
+        assert_eq!((credit.next(), credit.sent()), (None, 4));
     }
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// The upper bound of the histograms, in microseconds: one hour.
-const LONGEST: u64 = 3_600_000_000;
+const LATENCY_US_MAX: u64 = 3_600_000_000;
 /// The precision of the histograms, in significant digits.
 const DIGITS: u8 = 3;
 
@@ -25,21 +25,21 @@ pub(crate) struct RunStats {
     pub(crate) delivered: u64,
     /// All deliveries, including those outside the window. A message counts once per subscriber.
     pub(crate) arrived: u64,
-    pub(crate) doubled: u64,
+    pub(crate) duplicates: u64,
     pub(crate) reordered: u64,
     /// The number of subscriber reconnections.
-    pub(crate) returns: u64,
+    pub(crate) reconnects: u64,
     /// The number of failed connections. `failure` holds the first error.
     pub(crate) failed: u64,
     pub(crate) failure: Option<String>,
     /// The latencies in the current interval of the window.
     current: Histogram<u64>,
-    pub(crate) slices: Vec<Slice>,
+    pub(crate) intervals: Vec<Interval>,
 }
 
 /// The results for one interval of the measurement window.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Slice {
+pub(crate) struct Interval {
     /// The end of the interval, in seconds since the start of the window.
     pub(crate) at_s: f64,
     /// Deliveries per second.
@@ -57,13 +57,13 @@ impl Default for RunStats {
             acknowledged: histogram(),
             delivered: 0,
             arrived: 0,
-            doubled: 0,
+            duplicates: 0,
             reordered: 0,
-            returns: 0,
+            reconnects: 0,
             failed: 0,
             failure: None,
             current: histogram(),
-            slices: Vec::new(),
+            intervals: Vec::new(),
         }
     }
 }
@@ -93,8 +93,8 @@ impl RunStats {
     }
 
     /// Closes the current interval, which lasted `length` and ends at `now`.
-    pub(crate) fn cut(&mut self, now: u64, length: Duration) {
-        self.slices.push(Slice {
+    pub(crate) fn close_interval(&mut self, now: u64, length: Duration) {
+        self.intervals.push(Interval {
             at_s: Duration::from_nanos(now.saturating_sub(self.window.start)).as_secs_f64(),
             per_second: self.current.len() as f64 / length.as_secs_f64(),
             p50_us: self.current.value_at_quantile(0.5),
@@ -106,37 +106,37 @@ impl RunStats {
 
 /// Creates an empty histogram for latencies in microseconds.
 pub(crate) fn histogram() -> Histogram<u64> {
-    Histogram::new_with_max(LONGEST, DIGITS).expect("these bounds are valid")
+    Histogram::new_with_max(LATENCY_US_MAX, DIGITS).expect("the histogram bounds are valid")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, LONGEST, RunStats};
+    use super::{Duration, LATENCY_US_MAX, RunStats};
 
     const MS: u64 = 1_000_000;
 
     #[test]
     fn late_delivery_of_message_due_in_window_is_recorded() {
-        let mut tally = RunStats { window: 100 * MS..200 * MS, ..RunStats::default() };
+        let mut stats = RunStats { window: 100 * MS..200 * MS, ..RunStats::default() };
         // Messages scheduled before, within and after the window.
-        tally.deliver(99 * MS, 99 * MS, 150 * MS);
-        tally.deliver(100 * MS, 100 * MS, 101 * MS);
-        tally.deliver(199 * MS, 199 * MS, 1_199 * MS);
-        tally.deliver(200 * MS, 200 * MS, 201 * MS);
-        assert_eq!((tally.arrived, tally.delivered, tally.latency.len()), (4, 2, 2));
-        assert!(tally.latency.equivalent(tally.latency.min(), 1_000));
-        assert!(tally.latency.equivalent(tally.latency.max(), 1_000_000));
-        tally.cut(200 * MS, Duration::from_millis(100));
-        assert_eq!((tally.slices[0].at_s, tally.slices[0].per_second), (0.1, 20.0));
-        tally.cut(300 * MS, Duration::from_millis(100));
-        assert_eq!(tally.slices[1].per_second, 0.0);
+        stats.deliver(99 * MS, 99 * MS, 150 * MS);
+        stats.deliver(100 * MS, 100 * MS, 101 * MS);
+        stats.deliver(199 * MS, 199 * MS, 1_199 * MS);
+        stats.deliver(200 * MS, 200 * MS, 201 * MS);
+        assert_eq!((stats.arrived, stats.delivered, stats.latency.len()), (4, 2, 2));
+        assert!(stats.latency.equivalent(stats.latency.min(), 1_000));
+        assert!(stats.latency.equivalent(stats.latency.max(), 1_000_000));
+        stats.close_interval(200 * MS, Duration::from_millis(100));
+        assert_eq!((stats.intervals[0].at_s, stats.intervals[0].per_second), (0.1, 20.0));
+        stats.close_interval(300 * MS, Duration::from_millis(100));
+        assert_eq!(stats.intervals[1].per_second, 0.0);
     }
 
     #[test]
     fn out_of_range_latency_saturates() {
-        let mut tally = RunStats { window: 0..1, ..RunStats::default() };
-        tally.deliver(0, 0, u64::MAX);
-        tally.acknowledge(0, u64::MAX);
-        assert!(tally.latency.max() >= LONGEST && tally.acknowledged.len() == 1);
+        let mut stats = RunStats { window: 0..1, ..RunStats::default() };
+        stats.deliver(0, 0, u64::MAX);
+        stats.acknowledge(0, u64::MAX);
+        assert!(stats.latency.max() >= LATENCY_US_MAX && stats.acknowledged.len() == 1);
     }
 }

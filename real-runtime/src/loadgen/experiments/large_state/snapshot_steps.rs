@@ -15,63 +15,68 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// The number of bytes that a node encodes per step.
-const PIECE_BYTES: usize = 128 << 10;
+const STEP_BYTES: usize = 128 << 10;
 /// Each step is timed this many times, and the minimum is used.
 const ROUNDS: usize = 7;
 /// The number of queued messages per offline client.
-const QUEUE: usize = 1_000;
+const QUEUE_LENGTH: usize = 1_000;
 
 /// The duration of the slowest encoding step, for a state with `messages` retained messages and as
 /// many queued messages.
 pub(super) fn longest(messages: usize) -> Duration {
-    let machine = filled(messages);
-    let mut pieces: Vec<Duration> = Vec::new();
+    let state = filled_state(messages);
+    let mut steps: Vec<Duration> = Vec::new();
     for _ in 0..ROUNDS {
-        let begun = Instant::now();
-        let mut frozen = machine.freeze();
-        let mut took = begun.elapsed();
-        for place in 0.. {
-            let begun = Instant::now();
-            let is_done = frozen.encode_step(PIECE_BYTES);
+        let started = Instant::now();
+        let mut frozen = state.freeze();
+        let mut elapsed = started.elapsed();
+        for index in 0.. {
+            let started = Instant::now();
+            let is_done = frozen.encode_step(STEP_BYTES);
             // The first step includes the time to freeze the state, which happens in the same
             // event-loop turn.
-            took += begun.elapsed();
-            match pieces.get_mut(place) {
-                Some(least) => *least = took.min(*least),
-                None => pieces.push(took),
+            elapsed += started.elapsed();
+            match steps.get_mut(index) {
+                Some(fastest) => *fastest = elapsed.min(*fastest),
+                None => steps.push(elapsed),
             }
             if is_done {
                 break;
             }
-            took = Duration::ZERO;
+            elapsed = Duration::ZERO;
         }
     }
-    pieces.into_iter().max().unwrap_or_default()
+    steps.into_iter().max().unwrap_or_default()
 }
 
-fn filled(messages: usize) -> ShardState {
-    let mut machine = ShardState::standalone();
+fn filled_state(messages: usize) -> ShardState {
+    let mut state = ShardState::standalone();
     let retained_messages_max = u32::try_from(messages).unwrap_or(u32::MAX);
     let limits = Limits { retained_messages_max, retained_bytes_max: u64::MAX, ..Limits::default() };
-    ask(&mut machine, Op::Boot(QueueLimits::from(&limits)));
-    let away = messages / QUEUE;
-    for number in 0..away {
-        let session = attach(&mut machine, format!("away-{number}"));
+    apply(&mut state, Op::Boot(QueueLimits::from(&limits)));
+    let offline_clients = messages / QUEUE_LENGTH;
+    for number in 0..offline_clients {
+        let session = attach(&mut state, format!("away-{number}"));
         let filter = TopicFilter::parse(&format!("away/{number}").into()).expect("a valid filter");
         let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
-        ask(&mut machine, Op::Subscribe { session, subscription_id: None, filters: vec![(filter, options)] });
+        apply(&mut state, Op::Subscribe { session, subscription_id: None, filters: vec![(filter, options)] });
     }
-    let session = attach(&mut machine, "publisher".to_owned());
-    for number in 0..away * QUEUE {
-        publish(&mut machine, session, format!("away/{}", number % away), false);
+    let session = attach(&mut state, "publisher".to_owned());
+    for number in 0..offline_clients * QUEUE_LENGTH {
+        publish(&mut state, session, format!("away/{}", number % offline_clients), false);
     }
     for number in 0..messages {
-        publish(&mut machine, session, format!("site/{}/device/{}", number / QUEUE, number % QUEUE), true);
+        publish(
+            &mut state,
+            session,
+            format!("site/{}/device/{}", number / QUEUE_LENGTH, number % QUEUE_LENGTH),
+            true,
+        );
     }
-    machine
+    state
 }
 
-fn attach(machine: &mut ShardState, client_id: String) -> Attachment {
+fn attach(state: &mut ShardState, client_id: String) -> Attachment {
     let attach = Attach {
         client_id: client_id.into(),
         clean_start: false,
@@ -81,13 +86,13 @@ fn attach(machine: &mut ShardState, client_id: String) -> Attachment {
         old: OldConnection::Unknown,
         expected: Expected::Anything,
     };
-    match ask(machine, Op::Attach(Box::new(attach))) {
+    match apply(state, Op::Attach(Box::new(attach))) {
         Verdict::Attached { session, .. } => session,
-        other => panic!("a new client is refused: {other:?}"),
+        other => panic!("the shard refused a new client: {other:?}"),
     }
 }
 
-fn publish(machine: &mut ShardState, session: Attachment, topic: String, retain: bool) {
+fn publish(state: &mut ShardState, session: Attachment, topic: String, retain: bool) {
     let message = Message {
         topic: TopicName::parse(topic.into()).expect("a valid topic"),
         payload: Bytes::from_static(&[b'x'; 64]),
@@ -97,10 +102,10 @@ fn publish(machine: &mut ShardState, session: Attachment, topic: String, retain:
         publisher: "publisher".into(),
         expires_at: None,
     };
-    let verdict = ask(machine, Op::Publish(Publish { session, inbound: None, message: Rc::new(message) }));
+    let verdict = apply(state, Op::Publish(Publish { session, inbound: None, message: Rc::new(message) }));
     assert!(matches!(verdict, Verdict::Accepted { .. }), "{verdict:?}");
 }
 
-fn ask(machine: &mut ShardState, op: Op) -> Verdict {
-    machine.apply(&Entry { at: WallTime::from_millis(1), stamp: None, op }, &mut Vec::new())
+fn apply(state: &mut ShardState, op: Op) -> Verdict {
+    state.apply(&Entry { at: WallTime::from_millis(1), stamp: None, op }, &mut Vec::new())
 }
