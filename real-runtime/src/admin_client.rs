@@ -419,7 +419,7 @@ fn unexpected_response(node: NodeId) -> Failure {
 pub(crate) fn progress(directory: &Directory) -> String {
     match directory.to_move() {
         0 if directory.is_at_rest() => "everything is where it should be".to_owned(),
-        0 => "nothing is left to move, and who leaves is about to be gone".to_owned(),
+        0 => "all replicas have moved; waiting for the departing member to be removed".to_owned(),
         1 => "1 replica is still to move".to_owned(),
         moves => format!("{moves} replicas are still to move"),
     }
