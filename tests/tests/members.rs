@@ -153,7 +153,10 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     // It leaves, and is switched off.
     let (moved, lines) = change(cluster, 1, &["leave", "1"]);
     assert_eq!((moved, lines[0].as_str()), (0, "node 1 leaves"));
-    cluster.await_line(1, "this node was removed from the cluster and holds no data; it can be switched off");
+    cluster.await_line(
+        1,
+        "this node is no member of the cluster any more, and holds no data: it may be switched off",
+    );
     cluster.stop(1);
     await_all(news, "without the first node");
 

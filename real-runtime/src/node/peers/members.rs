@@ -68,7 +68,7 @@ impl<S: Stream> Node<S> {
         if has_left && !std::mem::replace(&mut self.peers.has_left, true) {
             tracing::info!(
                 name: "left_cluster", target: "peers",
-                "this node was removed from the cluster and holds no data; it can be switched off"
+                "this node is no member of the cluster any more, and holds no data: it may be switched off"
             );
         }
         let wanted = if has_left { BTreeMap::new() } else { self.peers.addresses(reported) };
