@@ -119,7 +119,9 @@ fn throughput(comparison: &Comparison) -> Chart<'_> {
         _ => "messages per second",
     };
     Chart {
-        x: Axis::from_zero("seconds", comparison.plan.time.as_secs_f64(), |at| format!("{at:.0}")),
+        x: Axis::from_zero("seconds", comparison.plan.time.as_secs_f64(), |at| {
+            ((at * 10.0).round() / 10.0).to_string()
+        }),
         y: Axis::from_zero(label, max, |at| grouped(at as u64)),
         lines,
     }
