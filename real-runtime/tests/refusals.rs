@@ -154,7 +154,7 @@ fn foreign_file_is_reported_and_left_unchanged() {
     fs::write(&path, bytes).expect("writable");
     let before = contents(&data);
     let ended = run(&mut serve(&data));
-    assert!(ended.sentence(1).contains("is not a file of Quorate"), "{ended:?}");
+    assert!(ended.sentence(1).contains("is not a Quorate file"), "{ended:?}");
     assert!(contents(&data) == before, "something was changed");
 }
 
@@ -174,7 +174,10 @@ fn newer_format_is_reported_and_left_unchanged() {
     let before = contents(&data);
     let ended = run(&mut serve(&data));
     let sentence = ended.sentence(1);
-    assert!(sentence.contains("has format 99") && sentence.contains("start the newer program"), "{sentence}");
+    assert!(
+        sentence.contains("has format version 99") && sentence.contains("run the newer binary"),
+        "{sentence}"
+    );
     assert!(contents(&data) == before, "something was changed");
 }
 

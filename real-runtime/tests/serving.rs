@@ -269,7 +269,7 @@ fn users_have_client_identifiers_of_their_own() {
     assert_eq!(connack, [0, 0]);
     reader.subscribe("a");
     assert_eq!(Client::connect(address, "alice:1", true, bob).1, [0, 2], "identifier rejected");
-    broker.log_line("a client of `bob` may not have the identifier `alice:1`");
+    broker.log_line("a client of user `bob` may not use the client identifier `alice:1`");
     let (mut writer, _) = Client::connect(address, "bob:1", true, bob);
     writer.publish("a", "hello", false);
     assert_eq!(reader.message("a"), "hello", "her session is hers");
@@ -382,7 +382,7 @@ fn reload_revokes_permissions_of_connected_clients() {
     let mut delete = quorate();
     assert!(run(delete.arg("passwd").arg(&passwords).args(["bob", "--delete"])).status.success());
     broker.hang_up();
-    broker.log_line("its right to be connected was taken back");
+    broker.log_line("authorization to connect was revoked");
     bob.end();
     alice.publish_only("open", "she is still there", false);
     while alice.message_or_ack("open").is_none() {}
@@ -453,8 +453,8 @@ fn foreign_protocol_is_named_in_the_log() {
     let mut broker = Running::start(&mut serve(folder.path()));
     let address = broker.address();
     for (first, told) in [
-        (b"\x16\x03\x01\x02\x00\x01\x00\x01".as_slice(), "it speaks TLS"),
-        (b"GET / HTTP/1.1\r\n\r\n", "it speaks HTTP"),
+        (b"\x16\x03\x01\x02\x00\x01\x00\x01".as_slice(), "the client sent a TLS handshake"),
+        (b"GET / HTTP/1.1\r\n\r\n", "the client sent HTTP"),
     ] {
         TcpStream::connect(address).expect("it listens").write_all(first).expect("it reads");
         broker.log_line(told);

@@ -208,9 +208,9 @@ fn the_same_gap_is_damage_when_a_later_record_proves_that_it_was_synced() {
     let error = refused(&disk).to_string();
     assert_eq!(
         error,
-        "wal-0000000000000001 is damaged: record 2 at byte 952 is unreadable, although all records up to 2 were on \
-         disk; nothing was changed; restore the data folder from a backup, or move it away and start with an empty \
-         one (a member of a cluster then joins as a new member)",
+        "wal-0000000000000001 is damaged: record 2 at byte 952 is unreadable, although all records up to 2 were \
+         durable; nothing was changed; restore the data directory from a backup, or move it away and start with an \
+         empty one (a cluster member must then join as a new member)",
     );
 }
 
@@ -247,10 +247,7 @@ fn an_unreadable_snapshot_is_replaced_by_the_one_before_and_the_records_after_it
     assert!(disk.rot(&names[0], 70, 2) && disk.rot(&names[1], 70, 2));
     let error = refused(&disk).to_string();
     assert!(error.starts_with("records 1 to "), "{error}");
-    assert!(
-        error.contains("and snapshot-0000000000000027, which holds their effect, is unreadable"),
-        "{error}"
-    );
+    assert!(error.contains("and snapshot-0000000000000027, which may cover them, is unreadable"), "{error}");
 }
 
 #[test]
@@ -318,18 +315,21 @@ fn what_is_missing_or_not_ours_is_told_by_name() {
     let disk = origin.copy();
     disk.clone().remove("wal-0000000000000002").unwrap();
     let error = refused(&disk).to_string();
-    assert!(error.contains(" to 20 are missing: the segment before wal-0000000000000003 is gone"), "{error}");
+    assert!(
+        error.contains(" to 20 are missing: the WAL segment before wal-0000000000000003 does not exist"),
+        "{error}"
+    );
 
     let disk = origin.copy();
     assert!(disk.rot("wal-0000000000000001", 1000, 1));
     let error = refused(&disk).to_string();
-    assert!(error.contains("although all records up to 10 were on disk"), "{error}");
+    assert!(error.contains("although all records up to 10 were durable"), "{error}");
 
     let disk = origin.copy();
     disk.clone().remove("wal-0000000000000001").unwrap();
     let error = refused(&disk).to_string();
     assert!(
-        error.starts_with("records 1 to 10 are missing: the segment before wal-0000000000000002"),
+        error.starts_with("records 1 to 10 are missing: the WAL segment before wal-0000000000000002"),
         "{error}"
     );
 
@@ -340,18 +340,21 @@ fn what_is_missing_or_not_ours_is_told_by_name() {
         b"#!/bin/sh\necho this was never a log, whatever it is called by some\n",
     );
     let error = refused(&disk).to_string();
-    assert!(error.starts_with("wal-0000000000000002 is not a file of Quorate"), "{error}");
+    assert!(error.starts_with("wal-0000000000000002 is not a Quorate file"), "{error}");
 
     let disk = origin.copy();
     put(&disk, "wal-0000000000000002", b"");
     let error = refused(&disk).to_string();
-    assert!(error.starts_with("wal-0000000000000002 is damaged: it is shorter than its header"), "{error}");
+    assert!(
+        error.starts_with("wal-0000000000000002 is damaged: the file is shorter than its header"),
+        "{error}"
+    );
 
     let disk = origin.copy();
     let swapped = image(&disk)["wal-0000000000000001"].clone();
     put(&disk, "wal-0000000000000002", &swapped);
     let error = refused(&disk).to_string();
-    assert!(error.contains("its name is that of another segment"), "{error}");
+    assert!(error.contains("the file name does not match the segment number in the header"), "{error}");
 
     let disk = origin.copy();
     let other = WalOptions { node: NodeId(9), ..OPTIONS };
@@ -367,7 +370,7 @@ fn files_of_two_folders_are_not_mixed() {
     append(&mut wal, &mut Ledger::default(), 30, 300);
     put(&one, "wal-0000000000000003", &image(&other)["wal-0000000000000003"]);
     let error = refused(&one).to_string();
-    let expected = "wal-0000000000000003 belongs to data folder 0000000000000002, but the other files to 000000000000da7a";
+    let expected = "wal-0000000000000003 belongs to data directory 0000000000000002, but the other files belong to 000000000000da7a";
     assert!(error.starts_with(expected), "{error}");
 }
 
@@ -384,7 +387,7 @@ fn a_newer_format_is_refused_even_where_an_older_snapshot_could_take_its_place()
     content[12..16].copy_from_slice(&crc.to_le_bytes());
     put(&disk, "snapshot-000000000000000a", &content);
     let error = refused(&disk).to_string();
-    assert!(error.contains("has format 2, but this program knows formats up to 1"), "{error}");
+    assert!(error.contains("has format version 2, but this binary supports versions up to 1"), "{error}");
 }
 
 #[test]
@@ -396,7 +399,7 @@ fn snapshots_without_a_log_are_refused() {
         disk.clone().remove(&name).unwrap();
     }
     let error = refused(&disk).to_string();
-    assert!(error.starts_with("the log is missing: there is a snapshot up to record 20"), "{error}");
+    assert!(error.starts_with("the WAL is missing: there is a snapshot up to record 20"), "{error}");
 }
 
 #[test]

@@ -166,8 +166,8 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     stage.close(3);
     cluster.lose(3);
     cluster.start_node(3);
-    cluster.await_line(3, "refuses this node: it has lost its data folder and begun another one");
-    cluster.await_line(2, "claims to be member 3: it has lost its data folder and begun another one");
+    cluster.await_line(3, "refuses this node: the data directory was lost or replaced with a new one");
+    cluster.await_line(2, "claims to be member 3: the data directory was lost or replaced with a new one");
     cluster.kill_9(3);
     cluster.start_joiner(5, "");
     let address = cluster.members_address(5).to_string();

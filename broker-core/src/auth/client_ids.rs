@@ -47,7 +47,9 @@ impl ClientIds {
             ClientIds::Any => return Ok(ResolvedId::Given(client_id.clone())),
             ClientIds::UserName => {
                 let given = user.filter(|user| !user.is_empty()).cloned().map(ResolvedId::Given);
-                return given.ok_or_else(|| "it gives no user name to be its client identifier".to_owned());
+                return given.ok_or_else(|| {
+                    "a user name is required, because the broker uses it as the client identifier".to_owned()
+                });
             }
             ClientIds::Prefixed(prefixes) => prefixes,
         };
@@ -63,9 +65,11 @@ impl ClientIds {
                 .then(|| ResolvedId::Given(client_id.clone()))
         };
         name.ok_or_else(|| {
-            let whose = user
-                .map_or_else(|| "without a user name".to_owned(), |user| format!("of `{}`", escaped(user)));
-            format!("a client {whose} may not have the identifier `{}`", escaped(client_id))
+            let whose = user.map_or_else(
+                || "without a user name".to_owned(),
+                |user| format!("of user `{}`", escaped(user)),
+            );
+            format!("a client {whose} may not use the client identifier `{}`", escaped(client_id))
         })
     }
 }

@@ -11,20 +11,20 @@ use super::reason::ReasonCode;
 pub fn check_from_client(packet: &Packet) -> Result<(), DecodeError> {
     match packet {
         Packet::ConnAck(_) | Packet::SubAck(_) | Packet::UnsubAck(_) | Packet::PingResp => {
-            Err(DecodeError::protocol(packet.packet_type().name(), "is sent by servers only"))
+            Err(DecodeError::protocol(packet.packet_type().name(), "may only be sent by a server"))
         }
         Packet::Publish(publish) if !publish.properties.subscription_ids.is_empty() => {
             // [MQTT-3.3.4-6]
-            Err(DecodeError::protocol("subscription identifier", "is set by servers only"))
+            Err(DecodeError::protocol("subscription identifier", "may only be set by a server"))
         }
         Packet::Disconnect(disconnect) if disconnect.properties.server_reference.is_some() => {
-            Err(DecodeError::protocol("server reference", "is set by servers only"))
+            Err(DecodeError::protocol("server reference", "may only be set by a server"))
         }
         Packet::Disconnect(disconnect) if !client_disconnects_with(disconnect.reason) => {
-            Err(DecodeError::protocol("DISCONNECT", "has a reason that only servers have"))
+            Err(DecodeError::protocol("DISCONNECT", "has a reason code that only a server may send"))
         }
         Packet::Auth(auth) if auth.reason == ReasonCode::Success => {
-            Err(DecodeError::protocol("AUTH", "has a reason that only servers have")) // [MQTT-3.15.2-1]
+            Err(DecodeError::protocol("AUTH", "has a reason code that only a server may send")) // [MQTT-3.15.2-1]
         }
         _ => Ok(()),
     }

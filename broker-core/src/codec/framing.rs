@@ -32,9 +32,9 @@ impl Frame {
     /// `bytes`.
     pub fn whole(bytes: &Bytes) -> Result<Self, DecodeError> {
         let header = FixedHeader::parse(bytes, PACKET_BYTES_MAX, false)?
-            .ok_or(DecodeError::malformed("fixed header", "ends beyond the bytes"))?;
+            .ok_or(DecodeError::malformed("fixed header", "is truncated"))?;
         if header.frame_bytes() != bytes.len() {
-            return Err(DecodeError::malformed("remaining length", "is not what follows it"));
+            return Err(DecodeError::malformed("remaining length", "does not match the size of the packet"));
         }
         Ok(header.frame(bytes.clone()))
     }

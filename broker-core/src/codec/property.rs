@@ -77,7 +77,7 @@ impl PropertyId {
 
     /// The error for a property that is not allowed in this packet type. \[MQTT-2.2.2.2\]
     pub(super) fn not_allowed(self) -> DecodeError {
-        DecodeError::malformed(self.name(), "does not belong into this packet")
+        DecodeError::malformed(self.name(), "is not allowed in this packet type")
     }
 
     fn protocol_error(self, why: &'static str) -> DecodeError {
@@ -122,7 +122,7 @@ impl Properties {
         let what = "property identifier";
         let id = PropertyId::new(self.reader.u8(what)?).ok_or(DecodeError::malformed(what, "is unknown"))?;
         if self.seen & id.bit() & !self.repeatable != 0 {
-            return Err(id.protocol_error("is there twice"));
+            return Err(id.protocol_error("occurs more than once"));
         }
         self.seen |= id.bit();
         self.current = id;
@@ -182,7 +182,7 @@ impl Properties {
             return Err(DecodeError {
                 reason: ReasonCode::QuotaExceeded,
                 what: self.current.name(),
-                why: "is there more often than accepted",
+                why: "occurs more often than the limit allows",
             });
         }
         user.push((self.string()?, self.string()?));

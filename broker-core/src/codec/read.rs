@@ -21,7 +21,7 @@ pub(super) fn varint(bytes: &[u8]) -> Result<Option<(u32, usize)>, &'static str>
         value |= u32::from(byte & 0x7F) << (7 * at);
         if byte & 0x80 == 0 {
             return match byte {
-                0 if at > 0 => Err("is not in its shortest form"), // [MQTT-1.5.5-1]
+                0 if at > 0 => Err("is not encoded in the minimum number of bytes"), // [MQTT-1.5.5-1]
                 _ => Ok(Some((value, at + 1))),
             };
         }
@@ -49,7 +49,7 @@ impl PacketReader {
         if self.is_empty() {
             Ok(())
         } else {
-            Err(DecodeError::malformed("packet", "goes on after its last field"))
+            Err(DecodeError::malformed("packet", "has trailing bytes after its last field"))
         }
     }
 
@@ -98,7 +98,7 @@ impl PacketReader {
     /// A UTF-8 Encoded String: no surrogate, no U+0000. \[MQTT-1.5.4-1, 1.5.4-2\]
     pub(super) fn string(&mut self, what: &'static str) -> Result<ByteString, DecodeError> {
         let text = ByteString::try_from(self.bytes(what)?)
-            .map_err(|_| DecodeError::malformed(what, "is not UTF-8"))?;
+            .map_err(|_| DecodeError::malformed(what, "is not valid UTF-8"))?;
         if text.as_bytes().contains(&0) {
             return Err(DecodeError::malformed(what, "contains U+0000"));
         }
@@ -123,7 +123,7 @@ impl PacketReader {
             TopicError::WildcardInName => {
                 DecodeError { reason: ReasonCode::TopicNameInvalid, what, why: "contains '+' or '#'" }
             }
-            _ => DecodeError::malformed(what, "is not a topic name"),
+            _ => DecodeError::malformed(what, "is not a valid topic name"),
         })
     }
 

@@ -287,7 +287,7 @@ fn connect_debug_output_redacts_password() {
 }
 
 #[test]
-#[should_panic(expected = "exactly QoS 1 and 2 have a packet identifier")]
+#[should_panic(expected = "a PUBLISH has a packet identifier if and only if its QoS is 1 or 2")]
 fn encoding_invalid_publish_panics() {
     let publish = Publish { qos: QoS::ExactlyOnce, ..Publish::new("a", "") };
     written(Version::V5, &Packet::Publish(publish));

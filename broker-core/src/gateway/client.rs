@@ -75,7 +75,7 @@ impl Client<'_> {
         if self.conn.write(version, packet) {
             return Ok(());
         }
-        let why = "an answer is larger than its Maximum Packet Size";
+        let why = "a response exceeds the client's Maximum Packet Size";
         Err(ConnRefusal::violation(ReasonCode::PacketTooLarge, why))
     }
 

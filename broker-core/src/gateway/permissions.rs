@@ -48,7 +48,7 @@ impl Gateway {
     /// messages that it may no longer read are filtered out at delivery.
     pub fn set_permissions(&mut self, id: ConnId, permissions: Option<Arc<Permissions>>) {
         let Some(permissions) = permissions else {
-            self.close(id, ReasonCode::NotAuthorized, "its right to be connected was taken back");
+            self.close(id, ReasonCode::NotAuthorized, "the client's authorization to connect was revoked");
             return;
         };
         if let Some(decision) = self.successors.decision_mut(id) {

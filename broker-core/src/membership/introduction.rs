@@ -77,9 +77,9 @@ pub enum IdentityMismatch {
 impl fmt::Display for IdentityMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            IdentityMismatch::OtherFolder => "it has lost its data folder and begun another one",
+            IdentityMismatch::OtherFolder => "the data directory was lost or replaced with a new one",
             IdentityMismatch::OlderFolder => {
-                "its data folder is older than the one that it had, or has lost its end"
+                "the data directory is an outdated copy, or has lost the end of its WAL"
             }
         })
     }

@@ -35,10 +35,11 @@ impl fmt::Display for RecordError {
         match self {
             RecordError::Version(lsn, version) => write!(
                 f,
-                "record {lsn} of the log has entry version {version}, and this program reads versions up to {}; use the program that wrote it, or begin with an empty data folder",
+                "WAL record {lsn} has entry version {version}, but this binary reads versions up to \
+                 {}; run the binary that wrote it, or start with an empty data directory",
                 VERSIONS.newest(FeatureLevel::NEWEST)
             ),
-            RecordError::Malformed(lsn) => write!(f, "record {lsn} of the log cannot be decoded"),
+            RecordError::Malformed(lsn) => write!(f, "WAL record {lsn} cannot be decoded"),
         }
     }
 }
@@ -328,9 +329,9 @@ mod tests {
             decode(&record).expect_err("the record is rejected").to_string()
         };
         let newer = error_text([&[u8::MAX], &known[1..]].concat());
-        assert!(newer.contains("record 7") && newer.contains("use the program that wrote it"), "{newer}");
-        assert_eq!(error_text(known[..2].to_vec()), "record 7 of the log cannot be decoded");
-        assert_eq!(error_text([&known[..], &[0]].concat()), "record 7 of the log cannot be decoded");
+        assert!(newer.contains("record 7") && newer.contains("run the binary that wrote it"), "{newer}");
+        assert_eq!(error_text(known[..2].to_vec()), "WAL record 7 cannot be decoded");
+        assert_eq!(error_text([&known[..], &[0]].concat()), "WAL record 7 cannot be decoded");
     }
 
     #[test]

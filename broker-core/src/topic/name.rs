@@ -101,14 +101,14 @@ pub enum TopicError {
 impl fmt::Display for TopicError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            TopicError::Empty => "it is empty",
-            TopicError::Null => "it contains U+0000",
-            TopicError::TooLong => "it is longer than 65535 bytes",
+            TopicError::Empty => "the topic is empty",
+            TopicError::Null => "the topic contains U+0000",
+            TopicError::TooLong => "the topic is longer than 65535 bytes",
             TopicError::WildcardInName => "a topic name cannot contain '+' or '#'",
             TopicError::PlusNotAlone => "'+' must fill a whole level, as in 'a/+/b'",
             TopicError::HashNotLast => "'#' must be the last level, as in 'a/#'",
             TopicError::BadShare => {
-                "a shared subscription is '$share/NAME/FILTER', NAME without '+', '#' or '/'"
+                "a shared subscription must be '$share/NAME/FILTER', with no '+', '#' or '/' in NAME"
             }
         })
     }

@@ -90,7 +90,11 @@ impl fmt::Display for RecoveryReport {
             )?;
         }
         for UnreadableSnapshot { file, reason } in &self.unreadable {
-            write!(f, "; {file} is unreadable ({reason}), an older state and the records after it are used")?;
+            write!(
+                f,
+                "; {file} is unreadable ({reason}), so recovery uses an older state and replays the \
+                 later records"
+            )?;
         }
         Ok(())
     }

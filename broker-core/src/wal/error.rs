@@ -93,8 +93,8 @@ impl From<DiskError> for WalError {
     }
 }
 
-const RESTORE: &str = "nothing was changed; restore the data folder from a backup, or move it away and start with an \
-                       empty one (a member of a cluster then joins as a new member)";
+const RESTORE: &str = "nothing was changed; restore the data directory from a backup, or move it away and start with an \
+     empty one (a cluster member must then join as a new member)";
 
 impl fmt::Display for WalError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -102,40 +102,44 @@ impl fmt::Display for WalError {
             WalError::Disk(error) => write!(f, "{error}"),
             WalError::Damaged { file, offset, lsn, proven } => write!(
                 f,
-                "{file} is damaged: record {lsn} at byte {offset} is unreadable, although all records up to {proven} \
-                 were on disk; {RESTORE}"
+                "{file} is damaged: record {lsn} at byte {offset} is unreadable, although all records \
+                 up to {proven} were durable; {RESTORE}"
             ),
             WalError::Unreadable { file, reason } => write!(f, "{file} is damaged: {reason}; {RESTORE}"),
             WalError::NotOurs { file } => write!(
                 f,
-                "{file} is not a file of Quorate, or its first bytes are damaged; nothing was changed; choose another \
-                 data folder, or move the file away if it does not belong here"
+                "{file} is not a Quorate file, or its header is damaged; nothing was changed; choose \
+                 another data directory, or move the file away if it does not belong here"
             ),
             WalError::NewerFormat { file, found, known } => write!(
                 f,
-                "{file} has format {found}, but this program knows formats up to {known}; nothing was changed; start \
-                 the newer program that wrote it"
+                "{file} has format version {found}, but this binary supports versions up to {known}; \
+                 nothing was changed; run the newer binary that wrote it"
             ),
             WalError::OtherNode { file, found, expected } => write!(
                 f,
-                "{file} holds the data of node {found}, but this is node {expected}; nothing was changed; correct the \
-                 node's number or its data folder"
+                "{file} holds the data of node {found}, but this is node {expected}; nothing was \
+                 changed; correct the node ID or the path of the data directory"
             ),
             WalError::OtherData { file, found, expected } => write!(
                 f,
-                "{file} belongs to data folder {found}, but the other files to {expected}; nothing was changed; move \
-                 away the files that do not belong here"
+                "{file} belongs to data directory {found}, but the other files belong to {expected}; \
+                 nothing was changed; move away the files that do not belong here"
             ),
             WalError::Missing { from, upto, before, unreadable } => {
-                write!(f, "records {from} to {upto} are missing: the segment before {before} is gone")?;
+                write!(
+                    f,
+                    "records {from} to {upto} are missing: the WAL segment before {before} does not exist"
+                )?;
                 if let Some(file) = unreadable {
-                    write!(f, ", and {file}, which holds their effect, is unreadable")?;
+                    write!(f, ", and {file}, which may cover them, is unreadable")?;
                 }
                 write!(f, "; {RESTORE}")
             }
             WalError::NoSegments { newest } => write!(
                 f,
-                "the log is missing: there is a snapshot up to record {newest}, but no file wal-*; {RESTORE}"
+                "the WAL is missing: there is a snapshot up to record {newest}, but no wal-* segment; \
+                 {RESTORE}"
             ),
         }
     }

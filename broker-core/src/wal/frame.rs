@@ -116,7 +116,7 @@ pub(super) fn beyond(bytes: &[u8], from: usize, salt: u32, next: Lsn) -> TailSca
 
 fn put(out: &mut Vec<u8>, salt: u32, lsn: Lsn, distance: u32, body: &[u8]) {
     let mut header = [0; HEADER_BYTES];
-    let body_bytes = u32::try_from(body.len()).expect("a record of less than 4 GiB");
+    let body_bytes = u32::try_from(body.len()).expect("a record is smaller than 4 GiB");
     header[4..8].copy_from_slice(&crc32c::crc32c_append(salt, body).to_le_bytes());
     header[8..12].copy_from_slice(&body_bytes.to_le_bytes());
     header[12..16].copy_from_slice(&distance.to_le_bytes());

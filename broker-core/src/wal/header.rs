@@ -65,7 +65,10 @@ impl Header {
     /// Decodes the header of `file`, and checks that it has type `kind` and belongs to `node`.
     pub(super) fn decode(kind: Kind, node: NodeId, file: &str, bytes: &[u8]) -> Result<Header, WalError> {
         let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else {
-            return Err(WalError::Unreadable { file: file.into(), reason: "it is shorter than its header" });
+            return Err(WalError::Unreadable {
+                file: file.into(),
+                reason: "the file is shorter than its header",
+            });
         };
         if bytes[0..8] != *magic(kind) {
             return Err(WalError::NotOurs { file: file.into() });
@@ -73,12 +76,15 @@ impl Header {
         let mut zeroed = *bytes;
         zeroed[12..16].fill(0);
         if u32_at(bytes, 12) != crc32c::crc32c(&zeroed) {
-            let reason = "the checksum of its header is wrong";
+            let reason = "the header checksum does not match";
             return Err(WalError::Unreadable { file: file.into(), reason });
         }
         let version = u32_at(bytes, 8);
         if version == 0 {
-            return Err(WalError::Unreadable { file: file.into(), reason: "there is no format 0" });
+            return Err(WalError::Unreadable {
+                file: file.into(),
+                reason: "the header has the invalid format version 0",
+            });
         }
         if version > VERSION {
             return Err(WalError::NewerFormat { file: file.into(), found: version, known: VERSION });

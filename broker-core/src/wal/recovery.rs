@@ -201,8 +201,10 @@ fn read_snapshot<D: Disk>(
                 unreadable.push(UnreadableSnapshot { file, reason: reason.into() });
             }
             Err(WalError::NotOurs { file }) => {
-                unreadable
-                    .push(UnreadableSnapshot { file, reason: "its first bytes are not a snapshot's".into() });
+                unreadable.push(UnreadableSnapshot {
+                    file,
+                    reason: "the file does not start with a snapshot's magic number".into(),
+                });
             }
             Err(fatal) => return Err(fatal),
         }

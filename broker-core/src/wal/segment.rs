@@ -30,7 +30,7 @@ pub(super) struct Segment {
 impl Segment {
     /// Describes segment number `seq` of the data directory `data`.
     pub(super) fn new(data: DataId, seq: u64, first: Lsn, bytes: u64) -> Segment {
-        let salt = u32::try_from(mix(data.0 ^ mix(seq)) >> 32).expect("the upper half of 64 bits");
+        let salt = u32::try_from(mix(data.0 ^ mix(seq)) >> 32).expect("the upper half of a u64 fits u32");
         Segment { name: name(seq), seq, first, salt, bytes }
     }
 
@@ -49,14 +49,14 @@ impl Segment {
         let header = Header::decode(Kind::Segment, node, file, first_sector)?;
         let [seq, first, salt] = header.numbers;
         if Some(seq) != number(file) {
-            return Err(damaged("its name is that of another segment"));
+            return Err(damaged("the file name does not match the segment number in the header"));
         }
-        let salt = u32::try_from(salt).map_err(|_| damaged("its salt is longer than 32 bits"))?;
+        let salt = u32::try_from(salt).map_err(|_| damaged("the salt in the header exceeds 32 bits"))?;
         if first == 0 {
-            return Err(damaged("its first record has number 0"));
+            return Err(damaged("the header gives 0 as the first record number"));
         }
         if bytes < DATA_START as u64 {
-            return Err(damaged("it is shorter than its first sector"));
+            return Err(damaged("the file is shorter than one sector"));
         }
         Ok((Segment { name: file.into(), seq, first: Lsn(first), salt, bytes }, header.identity))
     }

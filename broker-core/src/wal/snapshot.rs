@@ -53,7 +53,7 @@ impl SnapshotJob {
             // Free each chunk as it is written. Freeing them all at the end would cause a long
             // pause.
             let chunk = std::mem::take(chunk);
-            let len = u32::try_from(chunk.len()).expect("a chunk of less than 4 GiB");
+            let len = u32::try_from(chunk.len()).expect("a chunk is smaller than 4 GiB");
             step.extend_from_slice(&len.to_le_bytes());
             step.extend_from_slice(&chunk_crc(self.chunk, &chunk).to_le_bytes());
             step.extend_from_slice(&chunk);
@@ -112,34 +112,34 @@ pub(super) fn decode(node: NodeId, file: &str, bytes: &Bytes) -> Result<(Snapsho
     let [upto, count, total] = header.numbers;
     let damaged = |reason| Err(WalError::Unreadable { file: file.into(), reason });
     if Some(Lsn(upto)) != self::upto(file) {
-        return damaged("its name is that of another snapshot");
+        return damaged("the file name does not match the record number in the header");
     }
     let mut chunks: Vec<Bytes> = Vec::new();
     let mut at = HEADER_BYTES;
     while at < bytes.len() {
         if bytes.len() - at < CHUNK_HEADER_BYTES {
-            return damaged("it ends within a chunk");
+            return damaged("the file is truncated within a chunk");
         }
         let (len, crc) = (u32_at(bytes, at) as usize, u32_at(bytes, at + 4));
         at += CHUNK_HEADER_BYTES;
         if bytes.len() - at < len {
-            return damaged("it ends within a chunk");
+            return damaged("the file is truncated within a chunk");
         }
         let chunk = bytes.slice(at..at + len);
         if crc != chunk_crc(chunks.len(), &chunk) {
-            return damaged("the checksum of a chunk is wrong");
+            return damaged("a chunk checksum does not match");
         }
         at += len;
         chunks.push(chunk);
     }
     if count != chunks.len() as u64 || total != chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>() {
-        return damaged("it is longer or shorter than its header says");
+        return damaged("the chunk count or total size does not match the header");
     }
     Ok((Snapshot { upto: Lsn(upto), chunks }, header.identity))
 }
 
 fn chunk_crc(position: usize, chunk: &[u8]) -> u32 {
-    let position = u32::try_from(position).expect("fewer than 2^32 chunks");
+    let position = u32::try_from(position).expect("the chunk count fits u32");
     // The checksum also covers the length, so that a chunk of zeros cannot pass for a shorter one.
     let seed = crc32c::crc32c_append(position, &(chunk.len() as u64).to_le_bytes());
     crc32c::crc32c_append(seed, chunk)

@@ -164,7 +164,7 @@ fn a_member_that_lost_its_data_is_broken_everywhere() {
     nodes.running.remove(&3);
     fs::remove_dir_all(nodes.data(3)).expect("removable");
     nodes.start_node(3);
-    let problem = "node 3 cannot serve: it has lost its data";
+    let problem = "node 3 cannot serve: the data directory was lost";
     eventually(|| nodes.get(3, "/ready"), |why| why.starts_with(problem));
     eventually(|| nodes.get(1, "/ready"), |why| why == "ready\n");
     for command in ["members", "top"] {

@@ -242,7 +242,7 @@ impl Federated {
         {
             connect.waits_for.clear();
             if !gateway.has_hung_up(connect.receipt.conn()) {
-                gateway.close_unavailable(connect.receipt.conn(), "its client has connected to another node");
+                gateway.close_unavailable(connect.receipt.conn(), "the client has connected to another node");
             }
         }
     }

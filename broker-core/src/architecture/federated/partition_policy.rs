@@ -9,7 +9,7 @@ use crate::event::DropReason;
 use crate::gateway::{Gateway, Intent};
 use std::collections::BTreeSet;
 
-const PARTITION_REASON: &str = "this node cannot reach all others";
+const PARTITION_REASON: &str = "this node cannot reach all other nodes";
 
 /// MQTT has no specific reason code for a network partition.
 const REFUSED: ReasonCode = ReasonCode::ImplementationSpecificError;

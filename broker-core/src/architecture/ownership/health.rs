@@ -73,9 +73,9 @@ impl Ownership {
         let standing = members.get(&self.node).map(|member| member.standing);
         let closed = standing.and_then(|standing| match standing {
             MemberState::Serving => None,
-            MemberState::Draining => Some("the node is drained, and sends clients to other members"),
+            MemberState::Draining => Some("the node is drained and redirects clients to other members"),
             MemberState::Leaving => {
-                Some("the node is leaving the cluster, and sends clients to other members")
+                Some("the node is leaving the cluster and redirects clients to other members")
             }
         });
         let is_reachable = |node: &NodeId| *node == self.node || members.contains_key(node);

@@ -67,10 +67,11 @@ impl fmt::Display for MemberOpenError {
             ),
             MemberOpenError::Level { used, newest } => write!(
                 f,
-                "the cluster uses level {used}, and this program knows levels up to {newest}; start the newer program that the other members run"
+                "the cluster uses feature level {used}, but this binary supports feature levels up to \
+                 {newest}; upgrade this node to the version that the other members run"
             ),
             MemberOpenError::Group { group, why } => {
-                write!(f, "the replica of shard {group} cannot be used: {why}")?;
+                write!(f, "cannot load the replica of shard {group}: {why}")?;
                 if *why == FormatError::Malformed {
                     f.write_str(
                         "; keep this data directory, and run `quorate members replace` for this node",

@@ -55,7 +55,9 @@ pub(super) fn connect(body: &mut PacketReader) -> Result<Connect, DecodeError> {
         Protocol::Mqtt(level) if level & !BRIDGE == 5 => Version::V5,
         Protocol::MqIsdp(level) if level & !BRIDGE == 3 => Version::V3,
         Protocol::Mqtt(_) => return Err(unsupported("protocol version", "is neither 4 nor 5")),
-        Protocol::MqIsdp(_) => return Err(unsupported("protocol version", "is not 3, that of MQIsdp")),
+        Protocol::MqIsdp(_) => {
+            return Err(unsupported("protocol version", "must be 3 for protocol name MQIsdp"));
+        }
         Protocol::Other => return Err(unsupported("protocol name", "is not MQTT")),
     };
     let flags = ConnectFlags::read(version, matches!(protocol, Protocol::MqIsdp(_)), body)?;
@@ -90,7 +92,7 @@ pub(super) fn conn_ack(version: Version, body: &mut PacketReader) -> Result<Conn
     };
     if session_present && reason != ReasonCode::Success {
         // [MQTT-3.2.2-6]
-        return Err(DecodeError::protocol("session present", "is set in a refusal"));
+        return Err(DecodeError::protocol("session present", "is set although the connection is refused"));
     }
     Ok(ConnAck { session_present, reason, properties: Box::new(properties) })
 }
@@ -214,7 +216,10 @@ fn connect_properties(body: &mut PacketReader) -> Result<ConnectProperties, Deco
     }
     if properties.auth_data.is_some() && properties.auth_method.is_none() {
         // [MQTT-3.1.2.11.10]
-        return Err(DecodeError::protocol("authentication data", "is there without a method"));
+        return Err(DecodeError::protocol(
+            "authentication data",
+            "is present without an authentication method",
+        ));
     }
     Ok(properties)
 }

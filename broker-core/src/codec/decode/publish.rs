@@ -19,7 +19,7 @@ pub(super) fn publish(version: Version, flags: u8, body: &mut PacketReader) -> R
         Version::V5 => publish_properties(body)?,
     };
     if topic.is_empty() && properties.topic_alias.is_none() {
-        return Err(DecodeError::protocol("topic name", "is empty and no alias stands for it")); // [MQTT-3.3.2-8]
+        return Err(DecodeError::protocol("topic name", "is empty and there is no topic alias")); // [MQTT-3.3.2-8]
     }
     Ok(Publish { dup, qos, retain: flags & 0b0001 != 0, topic, id, properties, payload: body.rest() })
 }

@@ -28,7 +28,7 @@ pub(super) fn disconnect(version: Version, body: &mut PacketReader) -> Result<Di
 
 pub(super) fn auth(version: Version, body: &mut PacketReader) -> Result<Auth, DecodeError> {
     if version == Version::V3 {
-        return Err(DecodeError::malformed("packet type", "is 15, which 3.1.1 reserves"));
+        return Err(DecodeError::malformed("packet type", "is 15, which is reserved in MQTT 3.1.1"));
     }
     if body.is_empty() {
         return Ok(Auth { reason: ReasonCode::Success, properties: AuthProperties::default() });
@@ -48,7 +48,7 @@ pub(super) fn auth(version: Version, body: &mut PacketReader) -> Result<Auth, De
 pub(super) fn reason_for(packet: PacketType, code: u8) -> Result<ReasonCode, DecodeError> {
     ReasonCode::new(code)
         .filter(|reason| reason.belongs_to(packet))
-        .ok_or(DecodeError::malformed("reason code", "is not one of this packet's"))
+        .ok_or(DecodeError::malformed("reason code", "is not valid for this packet type"))
 }
 
 /// Reads the properties common to all acknowledgements.

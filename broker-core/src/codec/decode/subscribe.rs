@@ -80,7 +80,7 @@ fn many<T>(
     let mut items = Vec::new();
     while !body.is_empty() {
         if items.len() == FILTERS_MAX {
-            let why = "is there more often than accepted";
+            let why = "occurs more often than the limit allows";
             return Err(DecodeError { reason: ReasonCode::QuotaExceeded, what, why });
         }
         items.push(item(body)?);

@@ -84,7 +84,7 @@ impl<'a> PublishHead<'a> {
         assert_eq!(
             self.id.is_some(),
             self.qos > QoS::AtMostOnce,
-            "exactly QoS 1 and 2 have a packet identifier"
+            "a PUBLISH has a packet identifier if and only if its QoS is 1 or 2"
         );
         assert!(!self.dup || self.qos > QoS::AtMostOnce, "DUP must not be set with QoS 0");
         assert!(

@@ -87,7 +87,7 @@ impl Admission {
         if self.auth_methods.contains(method) {
             return Ok(());
         }
-        let why = "its authentication method is not offered here";
+        let why = "the authentication method is not supported";
         Err(ConnRefusal::connect(ReasonCode::BadAuthenticationMethod, why))
     }
 
@@ -178,14 +178,14 @@ pub(super) fn check_connect(connect: &Connect, dialect: Dialect) -> Result<(), C
     {
         return Err(ConnRefusal::connect(
             ReasonCode::ClientIdentifierNotValid,
-            "the client identifier of an MQTT 3.1 client has 1 to 23 characters",
+            "an MQTT 3.1 client identifier must have 1 to 23 characters",
         ));
     }
     if connect.client_id.is_empty() && connect.version == Version::V3 && !connect.clean_start {
         // [MQTT-3.1.3-8] of 3.1.1
         return Err(ConnRefusal::connect(
             ReasonCode::ClientIdentifierNotValid,
-            "a client without an identifier must ask for a clean session",
+            "an empty client identifier requires a clean session",
         ));
     }
     Ok(())
@@ -201,7 +201,7 @@ fn negotiate_keep_alive(connect: &Connect, limits: &Limits) -> Result<u16, ConnR
     if connect.version == Version::V5 {
         return Ok(max);
     }
-    let why = "its keep alive is longer than `limits.keep_alive_max_s`, or 0";
+    let why = "the keep alive is 0 or exceeds `limits.keep_alive_max_s`";
     Err(ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, why))
 }
 

@@ -178,7 +178,7 @@ impl Gateway {
     pub fn close_sessions(&mut self, sessions: impl Iterator<Item = Incarnation>) {
         let conns: Vec<ConnId> = sessions.filter_map(|session| self.conns.of_session(session)).collect();
         for id in conns {
-            self.close(id, ReasonCode::ServerBusy, "what it does cannot be written to disk");
+            self.close(id, ReasonCode::ServerBusy, "the session's changes cannot be written to disk");
         }
     }
 

@@ -62,14 +62,18 @@ impl AuthState {
         let violation = |why| ConnRefusal::violation(ReasonCode::ProtocolError, why);
         let expected = self.exchange.as_ref().map(|exchange| &exchange.method).or(self.method.as_ref());
         let Some(method) = method.filter(|method| expected == Some(method)) else {
-            return Err(violation("AUTH with another method than CONNECT"));
+            return Err(violation("the authentication method in AUTH does not match the method in CONNECT"));
         };
         let is_expected = match reason {
             ReasonCode::ContinueAuthentication => self.awaits_client(),
             ReasonCode::ReAuthenticate => self.exchange.is_none(),
             _ => false,
         };
-        if is_expected { Ok(method) } else { Err(violation("AUTH out of turn")) }
+        if is_expected {
+            Ok(method)
+        } else {
+            Err(violation("unexpected AUTH packet at this stage of authentication"))
+        }
     }
 
     /// Records that a step of the client was passed to the driver.

@@ -160,12 +160,12 @@ impl Gateway {
         match packet {
             Packet::Auth(auth) => client.on_auth(auth),
             Packet::Disconnect(_) => {
-                self.close(id, ReasonCode::NORMAL_DISCONNECTION, "the client gave its authentication up");
+                self.close(id, ReasonCode::NORMAL_DISCONNECTION, "the client aborted authentication");
                 Ok(())
             }
             _ => Err(ConnRefusal::violation(
                 ReasonCode::ProtocolError,
-                "another packet than AUTH before CONNACK",
+                "received a packet other than AUTH before CONNACK",
             )),
         }
     }
@@ -211,12 +211,12 @@ impl Gateway {
     ) -> Result<(), ConnRefusal> {
         let Some(conn) = self.conns.get_mut(id) else { return Ok(()) };
         if conn.auth.certificate_user().is_some_and(|proven| proven != user) {
-            let why = "its certificate is of another user than its password";
+            let why = "the client certificate and the credentials identify different users";
             return Err(ConnRefusal::with_private_reason(ReasonCode::NotAuthorized, why.to_owned()));
         }
         if let Some(connected) = conn.connected() {
             if *connected.user != Owner::User(ByteString::from(user)) {
-                let why = "it proved again who it is, and is another user now";
+                let why = "re-authentication identified a different user";
                 return Err(ConnRefusal::violation(ReasonCode::NotAuthorized, why));
             }
             if let Some(mut client) = self.client(id) {
@@ -279,7 +279,7 @@ impl Gateway {
                 ConnRefusal::connect(ReasonCode::BadUserNameOrPassword, "the user name or password is wrong")
             }
             Decision::NotAuthorized => {
-                ConnRefusal::connect(ReasonCode::NotAuthorized, "this client may not connect")
+                ConnRefusal::connect(ReasonCode::NotAuthorized, "the client is not authorized to connect")
             }
             Decision::Unavailable => {
                 ConnRefusal::connect(ReasonCode::ServerUnavailable, "authentication is not available")
@@ -343,7 +343,10 @@ impl Gateway {
         self.shared.timers.clear(TimerKind::ConnectTimeout(id));
         if !self.send_connack(id, &attaching, present) {
             self.detach_unsent(attached);
-            let (code, why) = (ReasonCode::PacketTooLarge.code(), "CONNACK is too large for it".to_owned());
+            let (code, why) = (
+                ReasonCode::PacketTooLarge.code(),
+                "CONNACK exceeds the client's Maximum Packet Size".to_owned(),
+            );
             let peer = self.conns.get(id).map(|conn| conn.peer.to_string()).unwrap_or_default();
             self.event_of(id, Event::Refused { conn: id, peer, code, why: why.clone() });
             self.close(id, ReasonCode::PacketTooLarge, &why);
@@ -400,16 +403,16 @@ impl Gateway {
     pub(super) fn on_connect_timeout(&mut self, id: ConnId) {
         match self.conns.state(id) {
             Some(ConnState::AwaitingConnect) => {
-                self.close(id, ReasonCode::ProtocolError, "it sent no CONNECT in time");
+                self.close(id, ReasonCode::ProtocolError, "timed out waiting for CONNECT");
             }
             Some(ConnState::Authenticating(_))
                 if self.conns.get(id).is_some_and(Conn::awaits_client_auth) =>
             {
-                let why = "it did not go on to prove who it is in time";
+                let why = "timed out waiting for the client's next AUTH packet";
                 self.refuse(id, ConnRefusal::connect(ReasonCode::NotAuthorized, why));
             }
             Some(ConnState::Authenticating(_)) => {
-                let why = "CONNECT could not be answered in time";
+                let why = "the broker timed out while processing CONNECT";
                 self.refuse(id, ConnRefusal::connect(ReasonCode::ServerBusy, why));
             }
             // The disk, or the quorum of the session's shard, is not responding.

@@ -131,7 +131,11 @@ impl Gateway {
             self.shared.load_shedder.select_clients(clients.map(|(id, conn)| (conn.buffered_bytes(), id)));
         for id in selected {
             self.limit_reached(MEMORY_LIMIT, id);
-            self.close(id, ReasonCode::QuotaExceeded, "memory is full, and much waits for this client");
+            self.close(
+                id,
+                ReasonCode::QuotaExceeded,
+                "the memory limit is reached, and this client has a large backlog",
+            );
         }
     }
 }

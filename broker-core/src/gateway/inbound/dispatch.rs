@@ -123,7 +123,7 @@ impl Client<'_> {
             None => connected.local(id_ranges),
         };
         if window.is_qos_mismatch(id, acked_qos) {
-            return Err(violation("an answer to a message that was sent with another QoS"));
+            return Err(violation("the acknowledgement does not match the QoS of the message"));
         }
         Ok(())
     }
@@ -303,7 +303,9 @@ impl Client<'_> {
         let expiry_s = disconnect.properties.session_expiry_s;
         if expiry_s.is_some_and(|seconds| seconds > 0) && !self.connected().requested_expiry {
             // [MQTT-3.14.2-2]
-            return Err(violation("DISCONNECT gives an expiry to a session without one"));
+            return Err(violation(
+                "DISCONNECT sets a Session Expiry Interval, but the interval in CONNECT was 0",
+            ));
         }
         Ok(())
     }
@@ -342,7 +344,7 @@ fn parse_filter(text: &ByteString) -> Result<TopicFilter, ConnRefusal> {
     let shared =
         text.strip_prefix("$queue/").map(|filter| ByteString::from(format!("$share/$queue/{filter}")));
     TopicFilter::parse(shared.as_ref().unwrap_or(text)).map_err(|error| {
-        ConnRefusal::violation(ReasonCode::ProtocolError, &format!("an invalid topic filter: {error}"))
+        ConnRefusal::violation(ReasonCode::ProtocolError, &format!("invalid topic filter: {error}"))
     })
 }
 

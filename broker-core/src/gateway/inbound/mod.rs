@@ -130,7 +130,7 @@ impl Gateway {
             (ResponseKind::Close, _) => return self.close_after_disconnect(id),
             (ResponseKind::ConnAck, Answer::Reason(reason)) => {
                 self.set_will_in_doubt(id, false);
-                Err(ConnRefusal::connect(reason, "the attach was refused"))
+                Err(ConnRefusal::connect(reason, "the connection could not be attached to its session"))
             }
             (response_kind, answer) => match self.client(id) {
                 Some(mut client) => client.send_response(&response_kind, answer),

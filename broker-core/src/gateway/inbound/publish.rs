@@ -121,13 +121,19 @@ impl Client<'_> {
         let limits = self.limits;
         let max = limits.topic_alias_max;
         let out_of_range =
-            |_| violation(ReasonCode::TopicAliasInvalid, "a topic alias above Topic Alias Maximum");
+            |_| violation(ReasonCode::TopicAliasInvalid, "the topic alias exceeds Topic Alias Maximum");
         let connected = self.connected();
         match (publish.topic.is_empty(), publish.properties.topic_alias) {
-            (true, None) => Err(violation(ReasonCode::ProtocolError, "neither topic nor alias")),
+            (true, None) => Err(violation(
+                ReasonCode::ProtocolError,
+                "PUBLISH has neither a topic name nor a topic alias",
+            )),
             (true, Some(alias)) => {
                 let topic = connected.cold.aliases_in.get(alias, max).map_err(out_of_range)?;
-                topic.cloned().ok_or(violation(ReasonCode::ProtocolError, "a topic alias that was never set"))
+                topic.cloned().ok_or(violation(
+                    ReasonCode::ProtocolError,
+                    "the topic alias is not mapped to a topic name",
+                ))
             }
             (false, alias) => {
                 let topic = TopicName::of_parsed(publish.topic.clone());

@@ -10,7 +10,7 @@ pub(crate) trait QueueSlice {
     /// Returns the item at `position`, or `None` if it does not exist or has not arrived yet.
     fn pending(&self, position: Position) -> Option<Pending<'_>>;
 
-    /// Returns the first position that may be sent only after more delivery progress is durable.
+    /// The exclusive end of the send window. It advances when delivery progress is committed.
     fn send_end(&self) -> Position;
 
     /// Whether the queue's items are pushed by a shard leader rather than read from the local shard

@@ -44,8 +44,10 @@ impl Conn {
 pub(crate) fn detect_other_protocol(first: &[u8]) -> Option<&'static str> {
     const HTTP: [&[u8]; 6] = [b"GET ", b"POST ", b"PUT ", b"HEAD ", b"OPTIONS ", b"CONNECT "];
     if first.starts_with(&[0x16, 0x03]) {
-        return Some("it speaks TLS, and this port does not: it is to connect without");
+        return Some("the client sent a TLS handshake to a plaintext port; connect without TLS");
     }
     let is_http = HTTP.iter().any(|method| first.starts_with(method));
-    is_http.then_some("it speaks HTTP, as browsers and MQTT over WebSocket do, and this port does not")
+    is_http.then_some(
+        "the client sent HTTP to a plain MQTT port; MQTT over WebSocket needs a WebSocket listener",
+    )
 }

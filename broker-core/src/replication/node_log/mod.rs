@@ -331,7 +331,7 @@ impl NodeLog {
         for piece in chunks {
             self.push(&Body::SnapshotPiece { group, piece: piece.clone() });
         }
-        let pieces = u32::try_from(chunks.len()).expect("fewer than 2^32 pieces");
+        let pieces = u32::try_from(chunks.len()).expect("the piece count fits u32");
         self.push(&Body::Base { group, base: base.clone(), pieces })
     }
 

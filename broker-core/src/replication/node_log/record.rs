@@ -122,14 +122,14 @@ impl fmt::Display for NodeLogError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             NodeLogError::Version(lsn, version) => {
-                write!(f, "record {lsn} of the log has version {version}")?;
+                write!(f, "WAL record {lsn} has version {version}")?;
                 write_version_advice(f, *version)
             }
             NodeLogError::SnapshotVersion(version) => {
                 write!(f, "the snapshot has version {version}")?;
                 write_version_advice(f, *version)
             }
-            NodeLogError::Malformed(lsn) => write!(f, "record {lsn} of the log cannot be decoded"),
+            NodeLogError::Malformed(lsn) => write!(f, "WAL record {lsn} cannot be decoded"),
             NodeLogError::Gap { lsn, group, expected, found } => write!(
                 f,
                 "WAL record {lsn} continues shard {group} at entry {found}, but the next entry must be {expected}; \
@@ -139,8 +139,10 @@ impl fmt::Display for NodeLogError {
                 f,
                 "WAL record {lsn} refers to shard {group}, which no earlier record or snapshot created"
             ),
-            NodeLogError::SnapshotMalformed => f.write_str("the snapshot of the node cannot be decoded"),
-            NodeLogError::Directory(why) => write!(f, "the directory of the cluster cannot be used: {why}"),
+            NodeLogError::SnapshotMalformed => f.write_str("the node's snapshot cannot be decoded"),
+            NodeLogError::Directory(why) => {
+                write!(f, "cannot load the cluster's membership directory: {why}")
+            }
         }
     }
 }
@@ -150,10 +152,11 @@ impl std::error::Error for NodeLogError {}
 fn write_version_advice(f: &mut fmt::Formatter<'_>, version: u8) -> fmt::Result {
     if local::VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) {
         f.write_str(
-            ", that of a node that is no member of a cluster; start it without one, or as a member with an empty data folder",
+            ", which a standalone node writes; start this node without a cluster configuration, or as \
+             a member with an empty data directory",
         )
     } else {
         let newest = VERSIONS.newest(FeatureLevel::NEWEST);
-        write!(f, ", and this program reads versions up to {newest}; use the program that wrote it")
+        write!(f, ", but this binary reads versions up to {newest}; run the binary that wrote it")
     }
 }

@@ -193,7 +193,7 @@ fn unreadable_log_is_rejected_with_specific_error() {
     assert!(
         NodeLogError::Version(Lsn(1), local::VERSIONS.newest(FeatureLevel::NEWEST))
             .to_string()
-            .contains("without one")
+            .contains("without a cluster configuration")
     );
     assert!(gap.to_string().contains("new node ID"));
 }

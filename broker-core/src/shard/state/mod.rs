@@ -281,7 +281,9 @@ impl ShardState {
         self.streams.drop_gateway(lost);
     }
 
-    /// Drops the older gateways of a node when a newer one appears.
+    /// Drops the state held under a node's earlier gateway IDs when `newer` appears. A node has one
+    /// gateway at a time, but takes a higher ID after each restart or lost lease, so the shard may
+    /// still hold sessions, hub queues and streams under the earlier IDs.
     fn drop_older_gateways(&mut self, newer: GatewayId, last_entry_at: WallTime, effects: &mut Vec<Effect>) {
         let connected = self.sessions.records().values().filter_map(|record| record.gateway);
         let known =

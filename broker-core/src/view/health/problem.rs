@@ -74,9 +74,9 @@ pub(crate) struct HealthLog {
 impl HealthLog {
     /// Records an event, if it concerns the node's health.
     pub(crate) fn note(&mut self, event: &Event) {
-        const REPLACE: &str =
-            "restore its current data directory, or replace it with `quorate members replace`";
-        const UPGRADE: &str = "start the newer program that the other members run";
+        const REPLACE: &str = "restore the latest data directory of the node, or replace the node with `quorate members \
+             replace`";
+        const UPGRADE: &str = "upgrade the node to the version that the other members run";
         let (subject, kind, text) = match event {
             // Ignore the node's own `$SYS` reports and alerts, which no client published.
             // Otherwise, dropping the message that clears an alert would raise that alert again.
@@ -96,35 +96,42 @@ impl HealthLog {
             Event::EmptyMemberFenced { by } => (
                 Subject::Own,
                 "data_lost",
-                format!("its data directory is empty, but node {by} knows it with other data; {REPLACE}"),
+                format!(
+                    "the data directory is empty, but node {by} has seen this node with data before; \
+                     {REPLACE}"
+                ),
             ),
             Event::ForeignCluster { peer, .. } => {
                 // Nodes of different clusters also refuse each other as if they had lost data.
                 // Clear those `data_lost` problems, because the cluster mismatch is the real cause.
                 self.on_peer_down(*peer);
-                let text = "it holds the data of another cluster; keep its data directory, and see docs/guide/recovery.md";
+                let text = "the data directory belongs to another cluster; keep the directory, and see \
+                     docs/guide/recovery.md";
                 (Subject::Peer(*peer), "foreign_cluster", text.to_owned())
             }
             Event::ReplicaDiverged { leader, .. } => (
                 Subject::Own,
                 "replica_diverged",
                 format!(
-                    "it has committed entries that node {leader} lacks, as after a restore from copies; copy its data \
-                     directory, then replace it with `quorate members replace`"
+                    "the node has committed entries that node {leader} lacks, which can happen after \
+                     a restore from copies; back up the data directory, then replace the node with \
+                     `quorate members replace`"
                 ),
             ),
             Event::PeerProgramTooOld { peer, level, newest } => (
                 Subject::Peer(*peer),
                 "program_too_old",
                 format!(
-                    "its program knows levels up to {newest}, but the cluster uses level {level}; {UPGRADE}"
+                    "the installed binary supports feature levels up to {newest}, but the cluster \
+                     uses feature level {level}; {UPGRADE}"
                 ),
             ),
             Event::ProgramTooOld { level, newest } => (
                 Subject::Own,
                 "program_too_old",
                 format!(
-                    "its program knows levels up to {newest}, but the cluster uses level {level}; {UPGRADE}"
+                    "the installed binary supports feature levels up to {newest}, but the cluster \
+                     uses feature level {level}; {UPGRADE}"
                 ),
             ),
             _ => return,

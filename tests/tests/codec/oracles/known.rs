@@ -55,19 +55,19 @@ const BOTH: &[Version] = &[Version::V3, Version::V5];
 const ANY: &str = "*";
 
 const FLAGS: &str = "has other flags than its packet type demands";
-const TRAILING: &str = "goes on after its last field";
+const TRAILING: &str = "has trailing bytes after its last field";
 const RESERVED: &str = "has a reserved bit set";
-const REFUSAL: &str = "is set in a refusal";
+const REFUSAL: &str = "is set although the connection is refused";
 const WILDCARD: &str = "contains '+' or '#'";
 const NULL: &str = "contains U+0000";
-const NO_TOPIC: &str = "is empty and no alias stands for it";
-const TWICE: &str = "is there twice";
+const NO_TOPIC: &str = "is empty and there is no topic alias";
+const TWICE: &str = "occurs more than once";
 const NO_FLAG: &str = "is neither 0 nor 1";
-const LONG: &str = "is not in its shortest form";
+const LONG: &str = "is not encoded in the minimum number of bytes";
 const CUT_OFF: &str = "is cut off";
-const FOREIGN: &str = "does not belong into this packet";
+const FOREIGN: &str = "is not allowed in this packet type";
 const UNKNOWN: &str = "is unknown";
-const NO_METHOD: &str = "is there without a method";
+const NO_METHOD: &str = "is present without an authentication method";
 const PASSWORD: &str = "has a password without a user name";
 const NO_WILL: &str = "has will QoS or will retain without a will";
 

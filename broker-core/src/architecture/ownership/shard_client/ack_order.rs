@@ -12,7 +12,8 @@ pub(super) struct PublishSequence(u64);
 #[derive(Debug)]
 struct PendingAck {
     receipt: Receipt,
-    /// The outcome, once known. `Some(None)` means that no acknowledgement is sent.
+    /// The shard's answer: `None` while it is pending, and `Some(None)` if no acknowledgement is to
+    /// be sent.
     answer: Option<Option<(Committed, Answer)>>,
 }
 

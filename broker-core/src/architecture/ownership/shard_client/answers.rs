@@ -52,8 +52,9 @@ impl ShardClient {
         match ticket {
             OnAnswer::Silent | OnAnswer::Report => {}
             OnAnswer::Attach { receipt, claim, named, attach } => match verdict {
-                // Another connection attached first, or this was the probe before an attach with a
-                // will. Start over with the session's current attachment.
+                // The attach's precondition failed: another connection attached first, or this
+                // request was the probe that precedes an attach with a will (see `attach`). Retry
+                // with the session's current attachment as the precondition.
                 Verdict::AttachedSince { .. } if gateway.is_attaching(receipt.conn()) => {
                     gateway.set_will_in_doubt(receipt.conn(), false);
                     self.begin_attach(receipt, claim, attach, out);
@@ -151,8 +152,9 @@ impl ShardClient {
         self.send_held_publishes(conn, gateway.now());
     }
 
-    /// Handles a shard's answer about a refused QoS 2 publish. `was_taken` means that the shard
-    /// accepted the publish on an earlier connection.
+    /// Handles a shard's answer to the query whether it already holds a QoS 2 publish that the
+    /// gateway is about to refuse. `was_taken` means that the shard accepted the publish on an
+    /// earlier connection.
     fn on_refused(
         &mut self,
         conn: ConnId,

@@ -139,7 +139,8 @@ impl ShardClient {
         self.request_attach(attach.clone(), PendingAttach { receipt, claim, attach }, gateway.now());
     }
 
-    /// Sends `sent`, which is the probe or the real attach of `arriving`, to the session's shard.
+    /// Sends the attach request `sent` to the session's shard. It is either the probe or the real
+    /// attach for the connection `arriving`.
     fn request_attach(&mut self, sent: Box<Attach>, arriving: PendingAttach, now: Instant) {
         let PendingAttach { receipt, claim, attach } = arriving;
         let shard = self.placement.session_shard(&attach.client_id);
@@ -173,9 +174,10 @@ impl ShardClient {
             gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::QuotaExceeded));
             return;
         };
-        // The leader may delay this answer until another shard has confirmed the previous
-        // connection's will, so the answer to a later attach can overtake it. Keep the state of the
-        // later connection: this one is closed by then.
+        // Answers to attaches can arrive out of order, because the leader may delay one until
+        // another shard has confirmed the previous connection's will. If a later connection already
+        // holds the session, this connection is closed, and must not overwrite the later
+        // connection's state.
         if !self.has_later(session) {
             self.clients.insert(conn, ClientState::new(session, touched));
             if let Some(earlier) = self.conns.insert(session.incarnation, conn) {

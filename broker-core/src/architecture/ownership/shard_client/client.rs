@@ -32,7 +32,8 @@ pub(super) struct RefusedPublish {
 #[derive(Debug)]
 pub(super) struct ClientState {
     pub(super) session: Attachment,
-    /// The shards that the session record lists as possibly holding its QoS 2 packet identifiers.
+    /// The shards that may hold unreleased QoS 2 packet identifiers of this session, according to
+    /// the session record.
     pub(super) touched: ShardSet,
     /// The shards for which an `Op::Touch` was sent, to add them to `touched`.
     pub(super) touching: ShardSet,
@@ -41,12 +42,14 @@ pub(super) struct ClientState {
     /// The number of unanswered PUBRELs per packet identifier. A PUBLISH that reuses the identifier
     /// waits for them. Otherwise the client would match the old PUBCOMP to the new message.
     pub(super) releasing: BTreeMap<PacketId, u32>,
-    /// Refused QoS 2 publishes for which the shards in `touched` are being queried.
+    /// QoS 2 publishes whose refusal waits until the shards in `touched` report whether they
+    /// accepted the publish on an earlier connection.
     pub(super) refusals: BTreeMap<PublishSequence, RefusedPublish>,
     pub(super) held: VecDeque<HeldPublish>,
     pub(super) acks: AckQueue,
-    /// The number of unanswered logged QoS 0 publishes per shard. A QoS 0 publish is logged if it
-    /// has RETAIN or follows an unanswered logged one.
+    /// The number of unanswered QoS 0 publishes per shard that go through the Raft log. A QoS 0
+    /// publish uses the log if it has RETAIN set or, to preserve order, if an earlier logged QoS 0
+    /// publish is still unanswered.
     pub(super) unanswered_qos0: BTreeMap<ShardId, u32>,
     /// Per shard, the state that selects the logged or the unlogged path for this client's
     /// publishes.
@@ -85,7 +88,7 @@ impl ClientState {
         &mut self.paths[at].1
     }
 
-    /// Counts the answer to a PUBREL for `id`.
+    /// Decrements the number of unanswered PUBRELs for `id`.
     pub(super) fn released(&mut self, id: PacketId) {
         let count = self.releasing.get_mut(&id).expect("every answered request was counted when it was sent");
         *count -= 1;
@@ -94,7 +97,7 @@ impl ClientState {
         }
     }
 
-    /// Counts the answer to a logged QoS 0 publish to `shard`.
+    /// Decrements the number of unanswered logged QoS 0 publishes to `shard`.
     pub(super) fn answered_qos0(&mut self, shard: ShardId) {
         let count = self
             .unanswered_qos0

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 pub(super) enum GatherPart {
     /// The release of a QoS 2 packet identifier after PUBREL.
     Release,
-    /// The filters at these indices of a SUBSCRIBE or UNSUBSCRIBE, which the session's shard
-    /// stores.
+    /// A request to the session's shard for some filters of a SUBSCRIBE or UNSUBSCRIBE, given by
+    /// their indices in the packet.
     Shard(Vec<usize>),
     /// A clean session's subscription, which adds a filter to the gateway's hub queue.
     HubSubscribe { filter: TopicFilter, tag: u64 },
@@ -105,7 +105,7 @@ impl Gather {
         }
     }
 
-    /// Counts one shard's answer.
+    /// Decrements the number of outstanding shard answers.
     pub(super) fn answered(&mut self) {
         self.remaining -= 1;
     }

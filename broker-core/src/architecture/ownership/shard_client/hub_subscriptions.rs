@@ -1,5 +1,6 @@
-//! Subscriptions of clean sessions. Each shard delivers their messages through the hub queue, which
-//! is one queue for all clean sessions of this gateway.
+//! Hub subscriptions: the subscriptions that a gateway holds at the shards on behalf of its clean
+//! sessions. Each shard delivers the matching messages through one queue per gateway, the hub
+//! queue, and the gateway fans them out to its clients.
 
 use super::ShardClient;
 use super::gather::GatherPart;
@@ -61,8 +62,9 @@ impl ShardClient {
     }
 
     /// Removes one client's subscription to `filter`. Messages published earlier must still be
-    /// delivered, so the UNSUBACK waits until the hub queue is consumed up to its current end. The
-    /// answer to a subscription reports that position, so the filter is subscribed once more.
+    /// delivered, so the UNSUBACK waits until the hub queue is consumed up to its current end. Only
+    /// the answer to a subscribe request (`Op::Hear`) reports that position, so the gateway
+    /// subscribes to the filter once more before it unsubscribes.
     pub(super) fn begin_hub_unsubscribe(&mut self, gather: u64, filter: &TopicFilter, now: Instant) {
         for shard in self.shards_of(filter) {
             self.next_tag += 1;
@@ -82,8 +84,10 @@ impl ShardClient {
         }
     }
 
-    /// Counts the answer to a hub subscription. After a leader change, resumes the hub queue once
-    /// all outstanding hub subscriptions are answered.
+    /// Records that the shard answered a hub subscription, which is the gateway's subscription on
+    /// behalf of a clean session. After a leader change, the gateway counts the outstanding answers
+    /// and resumes the hub queue only when none is left: each answer gives the queue position at
+    /// which a subscription starts, and a message consumed before then could miss its subscriber.
     pub(super) fn on_hub_subscription_answered(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
         let stream = self.stream(shard);
         if stream.unanswered_subscriptions > 0 {

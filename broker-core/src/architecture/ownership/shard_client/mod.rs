@@ -56,8 +56,8 @@ pub(super) struct ShardClient {
     pub(super) unlogged_dedup: UnloggedDedup,
     /// Connections that wait for the answer to `AskSession` before they can request their attach.
     arriving: BTreeMap<(ByteString, ConnId), PendingAttach>,
-    /// Connections that a leader has asked to close for a session takeover, until `Yielded` is
-    /// sent.
+    /// Session takeovers in progress: the connections that a leader has asked this gateway to
+    /// close. An entry stays until the gateway confirms the close with a `Yielded` frame.
     yields: Yields,
     /// Whether the current boot epoch is durable. The gateway sends no requests before that.
     pub(super) is_boot_epoch_durable: bool,
@@ -159,7 +159,7 @@ impl ShardClient {
 
     /// Drops the state of a closed connection, and releases its hub subscriptions at the shards.
     fn forget_client(&mut self, session: Attachment, now: Instant) {
-        // A later connection of the session may already be here.
+        // Keep the state if a later connection has already attached to the session.
         if !self.has(session) {
             return;
         }
@@ -185,7 +185,7 @@ impl ShardClient {
         self.placement.all().filter(|shard| which.contains(*shard)).collect()
     }
 
-    /// Whether `session` is the attachment of a local connection.
+    /// Whether a connection on this gateway holds the session with exactly this connection epoch.
     fn has(&self, session: Attachment) -> bool {
         let current = self.conns.get(&session.incarnation).and_then(|conn| self.clients.get(conn));
         current.is_some_and(|client| client.session == session)

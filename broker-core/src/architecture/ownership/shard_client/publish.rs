@@ -64,10 +64,9 @@ impl ShardClient {
         self.send_held_publishes(conn, gateway.now());
     }
 
-    /// Sends a connection's held publishes in order, until one has to wait. Before a durable
-    /// session's QoS 2 publish goes to a shard, the session's own shard must commit an `Op::Touch`.
-    /// It records the target shard, so that a PUBREL on a later connection can find the packet
-    /// identifier.
+    /// Sends a connection's queued publishes in order, until one has to wait. A durable session's
+    /// QoS 2 publish waits until the target shard is recorded in the session (`Op::Touch`), so that
+    /// a PUBREL on a later connection can find the shard that holds the packet identifier.
     pub(super) fn send_held_publishes(&mut self, conn: ConnId, now: Instant) {
         loop {
             let Some(client) = self.clients.get_mut(&conn) else { return };

@@ -11,7 +11,7 @@ use crate::shard::Attachment;
 
 impl ShardClient {
     /// Handles the announcement that `node` leads `shard`. Resends the unanswered requests, then
-    /// asks it to resume the session queues and the hub queue.
+    /// asks the new leader to resume streaming the session queues and the hub queue.
     pub(in crate::architecture::ownership) fn on_leads(
         &mut self,
         node: NodeId,

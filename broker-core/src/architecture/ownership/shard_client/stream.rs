@@ -48,8 +48,9 @@ impl OnAnswer {
     }
 }
 
-/// The subscriber behind a tag. The gateway numbers each hub subscription with a tag, which the
-/// shard attaches to the retained messages that it queues for that subscription.
+/// The recipient of a hub subscription's retained messages. The gateway gives each hub subscription
+/// a unique number, its tag, and the shard attaches the tag to the retained messages that it queues
+/// for that subscription.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tag {
     pub(super) conn: ConnId,
@@ -57,7 +58,8 @@ pub(super) struct Tag {
     pub(super) subscription_id: Option<u32>,
 }
 
-/// The request stream to one shard. A new generation replaces it when the lease is lost.
+/// The ordered requests from this gateway to one shard, and the gateway's position in that shard's
+/// hub queue. After a lost lease, the stream restarts under a new gateway ID.
 #[derive(Debug)]
 pub(super) struct RequestStream {
     pub(super) gateway: GatewayId,
@@ -82,12 +84,16 @@ pub(super) struct RequestStream {
     /// Subscriptions that start at a hub queue position that has not been reached yet, by position
     /// and tag.
     pub(super) beginning: BTreeMap<(Position, u64), (ConnId, TopicFilter)>,
-    /// UNSUBACKs that wait for a hub queue position, by position and the ID of their
-    /// [`Gather`](super::gather::Gather), each with the number of its filters that wait for that
-    /// position.
+    /// UNSUBACKs that wait until the hub queue is consumed up to a position. The key is that
+    /// position and the ID of the UNSUBACK's [`Gather`](super::gather::Gather). The value is the
+    /// number of its filters that wait for the position.
     pub(super) ending: BTreeMap<(Position, u64), usize>,
+    /// The subscriber of each hub subscription that requested retained messages, by tag. The shard
+    /// marks those messages with the tag, so that the gateway delivers them to that subscriber only.
     pub(super) tags: BTreeMap<u64, Tag>,
-    /// Entries of `tags` to remove when the hub queue reaches the given position.
+    /// The removal schedule for `tags`, as (hub queue position, tag). A subscription's retained
+    /// messages precede its start position, so its tag is removed when the queue reaches that
+    /// position.
     pub(super) tags_end: BTreeSet<(Position, u64)>,
 }
 
@@ -122,9 +128,10 @@ impl RequestStream {
         }
     }
 
-    /// Records that the leader has applied the requests up to `last`. Without progress since the
-    /// previous renewal, the later requests are resent: a leader may have dropped them during a
-    /// leadership transfer or while full. The shard deduplicates by sequence number.
+    /// Records that the leader has applied the requests up to sequence number `last`. If `last` has
+    /// not advanced since the previous lease renewal, the later requests are resent, because a
+    /// leader may drop requests during a leadership transfer or under backpressure. The shard
+    /// deduplicates by sequence number.
     pub(super) fn note_applied(&mut self, last: u64) {
         if last == self.applied {
             self.requests.resend_from(last + 1);
@@ -140,8 +147,8 @@ impl RequestStream {
         }
     }
 
-    /// Starts the next generation after the shard has dropped this gateway, or may have. Returns
-    /// the contexts of the unanswered requests.
+    /// Restarts the stream under the next gateway ID, because the shard may have dropped the state
+    /// of the current ID. Returns the contexts of the unanswered requests.
     pub(super) fn start_next_generation(&mut self) -> Vec<OnAnswer> {
         let generation = self.gateway.generation + 1;
         let gateway = GatewayId { generation, ..self.gateway };

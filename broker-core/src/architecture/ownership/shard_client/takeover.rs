@@ -10,8 +10,9 @@ use crate::shard::Attachment;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// Pending `Yield` frames, and the requests that delay their answers. Only connections whose state
-/// has changed are checked again.
+/// Session takeovers that wait for a connection on this gateway to close. A leader requests the
+/// close with a `Yield` frame. The gateway replies with `Yielded` once the connection's progress
+/// and detach requests are answered. Only connections whose state has changed are checked again.
 #[derive(Debug, Default)]
 pub(super) struct Yields {
     /// For each connection, the leaders that wait for it to close.

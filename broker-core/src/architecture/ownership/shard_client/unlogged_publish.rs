@@ -26,8 +26,9 @@ const UNLOGGED_BACKOFF: Duration = Duration::from_secs(10);
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ShardClient {
-    /// Sends a connection's first held publish, which must be for `shard`. Returns false if it has
-    /// to wait for unanswered publishes on the other path (logged or unlogged).
+    /// Sends a connection's oldest queued publish, which must be for `shard`. Returns false if the
+    /// publish must wait: to preserve order, a connection switches between the logged and the
+    /// unlogged path only after its earlier publishes are answered.
     pub(super) fn send_next(&mut self, conn: ConnId, shard: ShardId, now: Instant) -> bool {
         let leadership = self.stream(shard).requests.leadership();
         let supports_unlogged = self.level >= FeatureLevel::OWNED_SESSIONS;
@@ -134,9 +135,9 @@ impl ShardClient {
         }
     }
 
-    /// Retries all unanswered unlogged publishes to `shard` through the log. Their outcome is
-    /// unknown after a leader change, a reconnect or a timeout. Their connections keep to the
-    /// logged path at least until `from`.
+    /// Retries all unanswered unlogged publishes to `shard` through the Raft log, because their
+    /// outcome is unknown after a leader change, a reconnect or a timeout. The affected connections
+    /// do not use the unlogged path again before the time `from`.
     pub(super) fn retry_unlogged_through_log(&mut self, shard: ShardId, from: Option<Instant>, now: Instant) {
         for (number, pending) in self.stream(shard).unlogged.take_all() {
             let conn = pending.conn;
@@ -145,9 +146,9 @@ impl ShardClient {
         }
     }
 
-    /// Puts an unlogged publish back among its connection's held publishes, in the original order.
-    /// `number` is set if it was already sent. The connection keeps to the logged path for this
-    /// shard until `from`.
+    /// Requeues an unlogged publish, in order, for retry through the Raft log. `number` is its
+    /// sequence number if it was already sent, which lets subscriber gateways deduplicate the
+    /// retry. The connection's publishes to `shard` use the log until the time `from`.
     fn requeue_for_log(
         &mut self,
         shard: ShardId,
