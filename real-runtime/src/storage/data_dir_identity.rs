@@ -182,7 +182,7 @@ fn parse(text: &str) -> io::Result<DataDirIdentity> {
     let Versioned { version } = toml::from_str(text).map_err(one_line)?;
     if version > VERSION {
         return Err(io::Error::other(format!(
-            "the file has format version {version}, but this program reads up to version {VERSION}; start the newer program, or"
+            "the file has format version {version}, but this binary reads up to version {VERSION}; run the newer binary, or"
         )));
     }
     let mut table: toml::Table = toml::from_str(text).map_err(one_line)?;

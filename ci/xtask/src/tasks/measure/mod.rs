@@ -47,7 +47,9 @@ fn parse(args: &[String]) -> Result<(Experiment, u32)> {
         Some("idle") => (idle, "CLIENTS", 16_800),
         Some("elections") => (elections, "MINUTES", 60),
         _ => {
-            return Err(Error::Usage("expected cluster, slow, connect, idle or elections; see --help".into()));
+            return Err(Error::Usage(
+                "expected cluster, slow, connect, idle or elections; see --help".into(),
+            ));
         }
     };
     let number = number.map(|text| args::number::<NonZeroU32>(unit, text)).transpose()?;
