@@ -108,6 +108,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+#![cfg_attr(madsim, allow(dead_code, unused_imports, reason = "the commands are not built under madsim"))]
+
 pub mod config;
 
 #[cfg(not(madsim))]
