@@ -86,7 +86,7 @@ fn check_and_serve_reject_the_same_configurations() {
     let taken = format!("websocket.listen = ['{}']", taken.local_addr().expect("bound"));
     for (options, expected) in [
         ("monitoring.token_file = 'missing'", "cannot read the token"),
-        ("monitoring.token_file = 'short'", "less than 16 characters"),
+        ("monitoring.token_file = 'short'", "shorter than 16 characters"),
         ("audit_file = 'missing/audit'", "cannot write the audit"),
         ("audit_file = 'short/audit'", "cannot write the audit"),
         ("audit_file = '.'", "cannot write the audit"),

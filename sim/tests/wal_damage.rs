@@ -283,7 +283,7 @@ fn a_snapshot_that_is_begun_anew_leaves_nothing_of_the_one_before() {
 }
 
 #[test]
-#[should_panic(expected = "this snapshot was abandoned for another one")]
+#[should_panic(expected = "this snapshot job was superseded by a later one")]
 fn an_abandoned_snapshot_does_not_go_on() {
     let mut ledger = Ledger::default();
     let mut wal = open(&disk(), &mut ledger).unwrap();

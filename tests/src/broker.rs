@@ -110,7 +110,7 @@ fn fresh_binary(name: &str) -> PathBuf {
         // With a test target, the dependencies have the features of `cargo test`, and are not
         // built again.
         cargo.args(["build", "--quiet", "--bin", name, "--test", "odd_machines"]);
-        cargo.arg("--profile").arg(profile);
+        cargo.arg("--profile").arg(profile).current_dir(crate::sources::root());
         // Cargo sets these for a test. The build script of `ring` runs again if they change.
         for (name, _) in env::vars_os() {
             let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];

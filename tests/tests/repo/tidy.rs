@@ -177,11 +177,12 @@ fn the_program_can_be_installed_by_its_name() {
     assert!(own.contains("version.workspace = true"));
     assert!(own.contains("path = \"../src/main.rs\""), "it is the same program");
     let main = read(&root().join("real-runtime/src/main.rs"));
-    let imports: Vec<&str> = main.lines().filter_map(|line| line.strip_prefix("use ")).collect();
-    let is_there = |import: &&str| import.starts_with("std::") || import.starts_with("real_runtime::");
+    let is_path = |word: &&str| word.contains("::");
+    let paths: Vec<&str> = main.split([' ', '(', '\n']).filter(is_path).collect();
+    let is_available = |path: &&str| path.starts_with("std::") || path.starts_with("real_runtime::");
     assert!(
-        !imports.is_empty() && imports.iter().all(is_there),
-        "list in that package what the program needs"
+        !paths.is_empty() && paths.iter().all(is_available),
+        "add the dependencies of main.rs to real-runtime/quorate/Cargo.toml: {paths:?}"
     );
 }
 

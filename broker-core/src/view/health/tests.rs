@@ -111,7 +111,11 @@ fn a_refused_node_is_not_ready_until_the_link_ends() {
     let mut log = logged(&[1, 2].map(|peer| Event::TakenForStranger { peer: NodeId(peer), why }));
     let refused = observed(3, 3, &[1, 2], None).with_log(&log);
     assert_eq!((refused.problems.len(), refused.shards_without_quorum()), (1, 1));
-    assert!(refused.why_unready().is_some_and(|why| why.starts_with("node 3 cannot serve: it has lost")));
+    assert!(
+        refused
+            .why_unready()
+            .is_some_and(|why| why.starts_with("node 3 cannot serve: the data directory was lost"))
+    );
     let refusal = logged(&[Event::StrangerRefused { peer: NodeId(3), why }]);
     let member = observed(1, 3, &[2], Some(1)).with_log(&refusal);
     assert_eq!(member.why_unready(), None);
