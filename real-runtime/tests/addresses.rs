@@ -86,9 +86,9 @@ fn members_connect_by_host_name_with_matching_certificates() {
     let third = member(folder, 3, ports[2], &founders[..1]);
     let mut joiner = Running::start(&mut serve(folder, &third));
     joiner.address();
-    // Wait for the feature version to rise. Until then the cluster may include first-version members,
+    // Wait for the feature level to rise. Until then the cluster may include first-version members,
     // which do not support host names.
-    running[0].log_line("the cluster raised its feature version");
+    running[0].log_line("the cluster raised its feature level");
     let operate = |arguments: &[&str]| {
         run(quorate().args(["members", "--config", "node-1.toml"]).args(arguments).current_dir(folder))
     };

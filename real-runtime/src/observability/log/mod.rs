@@ -235,7 +235,7 @@ impl EventLog {
                 info!(
                     name: "level_risen", target: "peers",
                     level = level.number(),
-                    "the cluster raised its feature version: all members support it, and older releases can no \
+                    "the cluster raised its feature level: all members support it, and older releases can no \
                      longer join"
                 );
             }
@@ -244,7 +244,7 @@ impl EventLog {
                     error!(
                         name: "peer_program_too_old", target: "peers",
                         peer = peer.0, suppressed,
-                        "node {peer} runs an outdated release: the cluster uses feature version {level}, but \
+                        "node {peer} runs an outdated release: the cluster uses feature level {level}, but \
                          that node supports only up to {newest}; upgrade that node"
                     );
                 }
@@ -254,7 +254,7 @@ impl EventLog {
                     error!(
                         name: "program_too_old", target: "peers",
                         suppressed,
-                        "this release is too old to take part in the cluster: the cluster uses feature version \
+                        "this release is too old to take part in the cluster: the cluster uses feature level \
                          {level}, but this node supports only up to {newest}; upgrade to the release that the other members run"
                     );
                 }
