@@ -125,11 +125,11 @@ pub enum RoutingPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Forward {
-    /// They are queued on disk, subject to the queue limits. A publish is acknowledged once it is
-    /// queued.
+    /// Messages for an unreachable node are queued on disk, subject to the queue limits. A publish
+    /// is acknowledged once it is queued.
     #[default]
     Durable,
-    /// They are dropped; the unreachable node never receives them.
+    /// Messages for an unreachable node are dropped; that node never receives them.
     Memory,
 }
 
@@ -235,7 +235,7 @@ pub enum Output {
     SendClient {
         /// The connection.
         conn: ConnId,
-        /// Whole packets or parts of them.
+        /// The encoded MQTT packets. The bytes need not start or end at a packet boundary.
         bytes: Bytes,
     },
     /// Close the connection once its pending bytes are written, or after a timeout if the client

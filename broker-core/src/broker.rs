@@ -47,9 +47,10 @@ const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(1);
 pub struct Node {
     id: NodeId,
     started: Instant,
-    /// The base of the clock for expiry, to which the elapsed monotonic time is added. This is the
-    /// recovered shard time on a standalone node. A cluster member uses the wall-clock time at
-    /// startup instead, because each of its shards has its own clock.
+    /// The time at startup on the clock that expires sessions and messages; the elapsed monotonic
+    /// time is added to it. A standalone node continues from the time stored in its recovered
+    /// shard. A cluster member uses the wall-clock time instead, because each of its shards has its
+    /// own clock.
     time_at_start: WallTime,
     now: Instant,
     gateway: Gateway,
@@ -336,8 +337,8 @@ impl Broker for Node {
                 self.routing.stop(self.now);
             }
         }
-        // Settle after every input, not once per turn: the effects of one input must precede those
-        // of the next, or publishes could be reordered.
+        // Finish all resulting work after every input, not once per event-loop turn: the effects of
+        // one input must precede those of the next, or publishes could be reordered.
         self.settle();
     }
 

@@ -20,7 +20,7 @@ pub enum Event {
     Recovered {
         /// Entries replayed after the snapshot.
         entries: u64,
-        /// The last record read.
+        /// The sequence number of the last WAL record that was read.
         last: Lsn,
         /// The number of recovered sessions.
         sessions: u64,
@@ -33,7 +33,7 @@ pub enum Event {
         conn: ConnId,
         /// Its client identifier, assigned or given.
         client_id: ByteString,
-        /// 4 for 3.1.1, 5 for 5.0.
+        /// The MQTT protocol level: 4 for MQTT 3.1.1, 5 for MQTT 5.0.
         protocol: u8,
         /// Session Present, as sent in CONNACK.
         session_present: bool,
@@ -130,20 +130,21 @@ pub enum Event {
         /// The client that registered the will.
         client_id: ByteString,
     },
-    /// This node has become the leader of a shard and serves its requests.
+    /// This node has become the leader of a shard and has applied the first entry of its term, so
+    /// it can handle the shard's requests.
     Leading {
         /// The shard.
         shard: ShardId,
-        /// The term.
+        /// The Raft term in which the leader was elected.
         term: u64,
     },
-    /// This node has learned which member leads and serves a shard.
+    /// This node has learned which member is the leader of a shard.
     LeaderKnown {
         /// The shard.
         shard: ShardId,
         /// Its leader.
         leader: NodeId,
-        /// The term.
+        /// The Raft term in which the leader was elected.
         term: u64,
     },
     /// This node has started to transfer the leadership of a shard. Requests to the shard wait
@@ -164,12 +165,12 @@ pub enum Event {
     },
     /// A WAL write is durable.
     Durable {
-        /// The write.
+        /// The identifier of the WAL write.
         write: WriteId,
     },
     /// A snapshot was taken.
     Snapshot {
-        /// The last record that it includes.
+        /// The last WAL record that the snapshot includes.
         upto: Lsn,
     },
     /// The cluster has upgraded to a feature level that all members support. Builds that do not
@@ -221,8 +222,8 @@ pub enum Event {
     /// Enough disk space is available again.
     RoomAgain,
     /// This node started with an empty data directory, but a member knows this node's identifier
-    /// with a different data directory, so data was lost. This node neither votes nor serves, even
-    /// after a restart, and must be replaced.
+    /// with a different data directory, so data was lost. This node neither votes in Raft elections
+    /// nor accepts clients, even after a restart, and must be replaced.
     EmptyMemberFenced {
         /// The member that reported it.
         by: NodeId,
@@ -236,12 +237,13 @@ pub enum Event {
         /// The identity of the peer's cluster.
         theirs: u64,
     },
-    /// This node's replica has committed entries that its leader lacks, so data directories were
-    /// rolled back. The replica keeps its data and takes no further part in its group.
+    /// This node's replica has committed entries that its leader lacks, which means that a data
+    /// directory was rolled back to an older state. The replica keeps its data and takes no further
+    /// part in its Raft group.
     ReplicaDiverged {
-        /// The group.
+        /// The shard whose replica has diverged.
         shard: ShardId,
-        /// Its leader.
+        /// The leader of the shard's Raft group.
         leader: NodeId,
         /// The two logs differ at or before this entry.
         index: u64,
@@ -281,7 +283,7 @@ pub enum IncidentKind {
 /// Why a message did not reach a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum DropReason {
-    /// Its expiry interval passed. \[MQTT-3.3.2-5\]
+    /// The message's expiry interval passed. \[MQTT-3.3.2-5\]
     Expired,
     /// `queue_messages_max` or `queue_bytes_max` was reached.
     QueueFull,
@@ -291,7 +293,7 @@ pub enum DropReason {
     SessionEnded,
     /// The ACL does not allow the client to publish or receive the message.
     NotAuthorized,
-    /// It is larger than the client's Maximum Packet Size. \[MQTT-3.1.2-25\]
+    /// The message is larger than the client's Maximum Packet Size. \[MQTT-3.1.2-25\]
     PacketTooLarge,
     /// A retained message would have exceeded the limits of the retained store.
     RetainedFull,
@@ -335,10 +337,10 @@ impl DropReason {
 /// Why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum SessionEnd {
-    /// Its expiry interval passed after the connection closed.
+    /// The session expiry interval passed after the connection closed.
     Expired,
-    /// A CONNECT with Clean Start replaced it.
+    /// A CONNECT with Clean Start replaced the session.
     CleanStart,
-    /// It ended with its connection.
+    /// The session ended when its connection closed.
     ConnectionClosed,
 }

@@ -31,9 +31,10 @@ pub struct Message {
     /// The properties that are forwarded unaltered, which excludes the topic alias, the expiry
     /// interval and subscription identifiers. \[MQTT-3.3.2-4, -15, -16, -17, -18, -20\]
     pub properties: PublishProperties,
-    /// The client identifier of the publisher, for No Local.
+    /// The client identifier of the publisher, so that a subscription with the No Local option can
+    /// skip its own client's messages.
     pub publisher: ByteString,
-    /// When it expires. \[MQTT-3.3.2-5\]
+    /// The time at which the message expires, if it has an expiry interval. \[MQTT-3.3.2-5\]
     pub expires_at: Option<WallTime>,
 }
 

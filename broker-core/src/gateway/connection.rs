@@ -23,12 +23,13 @@ pub(crate) enum ConnState {
     AwaitingConnect,
     /// Authentication is in progress.
     Authenticating(Box<Connect>),
-    /// The attach to the session was proposed and is not committed yet.
+    /// The log entry that binds the connection to its session was proposed and is not committed
+    /// yet.
     Attaching(Box<Attaching>),
     /// CONNACK was sent.
     Open(Box<ConnectedClient>),
-    /// The session is being taken over. Input is ignored until the new connection's attach commits
-    /// and this connection is closed.
+    /// A new connection is taking the session over. Input is ignored until that takeover is
+    /// committed to the log and this connection is closed.
     Frozen(Box<ConnectedClient>),
     /// DISCONNECT was received, or the attach was aborted. Further input is ignored.
     Closing,
@@ -39,7 +40,8 @@ pub(crate) enum ConnState {
 pub(crate) struct Attaching {
     pub(crate) connect: Box<Connect>,
     pub(crate) will_topic: Option<TopicName>,
-    /// Whether an attach containing the will was proposed and its outcome is unknown.
+    /// Whether a log entry that stores this connection's will was proposed, and it is unknown
+    /// whether the entry will commit.
     pub(crate) is_will_in_doubt: bool,
     pub(crate) assigned: bool,
     pub(crate) expiry_s: u32,

@@ -106,7 +106,8 @@ impl ConnectionTable {
         self.by_session.get(&session).copied()
     }
 
-    /// Returns the client that is attached to a session with exactly this epoch.
+    /// Returns the client that is attached to `session`, unless the epoch differs, which means that
+    /// `session` refers to another connection of the same session.
     pub(crate) fn connected_of_mut(&mut self, session: Attachment) -> Option<&mut ConnectedClient> {
         let id = self.of_session(session.incarnation)?;
         self.connected_mut(id).filter(|connected| connected.session == session)
@@ -146,7 +147,7 @@ impl ConnectionTable {
         }
     }
 
-    /// Indexes a connection whose attach is being proposed.
+    /// Adds a connection to the index of connections that are waiting to be attached to a session.
     pub(crate) fn index_attaching(&mut self, id: ConnId, connect: &Connect) {
         self.attaching.insert(attaching_key(connect), id);
     }
@@ -159,7 +160,8 @@ impl ConnectionTable {
         }
     }
 
-    /// The connections that are attaching with this client identifier, with their users.
+    /// Iterates over the connections with this client identifier that are waiting to be attached to
+    /// their session, with the user of each.
     pub(crate) fn attaching_of(&self, client_id: &ByteString) -> impl Iterator<Item = (Owner, ConnId)> {
         let all = self.attaching.range((client_id.clone(), Owner::Anonymous)..);
         all.take_while(move |((other, _), _)| other == client_id).map(|((_, user), id)| (user.clone(), *id))

@@ -34,9 +34,11 @@ pub struct Hub {
 /// The path by which a message reaches the gateway from its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeliveryPath {
-    /// Through the hub queue, which the shard keeps for all clean sessions of this gateway.
+    /// The message goes through the queue that the shard keeps for all clean sessions of this
+    /// gateway.
     Queued,
-    /// Directly, bypassing the hub queue: QoS 0 messages, unlogged publishes, and all messages on a
+    /// The message is sent directly, bypassing the queue that the shard keeps for this gateway.
+    /// This applies to QoS 0 messages, publishes that skip the Raft log, and all messages on a
     /// single-shard node.
     Passing,
 }
@@ -51,14 +53,14 @@ pub struct HubSubscription {
     /// The shards that have recorded the subscription. The subscription matches messages that
     /// arrive from these shards by [`DeliveryPath::Passing`].
     pub passing: ShardSet,
-    /// The shards whose hub queue has been delivered up to the position at which the subscription
-    /// starts. The subscription matches messages that arrive from these shards by
+    /// The shards whose queue for this gateway has been delivered up to the position at which the
+    /// subscription starts. The subscription matches messages that arrive from these shards by
     /// [`DeliveryPath::Queued`].
     pub queued: ShardSet,
 }
 
 impl HubSubscription {
-    /// Creates a subscription that is not active for any shard yet.
+    /// Creates a subscription that matches no messages until it is activated for a shard.
     pub fn new(subscription: Subscription) -> Self {
         HubSubscription { subscription, passing: ShardSet::default(), queued: ShardSet::default() }
     }

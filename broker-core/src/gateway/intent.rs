@@ -18,9 +18,9 @@ pub enum Intent {
     Attach {
         /// The pending CONNACK.
         receipt: Receipt,
-        /// The user who claims the session.
+        /// The user who requests the session, which is checked against the session's owner.
         claim: Claim,
-        /// The parameters of the attach.
+        /// The parameters of the log entry that binds the connection to its session.
         attach: Box<Attach>,
     },
     /// PUBLISH.
@@ -29,7 +29,7 @@ pub enum Intent {
         conn: ConnId,
         /// The publisher's session.
         session: Attachment,
-        /// Whether that session outlives its connection.
+        /// Whether the publisher's session outlives its connection.
         durable: bool,
         /// The pending PUBACK or PUBREC; `None` for QoS 0.
         receipt: Option<Receipt>,
@@ -45,11 +45,11 @@ pub enum Intent {
         receipt: Receipt,
         /// The reason code to send.
         reason: ReasonCode,
-        /// The session and packet identifier to look up before a QoS 2 publish is refused. The
-        /// publish may be a retransmission of one that was accepted before the client lost a
-        /// permission. If the session still holds the identifier, the publish is acknowledged as a
-        /// duplicate instead. A refusal would let the client reuse the identifier, and its next
-        /// message would be mistaken for a duplicate.
+        /// For a QoS 2 publish that is to be refused, its session and packet identifier. If the
+        /// session still holds that identifier, the publish is a retransmission of one that was
+        /// accepted before the client lost a permission, and it is acknowledged as a duplicate
+        /// instead. Refusing it would let the client reuse the identifier, and its next message
+        /// would then be mistaken for a duplicate.
         unless_taken: Option<(Incarnation, PacketId)>,
     },
     /// PUBREL of a durable session.
@@ -99,10 +99,10 @@ pub enum Intent {
     },
     /// The end of a connection.
     Detach {
-        /// The receipt for closing the socket once the detach commits. `Some` only if the client
-        /// sent DISCONNECT.
+        /// Identifies the socket to close once the end of the connection is committed to the log.
+        /// `Some` only if the client sent DISCONNECT.
         receipt: Option<Receipt>,
-        /// The parameters of the detach.
+        /// The parameters of the log entry that marks the session as disconnected.
         detach: Detach,
     },
     /// Reports the read permissions of a session that may belong to shared subscriptions.

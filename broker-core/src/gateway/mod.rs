@@ -67,8 +67,8 @@ pub struct Gateway {
     successors: Successors,
     fan_out: FanOut,
     sys: SysPublisher,
-    /// Connections that are scheduled to close once their pending packets are applied, and that
-    /// must be checked for whether that has happened.
+    /// Connections that are scheduled to close and may have no pending packets left. Each is
+    /// checked, and closed if all of its packets are applied.
     closing: VecDeque<ConnId>,
     /// Whether the node is shutting down.
     is_stopping: bool,
@@ -91,7 +91,8 @@ impl Gateway {
         }
     }
 
-    /// Sets the monotonic time and the shard time of the current event-loop turn.
+    /// Sets the time of the current event-loop turn: `now` is monotonic, and `wall` is the clock
+    /// that expires sessions and messages.
     pub fn set_time(&mut self, now: Instant, wall: WallTime) {
         (self.shared.now, self.shared.wall) = (now, wall);
     }
@@ -101,7 +102,8 @@ impl Gateway {
         self.shared.now
     }
 
-    /// Returns the shard time, the clock used for expiry, of the current event-loop turn.
+    /// Returns the time of the current event-loop turn on the clock that expires sessions and
+    /// messages.
     pub fn wall(&self) -> WallTime {
         self.shared.wall
     }
@@ -156,8 +158,8 @@ impl Gateway {
         self.shared.event(event, false);
     }
 
-    /// Emits an event without counting it, because another node or an earlier process has counted
-    /// it.
+    /// Emits an event without adding it to the metrics, because another node, or this node before a
+    /// restart, has already counted it.
     pub fn record(&mut self, event: Event) {
         self.shared.out.push(Output::Event(event));
     }
@@ -194,7 +196,7 @@ impl Gateway {
         self.conns.len() == 0
     }
 
-    /// Whether a connection exists, open or not.
+    /// Whether connection `id` exists in any state, including the handshake.
     pub fn has(&self, id: ConnId) -> bool {
         self.conns.get(id).is_some()
     }
@@ -204,7 +206,7 @@ impl Gateway {
         self.conns.connected(id).is_some()
     }
 
-    /// Whether a connection with this client identifier is attaching.
+    /// Whether a connection with this client identifier is waiting to be attached to its session.
     pub fn has_attaching(&self, client_id: &ByteString) -> bool {
         self.conns.attaching_of(client_id).next().is_some()
     }

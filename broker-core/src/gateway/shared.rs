@@ -35,9 +35,10 @@ pub(crate) struct Shared {
     pub(crate) intents: VecDeque<Intent>,
     /// Connections with bytes to send.
     pub(crate) dirty: Vec<ConnId>,
-    /// Connections that may send more of their queues.
+    /// Connections that are scheduled for delivery, because they may be able to send queued
+    /// messages.
     pub(crate) ready: Vec<ConnId>,
-    /// Connections with delivery progress to propose.
+    /// Connections with acknowledged deliveries that are not proposed to the log yet.
     pub(crate) progressed: Vec<ConnId>,
     pub(crate) out: Vec<Output>,
     /// Enhanced authentication steps for the driver to verify.

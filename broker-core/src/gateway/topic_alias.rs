@@ -12,8 +12,8 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// Sets an alias, or removes it if there is no topic. `Err` if it is above `max`.
-    /// \[MQTT-3.3.2-9\]
+    /// Maps `alias` to `topic`, or removes the mapping if `topic` is `None`. Fails if `alias` is
+    /// above `max`. \[MQTT-3.3.2-9\]
     pub fn set(&mut self, alias: NonZeroU16, topic: Option<TopicName>, max: u16) -> Result<(), OutOfRange> {
         let index = slot(alias, max)?;
         if self.topics.len() <= index {
@@ -23,7 +23,7 @@ impl Incoming {
         Ok(())
     }
 
-    /// The topic of an alias, if it was set. `Err` if it is above `max`.
+    /// Returns the topic that `alias` maps to, if any. Fails if `alias` is above `max`.
     pub fn get(&self, alias: NonZeroU16, max: u16) -> Result<Option<&TopicName>, OutOfRange> {
         let index = slot(alias, max)?;
         Ok(self.topics.get(index).and_then(Option::as_ref))
@@ -42,7 +42,8 @@ impl Empty for Incoming {
     const NOTHING: &'static Self = &Incoming { topics: Vec::new() };
 }
 
-/// Aliases that the broker has assigned. They go to the first topics sent and are never reassigned.
+/// The topic aliases that the broker has assigned for one client. The first topics sent to the
+/// client get the aliases, which are never reassigned.
 #[derive(Debug, Default)]
 pub struct Outgoing {
     max: u16,

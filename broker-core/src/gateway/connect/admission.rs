@@ -91,7 +91,8 @@ impl Admission {
         Err(ConnRefusal::connect(ReasonCode::BadAuthenticationMethod, why))
     }
 
-    /// Returns the user identity with which a CONNECT claims its session.
+    /// Returns the user on whose behalf a CONNECT requests its session, and whether that user may
+    /// take over an anonymous session.
     pub(super) fn claim(&self, connect: &Connect) -> Claim {
         Claim { user: Owner::of(connect.user_name.as_ref()), takes_anonymous: !self.allows_anonymous }
     }
@@ -157,7 +158,8 @@ impl Admission {
         let bytes = match &name {
             ResolvedId::Given(client_id) => client_id.len(),
             ResolvedId::Assigned(prefix) if prefix.is_empty() => 0,
-            // The client must be able to reconnect with the assigned identifier.
+            // Apply the length limit to an assigned identifier too, because the client must be able
+            // to reconnect with it.
             ResolvedId::Assigned(prefix) => prefix.len() + ASSIGNED_CLIENT_ID_BYTES,
         };
         if bytes > usize::from(limits.client_id_bytes_max) {
@@ -182,7 +184,7 @@ pub(super) fn check_connect(connect: &Connect, dialect: Dialect) -> Result<(), C
         ));
     }
     if connect.client_id.is_empty() && connect.version == Version::V3 && !connect.clean_start {
-        // [MQTT-3.1.3-8] of 3.1.1
+        // MQTT 3.1.1 requires this refusal of an empty client identifier. [MQTT-3.1.3-8]
         return Err(ConnRefusal::connect(
             ReasonCode::ClientIdentifierNotValid,
             "an empty client identifier requires a clean session",

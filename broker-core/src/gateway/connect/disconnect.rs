@@ -71,7 +71,8 @@ impl Gateway {
         self.detach(id, *connected, Some(Receipt::new(id, ResponseKind::Close)), (expiry_s, 0), discard_will);
     }
 
-    /// Closes a connection once the detach that its DISCONNECT caused is committed.
+    /// Closes the connection of a client that sent DISCONNECT, once the disconnect is committed to
+    /// the log.
     pub(crate) fn close_after_disconnect(&mut self, id: ConnId) {
         self.flush_send_buffer(id);
         if self.conns.remove(id).is_some() {
@@ -88,9 +89,9 @@ impl Gateway {
         let client_text = if is_private { reason.name() } else { &why };
         let Some(conn) = self.conns.get(id) else { return };
         let open = conn.established().is_some();
-        // A CONNACK with an error tells the client that its will is not going to be published. If
-        // the attach that contains the will may still commit, the broker cannot promise that, so it
-        // closes the connection without a CONNACK.
+        // A CONNACK with an error tells the client that its will is not going to be published. The
+        // broker cannot guarantee that while the log entry that stores the will may still commit,
+        // so it then closes the connection without a CONNACK.
         let is_in_doubt =
             matches!(&conn.state, ConnState::Attaching(attaching) if attaching.is_will_in_doubt);
         let peer = conn.peer.to_string();
@@ -106,8 +107,9 @@ impl Gateway {
         self.close_with_client_reason(id, reason, client_text, &why);
     }
 
-    /// Sets whether the log may contain the will of a connection that still waits for CONNACK.
-    /// While it may, [`Gateway::refuse`] closes the connection without a CONNACK.
+    /// Sets whether the will of a connection that still waits for CONNACK may already be in the
+    /// log. While this is set, [`Gateway::refuse`] closes the connection without a CONNACK, because
+    /// a refusal would tell the client that its will is never published.
     pub(crate) fn set_will_in_doubt(&mut self, id: ConnId, is_in_doubt: bool) {
         if let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get_mut(id) {
             attaching.is_will_in_doubt = is_in_doubt;
@@ -134,8 +136,7 @@ impl Gateway {
     }
 
     fn refuse_for_routing(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
-        // A connection that is only waiting for its detach must not get a second CONNACK.
-        // [MQTT-3.2.0-2]
+        // A connection that is already closing must not be sent a second CONNACK. [MQTT-3.2.0-2]
         if self.conns.get(id).is_some_and(|conn| matches!(conn.state, ConnState::Closing)) {
             return self.close(id, reason, why);
         }
@@ -205,7 +206,7 @@ impl Gateway {
         self.shared.out.push(Output::CloseClient { conn: id });
     }
 
-    /// Removes a connection and proposes the detach of its session.
+    /// Removes a connection, and proposes the log entry that marks its session as disconnected.
     fn remove_connection(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         let Some(conn) = self.conns.remove(id) else { return };
         self.successors.on_changed(id);
@@ -213,8 +214,8 @@ impl Gateway {
         self.shared.timers.clear(TimerKind::KeepAlive(id));
         self.shared.timers.clear(TimerKind::Rate(id));
         let client_id = match conn.state {
-            // Detach even if a new connection is taking the session over, because the attach of
-            // that connection may never commit.
+            // Mark the session as disconnected even if a new connection is taking it over, because
+            // that takeover may never commit.
             ConnState::Open(connected) | ConnState::Frozen(connected) => {
                 let client_id = connected.client_id.clone();
                 // On a takeover, the session expiry and the will delay start one connect timeout
@@ -227,20 +228,23 @@ impl Gateway {
                 Some(client_id)
             }
             ConnState::Authenticating(connect) => Some(connect.client_id),
-            // The proposed attach cannot be withdrawn. When it commits, `confirm_attach` finds that
-            // the connection is gone and detaches the session.
+            // The proposed log entry that binds this connection to its session cannot be withdrawn.
+            // When it commits, `confirm_attach` finds that the connection is gone and detaches the
+            // session.
             ConnState::Attaching(attaching) => {
                 self.conns.unindex_attaching(id, &attaching.connect);
                 Some(attaching.connect.client_id)
             }
             ConnState::AwaitingConnect => None,
-            // The detach was proposed when DISCONNECT was received.
+            // The session's disconnect was already proposed to the log when DISCONNECT was
+            // received.
             ConnState::Closing => return,
         };
         self.event(Event::Disconnected { conn: id, client_id, code: reason.code(), why: why.to_owned() });
     }
 
-    /// Proposes a closing connection's final delivery progress and its detach from the session.
+    /// Proposes two things to the log for a closing connection: its remaining delivery progress,
+    /// and that its session is disconnected.
     fn detach(
         &mut self,
         id: ConnId,

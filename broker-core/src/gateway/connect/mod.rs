@@ -43,7 +43,7 @@ use std::sync::Arc;
 const EXCESS_CONNECTIONS_MAX: usize = 64;
 
 impl Gateway {
-    /// Restricts client identifiers by user from now on.
+    /// Sets the policy that restricts which client identifiers each user may connect with.
     pub fn bind_client_ids(&mut self, client_ids: ClientIds) {
         self.admission.set_client_ids(client_ids);
     }
@@ -291,7 +291,8 @@ impl Gateway {
         self.refuse(id, refusal);
     }
 
-    /// Admits an authenticated client, and proposes to attach it to its session.
+    /// Checks that an authenticated client may connect, and proposes the log entry that binds the
+    /// connection to its session.
     fn propose_attach(
         &mut self,
         id: ConnId,
@@ -386,8 +387,8 @@ impl Gateway {
         client.conn.write(attaching.connect.version, Packet::ConnAck(connack))
     }
 
-    /// Detaches a connection whose attach has committed but that got no CONNACK. The CONNECT was
-    /// never accepted, so the will is discarded. \[MQTT-3.1.2-7\]
+    /// Detaches a session from a connection that was bound to it in the log but was never sent a
+    /// CONNACK. The CONNECT was never accepted, so the will is discarded. \[MQTT-3.1.2-7\]
     ///
     /// The client may already be reconnecting, so the expiry of a resumed session starts only after
     /// one connect timeout.

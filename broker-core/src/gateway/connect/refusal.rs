@@ -16,22 +16,22 @@ pub(crate) struct ConnRefusal {
 }
 
 impl ConnRefusal {
-    /// CONNECT is refused.
+    /// Creates a refusal of CONNECT.
     pub(crate) fn connect(reason: ReasonCode, why: &str) -> Self {
         ConnRefusal { reason, why: why.to_owned(), limit: None, is_private: false }
     }
 
-    /// CONNECT is refused for a reason that the client must not learn.
+    /// Creates a refusal of CONNECT whose explanation `why` is logged but not sent to the client.
     pub(crate) fn with_private_reason(reason: ReasonCode, why: String) -> Self {
         ConnRefusal { reason, why, limit: None, is_private: true }
     }
 
-    /// The client has violated the protocol.
+    /// Creates a refusal for a protocol violation by the client.
     pub(crate) fn violation(reason: ReasonCode, why: &str) -> Self {
         ConnRefusal { reason, why: why.to_owned(), limit: None, is_private: false }
     }
 
-    /// A limit was reached.
+    /// Creates a refusal because the limit named `limit` was reached.
     pub(crate) fn limit(limit: &'static str, reason: ReasonCode) -> Self {
         ConnRefusal { reason, why: format!("{limit} is reached"), limit: Some(limit), is_private: false }
     }

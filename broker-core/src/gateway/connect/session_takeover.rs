@@ -24,7 +24,7 @@ use bytestring::ByteString;
 pub struct ResumeFrom {
     /// The shard.
     pub shard: ShardId,
-    /// All messages below this position are complete.
+    /// The delivery of all messages below this queue position is complete.
     pub base: Position,
     /// Messages below this position may have been sent on an earlier connection.
     pub sent: Position,
@@ -44,12 +44,13 @@ pub struct Attached<'a> {
 }
 
 impl Gateway {
-    /// Prepares a takeover: freezes the current connection of `client_id`, so that it neither
-    /// receives nor sends messages, and proposes its delivery progress. The log then records
-    /// exactly which messages were sent.
+    /// Prepares a session takeover: freezes the current connection of `client_id`, so that it
+    /// neither receives nor sends messages, and proposes its delivery progress. The log then
+    /// records exactly which messages were sent.
     ///
-    /// The frozen connection is closed when the new attach commits. An earlier connection that is
-    /// still attaching is closed immediately. Connections of other users are not affected.
+    /// The frozen connection is closed when the takeover commits. An earlier connection that is
+    /// still waiting to be attached to the session is closed immediately. Connections of other
+    /// users are not affected.
     pub(super) fn freeze(&mut self, client_id: &ByteString, claim: &Claim) -> OldConnection {
         let may_take_over = |user: &Owner| !self.admission.sessions_have_owners() || claim.covers(user);
         let attaching: Vec<ConnId> = self
@@ -72,7 +73,8 @@ impl Gateway {
             return OldConnection::Unknown;
         }
         let Some(conn) = self.conns.get_mut(old) else { return OldConnection::Unknown };
-        // A peer node's connection is not frozen; it stays active until the takeover commits.
+        // A peer node's connection is not suspended during a session takeover; it stays active
+        // until the takeover commits.
         if conn.is_peer {
             return OldConnection::Silent;
         }
@@ -89,8 +91,8 @@ impl Gateway {
         OldConnection::Sent(session, sent)
     }
 
-    /// Returns how far the session's previous connection had sent its queues, if that connection is
-    /// on this node.
+    /// Returns the queue positions up to which messages were sent on `last`, the session's previous
+    /// connection, or `Unknown` if that connection is not on this node.
     pub fn old_connection(&self, last: Option<Attachment>) -> OldConnection {
         let conn =
             last.and_then(|last| self.conns.of_session(last.incarnation)).and_then(|id| self.conns.get(id));
@@ -133,10 +135,10 @@ impl Gateway {
         });
     }
 
-    /// Aborts the takeover of the session of `client_id` because the new connection has closed. A
-    /// client that reconnects has given up its old connection, so the frozen connection is closed
-    /// too, unless yet another connection of the client is attaching and will take the session
-    /// over.
+    /// Aborts the takeover of the session of `client_id` because the new connection has closed. The
+    /// old connection, which was suspended for the takeover, is closed too, because a client that
+    /// reconnects has abandoned it. The exception is if a third connection is about to take the
+    /// session over.
     pub fn abandon_attach(&mut self, client_id: &ByteString) {
         let Some(id) = self.conns.of_client_id(client_id) else { return };
         if let Some(Conn { state: ConnState::Frozen(connected), .. }) = self.conns.get(id)
@@ -159,8 +161,8 @@ impl Gateway {
 
     fn close_for_takeover(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(id) else { return };
-        // Unfreeze, so that delivery progress and the detach are proposed as for any closed
-        // connection.
+        // Set a frozen connection back to `Open`, so that `close` proposes its delivery progress
+        // and detaches its session as for any other connection.
         match std::mem::replace(&mut conn.state, ConnState::Closing) {
             ConnState::Frozen(connected) => conn.state = ConnState::Open(connected),
             other => conn.state = other,
@@ -185,7 +187,8 @@ impl Gateway {
         self.refuse(id, ConnRefusal::with_private_reason(ReasonCode::NotAuthorized, why));
     }
 
-    /// Whether an attaching connection could take over the session of `client_id` that `user` owns.
+    /// Whether a connection that is waiting to be attached could take over the session of
+    /// `client_id`, which `user` owns.
     fn is_claimed(&self, client_id: &ByteString, user: &Owner) -> bool {
         self.conns
             .attaching_of(client_id)

@@ -17,14 +17,15 @@ use std::collections::{BTreeMap, VecDeque};
 pub(crate) struct Successors {
     /// The client identifier of each connection that hung up before CONNACK.
     hung_up: BTreeMap<ConnId, ByteString>,
-    /// The same connections by client identifier, in the order in which they hung up.
+    /// The connections that hung up before CONNACK, by client identifier and in the order in which
+    /// they hung up.
     hung_up_by_client: BTreeMap<ByteString, Vec<ConnId>>,
     /// The authentication result of each waiting connection.
     decisions: BTreeMap<ConnId, Decision>,
     /// The waiting connections, by the connection that they wait for.
     by_earlier: BTreeMap<ConnId, VecDeque<ConnId>>,
-    /// The connections in `by_earlier` that have changed state, so that their successors may be
-    /// able to proceed.
+    /// The keys of `by_earlier` whose connection has changed state, so that the connections waiting
+    /// for them may be able to proceed.
     changed: VecDeque<ConnId>,
 }
 
@@ -48,7 +49,8 @@ impl Successors {
             }
             _ => false,
         };
-        // Wait only for connections that hung up earlier than this one, to avoid a deadlock.
+        // Consider only the client's connections that hung up before connection `id` did. Two
+        // connections could otherwise wait for each other forever.
         let hung_up = self.hung_up_of(&connect.client_id).take_while(|other| *other != id);
         let earlier =
             conns.of_client_id(&connect.client_id).into_iter().chain(hung_up).filter(is_predecessor).last();
@@ -57,7 +59,8 @@ impl Successors {
         None
     }
 
-    /// Takes a deferred connection whose predecessor has finished, with its authentication result.
+    /// Takes a connection that was waiting for the same client's earlier connection, which has now
+    /// finished. Also returns the stored authentication result.
     pub(crate) fn take_unblocked(&mut self, conns: &ConnectionTable) -> Option<(ConnId, Decision)> {
         self.take_ready(|id| match conns.state(id) {
             Some(ConnState::Authenticating(_) | ConnState::Attaching(_)) => false,
@@ -72,7 +75,7 @@ impl Successors {
             return;
         }
         self.hung_up.insert(id, client_id.clone());
-        // A client without an identifier has no successor.
+        // An empty client identifier is not indexed: no later connection can be of the same client.
         if !client_id.is_empty() {
             self.hung_up_by_client.entry(client_id.clone()).or_default().push(id);
         }
@@ -93,8 +96,8 @@ impl Successors {
         self.decisions.get_mut(&id)
     }
 
-    /// Records that connection `id` was accepted, frozen or closed, which may unblock its
-    /// successors.
+    /// Records that connection `id` was accepted, suspended for a session takeover, or closed. This
+    /// may unblock newer connections of the same client that wait for it.
     pub(crate) fn on_changed(&mut self, id: ConnId) {
         self.decisions.remove(&id);
         if let Some(client_id) = self.hung_up.remove(&id)
@@ -110,7 +113,8 @@ impl Successors {
         }
     }
 
-    /// Whether [`Successors::take_unblocked`] has a connection to examine.
+    /// Whether a connection that others wait for has changed state, so that
+    /// [`Successors::take_unblocked`] may return a connection.
     pub(crate) fn has_changed(&self) -> bool {
         !self.changed.is_empty()
     }
@@ -126,7 +130,8 @@ impl Successors {
         self.by_earlier.entry(earlier).or_default().push_back(id);
     }
 
-    /// Takes the next waiting connection whose predecessor satisfies `is_done`.
+    /// Takes the next waiting connection for which `is_done` reports that the client's earlier
+    /// connection has finished.
     fn take_ready(&mut self, is_done: impl Fn(ConnId) -> bool) -> Option<(ConnId, Decision)> {
         while let Some(&earlier) = self.changed.front() {
             if is_done(earlier) {

@@ -11,7 +11,7 @@ pub(super) const EARLY_BYTES_MAX: usize = 65_536;
 /// A reason for pausing reads from a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pause {
-    /// Too many of the client's packets are uncommitted.
+    /// Too many of the client's packets are waiting for their log entries to commit.
     Log = 1,
     /// The client does not read its responses, and its send buffer is full.
     SendBuffer = 2,
@@ -42,7 +42,7 @@ impl Pauses {
         self.0 != 0
     }
 
-    /// Whether the keep-alive timeout is suspended.
+    /// Whether one of the active pauses also suspends the connection's keep-alive timeout.
     pub(crate) fn suspend_keep_alive(self) -> bool {
         Pause::SUSPENDING_KEEP_ALIVE.iter().any(|pause| self.has(*pause))
     }

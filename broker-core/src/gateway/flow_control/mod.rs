@@ -23,7 +23,8 @@ impl Gateway {
         if before.any() != conn.pauses.any() {
             self.shared.out.push(Output::ReadClient { conn: id, on: before.any() });
         }
-        // Restart the keep-alive interval: the client was not idle, reading was paused.
+        // Restart the keep-alive interval when reading resumes: no packets arrived because the
+        // broker had paused reading, not because the client was idle.
         if Pause::SUSPENDING_KEEP_ALIVE.contains(&why)
             && before.has(why)
             && !on
@@ -45,8 +46,8 @@ impl Gateway {
     /// Records that an uncommitted packet of connection `id` was applied.
     pub fn remove_uncommitted(&mut self, id: ConnId) {
         let Some(connected) = self.conns.connected_mut(id) else { return };
-        // This cannot underflow: only packets that this connection proposed are reported back to
-        // it.
+        // This cannot underflow: each packet that is reported as applied was counted by
+        // `add_uncommitted` before.
         connected.uncommitted =
             connected.uncommitted.checked_sub(1).expect("each applied packet was counted as uncommitted");
         let uncommitted = connected.uncommitted;

@@ -43,7 +43,8 @@ impl Client<'_> {
                 self.send(Packet::PubRec(Ack { id, reason, properties }))
             }
             ResponseKind::PubComp(id) => {
-                // An unknown packet identifier was never counted as in flight.
+                // Free a Receive Maximum slot only on success: a PUBREL with an unknown packet
+                // identifier never occupied one.
                 if reason == ReasonCode::Success {
                     self.release_receive_quota();
                 }
@@ -108,7 +109,8 @@ impl Client<'_> {
         }
     }
 
-    /// Sends PUBREL for a message whose PUBREC is now durable.
+    /// Sends PUBREL for the message at `position`, now that the client's PUBREC is committed to the
+    /// log.
     fn send_pubrel(&mut self, shard: ShardId, position: Position) -> Result<(), ConnRefusal> {
         let cursor = self.conn.connected_mut().and_then(|connected| connected.cursors.get_mut(shard));
         let packet = cursor.and_then(|cursor| cursor.window.on_received_committed(position));

@@ -25,13 +25,14 @@ use bytestring::ByteString;
 
 /// Why the processing of a batch of packets stopped.
 pub(super) enum StopReason {
-    /// No complete packet is left, or the connection's state allows no more.
+    /// No complete packet is left, or the connection may not process more packets in its current
+    /// state.
     NoMorePackets,
-    /// At the connection's first packet, which must be CONNECT.
+    /// Processing stopped at the connection's first packet, which must be CONNECT.
     FirstPacket(Frame),
-    /// At a packet received during enhanced authentication, before CONNACK.
+    /// Processing stopped at a packet received during enhanced authentication, before CONNACK.
     Auth(Frame),
-    /// At DISCONNECT. Later packets are ignored.
+    /// Processing stopped at a DISCONNECT. Later packets are ignored.
     Disconnect(Disconnect),
 }
 
@@ -100,7 +101,7 @@ impl Client<'_> {
             Packet::Subscribe(subscribe) => self.on_subscribe(subscribe)?,
             Packet::Unsubscribe(unsubscribe) => self.on_unsubscribe(&unsubscribe)?,
             Packet::PingReq => self.send(Packet::PingResp)?,
-            // [MQTT-3.1.0-2]
+            // A second CONNECT is a protocol violation. [MQTT-3.1.0-2]
             Packet::Connect(_) => return Err(violation("a second CONNECT")),
             Packet::Auth(auth) => self.on_auth(auth)?,
             Packet::Disconnect(_)
@@ -202,7 +203,8 @@ impl Client<'_> {
             let filter = self.validate_filter(&parse_filter(&requested.filter)?, &requested.filter);
             let mut options = requested.options;
             if self.conn.dialect.is_bridge && self.connected().version == Version::V3 {
-                // An MQTT 5.0 bridge sets these options itself.
+                // Enable No Local and Retain As Published for an MQTT 3 bridge, which cannot
+                // request them. An MQTT 5.0 bridge sets these options itself.
                 (options.no_local, options.retain_as_published) = (true, true);
             }
             if let Ok(filter) = &filter
@@ -239,14 +241,16 @@ impl Client<'_> {
         filter: &TopicFilter,
         text: &ByteString,
     ) -> Result<TopicFilter, ReasonCode> {
-        // The limits include the share name, because it is stored too.
+        // Check the full filter text, including any `$share/NAME/` prefix, because the prefix is
+        // stored too.
         if !self.limits.allow_topic(text) {
             self.limit_reached(TOPIC_LIMITS);
             return Err(ReasonCode::TopicFilterInvalid);
         }
-        // A filter may be wider than the client's read permissions, because unauthorized messages
-        // are dropped at delivery. A shared subscription may not: below feature level 3, a message
-        // dropped for this client is not passed on to another member of the group.
+        // If `wide_subscriptions` is set, a filter may match topics that the client may not read,
+        // because such messages are dropped at delivery. This excludes shared subscriptions: in a
+        // cluster below feature level 3, a message dropped for this client is not passed on to
+        // another member of the group.
         let may_be_wide = self.shared.wide_subscriptions && filter.share().is_none();
         if !may_be_wide && !self.connected().permissions.allows_filter(filter) {
             self.log_denied(&format!("it may not subscribe to {:?}", &**text));
@@ -302,7 +306,7 @@ impl Client<'_> {
     fn check_disconnect(&mut self, disconnect: &Disconnect) -> Result<(), ConnRefusal> {
         let expiry_s = disconnect.properties.session_expiry_s;
         if expiry_s.is_some_and(|seconds| seconds > 0) && !self.connected().requested_expiry {
-            // [MQTT-3.14.2-2]
+            // DISCONNECT may set a non-zero session expiry only if CONNECT did. [MQTT-3.14.2-2]
             return Err(violation(
                 "DISCONNECT sets a Session Expiry Interval, but the interval in CONNECT was 0",
             ));

@@ -29,7 +29,8 @@ use crate::replication::{Committed, Receipt, ResponseKind};
 use crate::topic::TopicName;
 use bytes::Bytes;
 
-/// The number of already read bytes that the driver may still pass in after reading was paused.
+/// The number of bytes beyond one maximum-size packet that may be buffered before CONNACK. It
+/// allows for bytes that the driver had already read when reading was paused.
 const EARLY_SLACK_BYTES: usize = 256 * 1024;
 
 impl Gateway {
@@ -119,8 +120,8 @@ impl Gateway {
         !self.shared.intents.is_empty() || !self.closing.is_empty() || self.successors.has_changed()
     }
 
-    /// Sends the response that `receipt` stands for. Does nothing if the connection is already
-    /// closed.
+    /// Sends the pending response, such as PUBACK or SUBACK, that `receipt` identifies. Does
+    /// nothing if the connection is already closed.
     pub fn confirm(&mut self, receipt: Receipt, committed: Committed, answer: Answer) {
         let id = receipt.conn();
         if let Some(since) = receipt.since() {
@@ -154,8 +155,8 @@ impl Gateway {
         if held.len() >= HELD_MAX {
             self.pause(id, Pause::Order, false);
         }
-        // Held intents are older than the connection's other queued intents, so they go to the
-        // front.
+        // These intents were held back, so they are older than the connection's other queued
+        // intents and go to the front of the queue.
         held.into_iter().rev().for_each(|intent| self.shared.intents.push_front(intent));
     }
 
@@ -171,8 +172,8 @@ impl Gateway {
         self.conns.get(id).and_then(Conn::established).is_some_and(|connected| connected.order.is_closing())
     }
 
-    /// Returns the next connection whose deferred close can complete. A frozen connection is
-    /// skipped, because the takeover closes it.
+    /// Returns the next connection that is scheduled to close and has no pending packets left. A
+    /// connection whose session is being taken over is skipped, because the takeover closes it.
     fn next_to_close(&mut self) -> Option<ConnId> {
         let is_ready = |id: &ConnId| {
             self.conns
@@ -192,9 +193,9 @@ impl Gateway {
         }
     }
 
-    /// Records that the routing layer refuses a publish for a temporary reason. Until the client is
+    /// Records that a publish on `topic` was refused for a temporary reason. Until the client is
     /// known to have received the refusal, [`Gateway::keeps_order`] rejects later messages on
-    /// `topic`.
+    /// `topic`, which would otherwise overtake a resend of the refused one.
     pub(crate) fn note_refusal(&mut self, receipt: &Receipt, topic: &TopicName) {
         self.block_after(receipt, Blocks::Topic(topic.owned()));
     }
@@ -224,9 +225,10 @@ impl Gateway {
         self.close_after_pending(conn, CloseCause::Refuse(reason, why));
     }
 
-    /// Updates the connection's unconfirmed refusals before `intent` is routed: clears the
-    /// confirmed ones, and records a Quota Exceeded refusal. Returns false if the intent must be
-    /// dropped because the connection is closing.
+    /// Tracks the refused publishes whose refusal the client may not have received yet. Forgets a
+    /// refusal if `intent` proves that it was received, and records a new one if `intent` is a
+    /// Quota Exceeded response. Returns false if the intent must be dropped because the connection
+    /// is closing.
     fn track_refusals(&mut self, conn: ConnId, intent: &Intent) -> bool {
         let receive_max = self.limits.receive_max;
         // Check `is_active` through a shared borrow first: a mutable borrow would allocate the

@@ -11,7 +11,8 @@ use crate::codec::packet::Disconnect;
 use crate::gateway::intent::Intent;
 use std::collections::VecDeque;
 
-/// Reading from a client is paused once this many of its packets are held.
+/// Reading from a client is paused once this many of its packets are waiting for earlier ones to be
+/// applied.
 pub(super) const HELD_MAX: usize = 1_024;
 
 /// The ordering state of one connection. It is allocated only while it is needed.
@@ -22,7 +23,8 @@ pub(crate) struct InboundOrder(LazyBox<PendingInbound>);
 struct PendingInbound {
     /// The intents that are held until earlier intents are applied.
     held: VecDeque<Intent>,
-    /// Whether the last routed intent is a SUBSCRIBE or UNSUBSCRIBE that may not be applied yet.
+    /// Whether the last request passed to the routing layer is a SUBSCRIBE or UNSUBSCRIBE that may
+    /// not be applied yet. Later packets must wait for it.
     has_barrier: bool,
     /// Set if the connection is to close once all earlier packets are applied.
     close: Option<CloseCause>,
@@ -46,8 +48,9 @@ pub(crate) enum CloseCause {
 }
 
 impl InboundOrder {
-    /// Returns the intent if it may be routed now; otherwise holds it. `is_settled` is true if all
-    /// routed intents of the connection are applied.
+    /// Returns `intent` if it may be passed to the routing layer now; otherwise buffers it until
+    /// earlier intents are applied. `is_settled` is true if all intents that this connection has
+    /// passed on are applied.
     pub(super) fn admit(&mut self, intent: Intent, is_settled: bool) -> Option<Intent> {
         let is_barrier = matches!(intent, Intent::Subscribe { .. } | Intent::Unsubscribe { .. });
         let may_route = is_settled || (!is_barrier && !self.0.has_barrier);
@@ -55,14 +58,15 @@ impl InboundOrder {
             self.0.held.push_back(intent);
             return None;
         }
-        // Write only on a change, because a mutable access allocates.
+        // Assign only if the value changes: a mutable access allocates the lazily boxed state.
         if self.0.has_barrier != is_barrier {
             self.0.has_barrier = is_barrier;
         }
         Some(intent)
     }
 
-    /// Takes the held intents. Called once all of the connection's routed intents are applied.
+    /// Takes the requests that were held back to keep the connection's packets in order. Called
+    /// once all of its earlier requests are applied.
     pub(super) fn take_held(&mut self) -> VecDeque<Intent> {
         if self.is_closing() {
             self.0.has_barrier = false;
@@ -71,18 +75,19 @@ impl InboundOrder {
         self.0.take().held
     }
 
-    /// Discards the held intents.
+    /// Discards the requests that are held back until earlier ones are applied.
     pub(crate) fn discard(&mut self) {
         self.0.held = VecDeque::new();
     }
 
-    /// Returns the number of held intents.
+    /// Returns the number of requests that are held back until earlier ones are applied.
     pub(super) fn len(&self) -> usize {
         self.0.held.len()
     }
 
-    /// Whether the connection is scheduled to close and all of its packets are applied. `is_settled`
-    /// is as for [`InboundOrder::admit`].
+    /// Whether the connection is scheduled to close and all of its packets are applied.
+    /// `is_settled` is true if all intents that the connection has passed to the routing layer are
+    /// applied.
     pub(super) fn is_ready_to_close(&self, is_settled: bool) -> bool {
         self.is_closing() && self.0.held.is_empty() && is_settled
     }
@@ -105,7 +110,8 @@ impl InboundOrder {
     }
 }
 
-/// Returns the connection of an intent that is subject to per-connection ordering.
+/// Returns the connection that sent `intent`, if this kind of intent must stay in order with the
+/// connection's other packets.
 pub(super) fn ordered_conn(intent: &Intent) -> Option<ConnId> {
     match intent {
         Intent::Publish { conn, .. } => Some(*conn),

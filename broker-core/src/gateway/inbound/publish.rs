@@ -138,7 +138,8 @@ impl Client<'_> {
             (false, alias) => {
                 let topic = TopicName::of_parsed(publish.topic.clone());
                 if let Some(alias) = alias {
-                    // A topic that is too long is refused, so its alias is not kept.
+                    // Do not store a topic that exceeds the limits under the alias; its publish is
+                    // refused anyway.
                     let stored = limits.allow_topic(topic.as_str()).then(|| topic.owned());
                     connected.cold.aliases_in.set(alias, stored, max).map_err(out_of_range)?;
                 }

@@ -19,20 +19,22 @@ use crate::gateway::intent::Intent;
 use crate::topic::TopicName;
 use std::collections::VecDeque;
 
-/// The packet identifiers of one connection's publishes, starting at the oldest refusal that the
-/// client is not yet known to have received.
+/// The packet identifiers of one connection's publishes in arrival order, starting at the oldest
+/// refused publish whose refusal the client may not have received yet.
 #[derive(Debug, Default)]
 pub(crate) struct UnconfirmedRefusals {
     publishes: VecDeque<(PacketId, Blocks)>,
-    /// Whether a publish was left unacknowledged, so that all later publishes are ignored too.
+    /// Whether the connection is closing because a publish was left unacknowledged. All later
+    /// publishes are then ignored too.
     is_closing: bool,
 }
 
-/// The topics on which later messages may not be accepted until the client has confirmed the
-/// response to a publish.
+/// The topics on which a publisher's later messages must not be accepted until it is known to have
+/// received the response to an earlier publish.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Blocks {
-    /// The publish was accepted, or refused for a reason that also applies to a resend.
+    /// No topic is blocked: the publish was accepted, or refused for a reason that also applies to
+    /// a resend.
     NoTopic,
     Topic(TopicName),
     /// The publish was refused for lack of memory, which affects every topic.
@@ -44,7 +46,8 @@ impl Empty for UnconfirmedRefusals {
 }
 
 impl UnconfirmedRefusals {
-    /// Whether [`UnconfirmedRefusals::on_intent`] has any work to do.
+    /// Whether a refusal is still unconfirmed or the connection is closing. If not,
+    /// [`UnconfirmedRefusals::on_intent`] need not be called.
     pub(super) fn is_active(&self) -> bool {
         !self.publishes.is_empty() || self.is_closing
     }
@@ -54,8 +57,9 @@ impl UnconfirmedRefusals {
         self.is_closing = true;
     }
 
-    /// Clears the refusals that the client must have received before it sent `intent`. Returns
-    /// false if the intent must be dropped because the connection is closing.
+    /// Forgets the refused publishes whose refusal the client must have received before it sent the
+    /// packet behind `intent`. Returns false if the intent must be dropped because the connection
+    /// is closing.
     pub(super) fn on_intent(&mut self, intent: &Intent, receive_max: u16) -> bool {
         match intent {
             Intent::Publish { .. } | Intent::Answer { .. } if self.is_closing => return false,

@@ -67,8 +67,9 @@ impl Client<'_> {
         }
     }
 
-    /// Delivers the QoS 0 messages that waited for the retained messages from `shard`, unless another
-    /// subscription is still pending.
+    /// Records that one new subscription has received its retained messages from `shard`. If no
+    /// other subscription still waits for retained messages from `shard`, delivers the QoS 0
+    /// messages that were buffered in the meantime.
     pub(super) fn lower_retained_barrier(&mut self, shard: ShardId) {
         let deliveries =
             self.conn.connected_mut().and_then(|connected| connected.cold.retained_barrier.lower(shard));
@@ -208,7 +209,9 @@ impl Client<'_> {
             let position = cursor.window.next();
             let pending = queue.pending(position);
             if position >= queue.send_end() && (pending.is_some() || queue.is_pushed()) {
-                // For a local queue, `propose_progress_if_needed` proposes the progress instead.
+                // The shard leader pushes more items only once it learns of the client's
+                // acknowledgements. If the shard is on this node, `propose_progress_if_needed`
+                // proposes them instead.
                 if queue.is_pushed() {
                     self.propose_progress();
                 }
@@ -276,10 +279,11 @@ impl Client<'_> {
         self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
     }
 
-    /// Proposes delivery progress without waiting for the timer, in two cases. Either more messages
-    /// are queued and delivery is about to stall, because it may run only [`Participant::span`]
-    /// positions ahead of the committed progress. Or the queue is half full, and delivered messages
-    /// should stop counting against its limits.
+    /// Proposes the client's acknowledgements to the log now, instead of when the progress timer
+    /// expires, in two cases. First, if more messages are queued and delivery is about to stall: it
+    /// may run only [`Participant::span`] positions ahead of the last committed acknowledgement.
+    /// Second, if the queue is half full, so that acknowledged messages stop counting against its
+    /// limits.
     fn propose_progress_if_needed(&mut self, shard: ShardId, participant: &Participant) {
         let (messages, bytes) = participant.queue.backlog();
         let is_half_full =
@@ -289,12 +293,14 @@ impl Client<'_> {
         let Some(cursor) = connected.cursors.get_mut(shard) else { return };
         let committed = participant.queue.base();
         let ahead = cursor.window.base().0.saturating_sub(committed.0);
-        // `ahead` counts the positions that are acknowledged but not yet committed. Up to `window`
-        // further positions may be in flight. Propose once half of the rest of the span is used, so
-        // that delivery can continue in the other half during the fsync.
+        // Delivery stalls `span` positions after the last committed one. Of those, `ahead` are
+        // acknowledged but not yet committed, and up to `window` more may be in flight. Propose the
+        // acknowledgements once `ahead` exceeds half of `span - window`, so that delivery can
+        // continue during the fsync.
         let is_near_end = ahead > participant.span.saturating_sub(window) / 2;
         if is_near_end && participant.queue.tail() > cursor.window.next() {
-            // Allow one urgent write at a time. Later progress goes into the next write.
+            // Propose only if the previous urgent proposal has committed, so that at most one is in
+            // flight. Later acknowledgements go into the next proposal.
             if committed >= cursor.urgent_upto {
                 self.propose_urgent_progress(shard);
             }
@@ -303,8 +309,8 @@ impl Client<'_> {
         }
     }
 
-    /// Requests an immediate write of the delivery progress, including progress already proposed as
-    /// non-urgent.
+    /// Proposes the client's acknowledgements and requests an immediate write to the log. The write
+    /// also covers acknowledgements that were proposed earlier without that request.
     fn propose_urgent_progress(&mut self, shard: ShardId) {
         let receipt = Some(Receipt::new(self.id, ResponseKind::Span(shard)));
         let connected = self.connected();
@@ -362,7 +368,8 @@ impl Client<'_> {
         let max = self.conn.packet_bytes_max;
         let fits = |encoding| head.with_topic_encoding(encoding).fits(version, max);
         let always_fits = max == u32::MAX && message.payload.len() <= ALWAYS_FITS_PAYLOAD_BYTES;
-        // A new alias makes this packet longer. Without it the message may fit.
+        // Introducing a topic alias makes the packet longer. If the packet then exceeds the
+        // client's Maximum Packet Size, try it without the alias.
         let encoding = match encoding {
             _ if always_fits || fits(encoding) => encoding,
             TopicEncoding::Introduce(_) if fits(TopicEncoding::Plain) => TopicEncoding::Plain,

@@ -15,12 +15,13 @@ pub struct PacketIdRanges {
 }
 
 impl PacketIdRanges {
-    /// Creates the division for the given number of shards.
+    /// Divides the packet identifiers into one range for each of `shards` shards, plus one for a
+    /// clean session's local queue.
     pub const fn of(shards: u16) -> Self {
         PacketIdRanges { shards }
     }
 
-    /// Returns the identifier range of the gateway-local queue.
+    /// Returns the packet identifier range of the queue that the gateway holds for a clean session.
     pub(crate) const fn local(self) -> PacketIdRange {
         PacketIdRange::of(0, self.shards + 1)
     }
@@ -40,12 +41,14 @@ pub const INFLIGHT_CEILING: u16 = PacketIdRanges::of(1).local().span_max();
 pub(crate) struct DeliveryCursor {
     pub(crate) shard: ShardId,
     pub(crate) window: Window,
-    /// Unsent messages below this position are being dropped. No later message is sent until the
-    /// drop is durable.
+    /// The end of the range of undeliverable messages that the gateway has proposed to drop from
+    /// the queue. No later message is sent until that proposal is committed.
     pub(crate) dropped: Position,
-    /// Delivery progress that has not been proposed yet.
+    /// The delivery step that each queue position has reached, for the steps that are not proposed
+    /// to the log yet.
     pub(crate) progress: Vec<(Position, DeliveryStep)>,
-    /// The position up to which delivery progress was last proposed as urgent.
+    /// The queue position up to which the client's acknowledgements were last proposed with a
+    /// request for an immediate write.
     pub(crate) urgent_upto: Position,
     /// The cached part of the queue that the shard leader has pushed, or `None` if the queue is
     /// read directly from the local shard state.
@@ -75,7 +78,7 @@ pub(crate) struct DeliveryCursors(LazyBox<CursorList>);
 
 #[derive(Debug, Default)]
 struct CursorList {
-    /// Ordered by shard.
+    /// The cursors that have a start position, sorted by shard.
     open: Vec<DeliveryCursor>,
     /// Shards that have a queue for the session but have not reported its start position yet.
     awaited: Vec<ShardId>,
@@ -123,7 +126,8 @@ impl DeliveryCursors {
         }
     }
 
-    /// Records that a cursor from `shard` is expected. Returns false if it was already expected.
+    /// Records that `shard` has a queue for the session and has yet to report its start position.
+    /// Returns false if that was already recorded.
     pub(crate) fn expect_cursor(&mut self, shard: ShardId) -> bool {
         let new = !self.awaits(shard);
         if new {
@@ -132,12 +136,13 @@ impl DeliveryCursors {
         new
     }
 
-    /// Whether a cursor from `shard` is expected but not open yet.
+    /// Whether `shard` has a queue for the session but has not reported its start position yet.
     pub(crate) fn awaits(&self, shard: ShardId) -> bool {
         self.0.awaited.contains(&shard)
     }
 
-    /// Whether `id` is in the packet identifier range of an expected cursor.
+    /// Whether `id` is in the packet identifier range of a shard that has not yet reported where
+    /// the session's queue starts.
     pub(crate) fn awaits_id(&self, id_ranges: PacketIdRanges, id: PacketId) -> bool {
         self.0.awaited.iter().any(|shard| id_ranges.shard(*shard).has(id))
     }

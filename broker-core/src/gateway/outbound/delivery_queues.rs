@@ -1,4 +1,5 @@
-//! Messages on their way to one client, and the local queue of a clean session.
+//! The types for messages that wait to be sent to one client, including the in-memory queue of a
+//! clean session.
 
 use crate::base::lazy_box::Empty;
 use crate::codec::packet::QoS;
@@ -43,7 +44,8 @@ impl<'m> LiveMessage<'m> {
         LiveMessage { message, owned: None }
     }
 
-    /// Wraps a message that already owns its memory.
+    /// Wraps a message that does not borrow from the read buffer, and so can be queued without a
+    /// copy.
     pub(crate) fn owned(message: &'m Rc<Message>) -> Self {
         LiveMessage { message, owned: Some(message.clone()) }
     }

@@ -99,8 +99,9 @@ impl Gateway {
         client.deliver(&mut LiveMessage::owned(message), options);
     }
 
-    /// Starts buffering a connection's QoS 0 messages from `shard` for a new subscription. They are
-    /// held until [`Gateway::lower_retained_barrier`] has been called once for each such subscription.
+    /// Starts buffering a connection's QoS 0 messages from `shard`, so that they do not overtake
+    /// the retained messages of a new subscription. Buffering ends once
+    /// [`Gateway::lower_retained_barrier`] has been called once for each call of this method.
     pub fn raise_retained_barrier(&mut self, id: ConnId, shard: ShardId) {
         if let Some(connected) = self.conns.connected_mut(id) {
             connected.cold.retained_barrier.raise(shard);
@@ -138,10 +139,10 @@ impl Gateway {
             let Some(conn) = self.conns.get_mut(id) else { continue };
             let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
             let options = DeliveryOptions { qos, retain, ids: &subscription_ids };
-            // Only QoS 0 waits for pending retained messages. A QoS 1 or 2 message takes the direct
-            // path only after the earlier items of the hub queue, which include the retained
-            // messages. If it waited here, the publisher's next message could overtake it through
-            // the queue.
+            // Only QoS 0 messages wait for a new subscription's retained messages. A QoS 1 or 2
+            // message bypasses the shard's queue only after the earlier items of that queue,
+            // including the retained messages, are delivered. If it waited here, the publisher's
+            // next message could overtake it through the queue.
             let may_overtake_retained = path == DeliveryPath::Passing && message.qos == QoS::AtMostOnce;
             if may_overtake_retained
                 && client
@@ -181,8 +182,9 @@ impl Gateway {
         let id_ranges = self.shared.id_ranges;
         let Some(mut client) = self.client(id) else { return };
         if let Some(connected) = client.conn.connected_mut() {
-            // A clean session has no cursor yet if this is the first message of its first shared
-            // subscription, the only kind for which a shard queues its messages.
+            // Create the cursor on first use. A shard queues messages for a clean session only for
+            // its shared subscriptions, so such a session has no cursor until the first of those
+            // messages arrives.
             if connected.cursors.get_mut(shard).is_none() {
                 connected.cursors.add(DeliveryCursor::new(id_ranges, shard, Position(0), Position(0)));
             }
@@ -206,8 +208,9 @@ impl Gateway {
         }
     }
 
-    /// Caches queue items that a shard leader has pushed, starting at position `first`. Positions
-    /// from `end` on may be sent only after more delivery progress is durable.
+    /// Caches queue items that a shard leader has pushed, starting at position `first`. `end` is
+    /// the exclusive upper bound on the positions that may be sent; the leader raises it as the
+    /// client's acknowledgements are committed.
     pub fn cache_queue_items(
         &mut self,
         session: Attachment,
@@ -253,8 +256,8 @@ impl Gateway {
         })
     }
 
-    /// Whether a connection has sent all queued messages below `upto`. True if there is no such
-    /// open connection.
+    /// Whether all messages below position `upto` in the session's shard queues have been sent on
+    /// connection `id`. Also true if that connection is not open.
     pub fn has_sent(&self, id: ConnId, upto: Position) -> bool {
         let connected = self.conns.connected(id);
         connected.is_none_or(|connected| connected.cursors.iter().all(|cursor| cursor.window.next() >= upto))

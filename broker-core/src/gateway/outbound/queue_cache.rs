@@ -30,7 +30,7 @@ pub enum Pushed {
         #[serde(deserialize_with = "Message::read_shared")]
         message: Rc<Message>,
     },
-    /// Send PUBREL.
+    /// Send PUBREL: the client has already acknowledged this QoS 2 message with PUBREC.
     Release,
     /// Skip the position; its delivery is complete.
     Done,
@@ -43,7 +43,8 @@ pub(crate) struct QueueCache {
     items: VecDeque<Pushed>,
     /// Messages below this position may have been sent on an earlier connection.
     sent_before: Position,
-    /// The first position that may be sent only after more delivery progress is durable.
+    /// The exclusive upper bound on the queue positions that may be sent. The shard leader raises
+    /// it as the client's acknowledgements are committed.
     end: Position,
 }
 
@@ -68,7 +69,8 @@ impl QueueCache {
         self.items.extend(items.into_iter().skip(known));
     }
 
-    /// Marks the cached messages below `position` as dropped, once the drop is durable.
+    /// Marks the cached messages below `position` as dropped. Call this once the log entry that
+    /// drops them is committed.
     pub(crate) fn drop_below(&mut self, position: Position) {
         let dropped = usize::try_from(position.0.saturating_sub(self.first.0)).unwrap_or(usize::MAX);
         let positions = (self.first.0..).map(Position);

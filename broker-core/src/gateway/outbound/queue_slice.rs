@@ -14,8 +14,8 @@ pub(crate) trait QueueSlice {
     fn send_end(&self) -> Position;
 
     /// Whether the queue's items are pushed by a shard leader rather than read from the local shard
-    /// state. A leader pushes no further than `send_end`, so a gateway that gets there must propose
-    /// its delivery progress.
+    /// state. The leader pushes no item beyond `send_end`, so a gateway that reaches `send_end`
+    /// must report the client's acknowledgements to get more items.
     fn is_pushed(&self) -> bool {
         false
     }

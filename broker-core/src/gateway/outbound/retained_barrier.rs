@@ -46,7 +46,7 @@ impl RetainedBarrier {
         self.shards.contains_key(&shard)
     }
 
-    /// Returns the buffer for QoS 0 messages from `shard`, if they are being held back.
+    /// Returns the buffer for QoS 0 messages from `shard`, if they must wait for retained messages.
     pub(crate) fn buffer_mut(&mut self, shard: ShardId) -> Option<&mut VecDeque<Delivery>> {
         self.shards.get_mut(&shard).map(|barrier| &mut barrier.deliveries)
     }

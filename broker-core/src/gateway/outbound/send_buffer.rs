@@ -101,7 +101,8 @@ impl SendBuffer {
         if self.buffer.is_empty() {
             return None;
         }
-        // A fresh buffer, not a split one, so that an idle connection owns no memory here.
+        // Take the whole buffer instead of splitting it, so that an idle connection keeps no
+        // allocation.
         let segment = std::mem::take(&mut self.buffer).freeze();
         self.capacity_hint =
             u32::try_from(segment.len()).map_or(CAPACITY_HINT_MAX, |len| len.min(CAPACITY_HINT_MAX));

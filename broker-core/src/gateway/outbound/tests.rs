@@ -84,7 +84,8 @@ fn only_qos_0_waits_for_all_pending_subscriptions() {
     gateway.raise_retained_barrier(CLIENT, SHARD);
     gateway.raise_retained_barrier(CLIENT, SHARD);
     publish(&mut gateway, DeliveryPath::Passing, QoS::AtMostOnce, "zero");
-    // The next message of the same publisher may come through the queue.
+    // QoS 1 and 2 messages must not wait for the retained messages: a later message that arrives
+    // through the shard's queue would overtake them.
     publish(&mut gateway, DeliveryPath::Passing, QoS::AtLeastOnce, "one");
     publish(&mut gateway, DeliveryPath::Passing, QoS::ExactlyOnce, "two");
     publish(&mut gateway, DeliveryPath::Queued, QoS::AtLeastOnce, "queued");

@@ -76,12 +76,13 @@ enum InFlight {
     Done,
 }
 
-/// The meaning of a PUBREC.
+/// The result of matching a received PUBREC against the in-flight messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PubRec {
-    /// The message at this position was received.
+    /// The client has received the QoS 2 message at this queue position.
     Received(Position),
-    /// A duplicate: PUBREL was already sent or will follow, or the message is about to be resent.
+    /// The PUBREC is a duplicate: PUBREL was already sent or will follow, or the message is about
+    /// to be resent.
     Repeated,
     /// No message with this identifier awaits PUBREC.
     Unknown,
@@ -96,7 +97,7 @@ pub struct Window {
     in_flight: u16,
     /// The number of in-flight QoS 2 messages.
     in_flight_qos2: u16,
-    /// Messages below this position may have been sent on an earlier connection.
+    /// Messages below this queue position may have been sent on an earlier connection.
     sent_before: Position,
 }
 
@@ -140,12 +141,12 @@ impl Window {
         self.range.has(id)
     }
 
-    /// The identifier of the next position.
+    /// Returns the packet identifier of the next queue position to send.
     pub fn next_id(&self) -> PacketId {
         self.range.id(self.next())
     }
 
-    /// Takes the next position for a PUBLISH.
+    /// Marks the next queue position as an in-flight PUBLISH, and returns its packet identifier.
     pub fn send_publish(&mut self, qos: QoS) -> PacketId {
         self.in_flight += 1;
         if qos == QoS::ExactlyOnce {
@@ -155,14 +156,15 @@ impl Window {
         self.take_next(InFlight::AwaitingPubAck)
     }
 
-    /// Takes the next position for a PUBREL that is outstanding from an earlier connection.
+    /// Marks the next queue position as awaiting PUBCOMP, and returns its packet identifier. Used
+    /// to resend a PUBREL that is outstanding from an earlier connection.
     pub fn send_release(&mut self) -> PacketId {
         self.in_flight += 1;
         self.in_flight_qos2 += 1;
         self.take_next(InFlight::AwaitingPubComp)
     }
 
-    /// Skips the next position: there is nothing to send.
+    /// Marks the next queue position as complete without sending anything.
     pub fn skip(&mut self) {
         self.take_next(InFlight::Done);
         self.trim();
@@ -198,8 +200,8 @@ impl Window {
         self.complete(id, |slot| slot == InFlight::AwaitingPubRec)
     }
 
-    /// Records that the PUBREC for `position` is durable. Returns the packet identifier of the
-    /// PUBREL to send.
+    /// Records that the client's PUBREC for `position` is committed to the log. Returns the packet
+    /// identifier of the PUBREL to send.
     pub fn on_received_committed(&mut self, position: Position) -> Option<PacketId> {
         let id = self.range.id(position);
         let (found, slot) = self.slot(id)?;

@@ -82,7 +82,8 @@ impl Stats {
         }
     }
 
-    /// Adds the logged problems and message drops to `observed`.
+    /// Returns the health report `observed`, extended by the problems and message drops logged on
+    /// this node.
     pub(super) fn health(&self, observed: Health) -> Health {
         let mut health = observed.with_log(&self.clients.health);
         health.queue_drops.add(self.peers.health.queue_drops());
@@ -145,7 +146,7 @@ pub(crate) struct ConnCounters {
 /// Totals over the shards that a node leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderTotals {
-    /// The number of shards.
+    /// The number of shards that this node leads.
     pub shards: usize,
     /// The number of sessions, connected or not.
     pub sessions: usize,

@@ -41,8 +41,8 @@ impl Gateway {
         }
     }
 
-    /// Adds the gateway's logged problems and message drops to the health that the routing layer
-    /// has observed.
+    /// Returns the health report `observed`, which comes from the routing layer, extended by the
+    /// problems and message drops that the gateway has logged.
     pub(crate) fn health(&self, observed: Health) -> Health {
         let mut health = self.shared.stats.health(observed);
         if self.is_stopping {
@@ -62,7 +62,7 @@ impl Gateway {
         self.shared.stats.on_replicated(self.shared.now.saturating_since(proposed_at));
     }
 
-    /// The filters of clean sessions, one for each subscription.
+    /// Iterates over the topic filters of the connected clean sessions, one for each subscription.
     pub fn clean_filters(&self) -> impl Iterator<Item = &TopicFilter> {
         self.conns.clients().flat_map(|(_, connected)| connected.subscriptions.keys())
     }
@@ -87,7 +87,7 @@ impl Gateway {
         self.sys.start(node, period, &mut self.shared);
     }
 
-    /// Whether a report is due. True once in each period.
+    /// Whether the `$SYS` statistics are due to be published. Returns true once in each period.
     pub fn take_report_due(&mut self) -> bool {
         self.sys.take_due()
     }

@@ -46,20 +46,21 @@ struct Schedule {
 }
 
 impl SysPublisher {
-    /// Schedules a report now, and then once every `period`.
+    /// Schedules the `$SYS` statistics to be published now, and then once every `period`.
     pub(super) fn start(&mut self, node: NodeId, period: Duration, shared: &mut Shared) {
         self.schedule = Some(Schedule { node, period, started_at: shared.now, is_due: false });
         shared.timers.set(TimerKind::Report, shared.now);
     }
 
-    /// Marks a report as due, and schedules the next one.
+    /// Marks the `$SYS` statistics as due to be published, and re-arms the timer for the next
+    /// period.
     pub(crate) fn on_timer(&mut self, shared: &mut Shared) {
         let Some(schedule) = &mut self.schedule else { return };
         schedule.is_due = true;
         shared.timers.set(TimerKind::Report, shared.now + schedule.period);
     }
 
-    /// Whether a report is due. True once in each period.
+    /// Whether the `$SYS` statistics are due to be published. Returns true once in each period.
     pub(super) fn take_due(&mut self) -> bool {
         self.schedule.as_mut().is_some_and(|schedule| std::mem::take(&mut schedule.is_due))
     }
@@ -142,7 +143,8 @@ impl SysPublisher {
         }
     }
 
-    /// Returns the seconds since the first report.
+    /// Returns the seconds since the periodic `$SYS` statistics were started, or 0 if they are
+    /// disabled.
     fn uptime_s(&self, now: Instant) -> u64 {
         self.schedule.as_ref().map_or(0, |schedule| now.saturating_since(schedule.started_at).as_secs())
     }
