@@ -24,12 +24,13 @@ use crate::wal::DiskSpace;
 
 /// Upper bound on the WAL overhead of one entry, beyond its strings and payload.
 pub(super) const ENTRY_BYTES: u64 = 256;
-/// Upper bounds on the client floor and the consumer floor (see the module diagram). Both fit in
-/// the WAL's preallocated reserve file, so that space is available even if another program has
-/// filled the disk.
+/// Upper bounds on the free space below which connects are refused: the first for clients in
+/// general, the second for clients that may have queued messages. Both amounts fit in the WAL's
+/// preallocated reserve file, so they are available even if another program has filled the disk.
 const CLIENT_FLOOR_BYTES_MAX: u64 = 512 << 10;
 const CONSUMER_FLOOR_BYTES_MAX: u64 = 32 << 10;
-/// The forwarding headroom is at least the reserve divided by this number.
+/// The disk space set aside for messages from federated peers is at least the WAL's reserve divided
+/// by this number.
 const HEADROOM_SHARE: u64 = 8;
 
 /// The free disk space for the WAL, and whether new data is being refused.
@@ -37,11 +38,12 @@ const HEADROOM_SHARE: u64 = 8;
 pub(super) struct DiskQuota {
     space: DiskSpace,
     is_short: bool,
-    /// Whether clients must leave forwarding headroom.
+    /// Whether some disk space is set aside for messages forwarded by federated peers.
     keeps_headroom: bool,
-    /// The largest entry admitted from a client. The headroom is at least as large. So if two full
-    /// nodes have messages queued for each other, the node that admitted the largest message has
-    /// headroom for any message of the other, and that queue drains.
+    /// The size of the largest entry admitted from a client. At least this much disk space is set
+    /// aside for messages from peers. This prevents a deadlock between two full nodes that have
+    /// messages queued for each other: the node with the larger value can accept any message from
+    /// the other.
     largest_bytes: u64,
 }
 
@@ -72,17 +74,19 @@ impl DiskQuota {
         Err(if left.has_margin() { None } else { self.start_refusing() })
     }
 
-    /// Makes clients leave forwarding headroom from now on.
+    /// From now on, sets aside some disk space for messages forwarded by federated peers.
     pub(super) fn keep_headroom(&mut self) {
         self.keeps_headroom = true;
     }
 
-    /// Whether `bytes` forwarded by a peer node fit above the reserve. They may use the headroom.
+    /// Whether `bytes` forwarded by a federated peer fit on the disk. They may use the space set
+    /// aside for peers, but not the WAL's reserve.
     pub(super) fn admits_forwarded(&self, bytes: u64, pending: u64) -> bool {
         self.keeps_headroom && self.space.less(pending).unreserved() >= bytes
     }
 
-    /// The forwarding headroom that must remain after a client has stored `bytes`.
+    /// The disk space that must remain free for messages from federated peers after a client has
+    /// stored `bytes`.
     fn headroom(&self, bytes: u64) -> u64 {
         if !self.keeps_headroom {
             return 0;
@@ -90,15 +94,16 @@ impl DiskQuota {
         (self.space.reserve / HEADROOM_SHARE).max(self.largest_bytes).max(bytes)
     }
 
-    /// The bytes available to clients that store no messages: connects, and deletions of retained
-    /// messages.
+    /// The disk space, in bytes, available for client requests that store no message: connects, and
+    /// deletions of retained messages. `pending` bytes are proposed but not yet written.
     pub(super) fn for_clients(&self, pending: u64) -> u64 {
         let floor = (self.space.reserve / 2).min(CLIENT_FLOOR_BYTES_MAX);
         self.space.less(pending).bytes.saturating_sub(floor)
     }
 
-    /// Whether there is space for `bytes` of work that frees space or is already in progress: a
-    /// consumer's connect, or entries that other members have accepted.
+    /// Whether there is disk space for `bytes` of work that frees space or is already in progress:
+    /// the CONNECT of a client with queued messages, or Raft entries that other members have
+    /// accepted.
     pub(super) fn has_space_to_continue(&self, bytes: u64, pending: u64) -> bool {
         let floor = (self.space.reserve / 16).min(CONSUMER_FLOOR_BYTES_MAX);
         self.space.less(pending).bytes.saturating_sub(bytes) >= floor

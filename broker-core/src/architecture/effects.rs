@@ -23,8 +23,8 @@ pub(super) fn dispatch_effects(effects: &mut Vec<Effect>, gateway: &mut Gateway)
                 gateway.deliver_volatile(session, &message, retain, &subscription_ids);
             }
             Effect::Bound(session) => gateway.set_ready(session.incarnation, SHARD),
-            // Evicted connections were already closed. The other effects concern gateway queues and
-            // other shards, which a standalone node does not have.
+            // Connections that were taken over are already closed. The other effects apply only to
+            // a cluster with several shards, not to a standalone node.
             Effect::Evicted { .. }
             | Effect::Unbound { .. }
             | Effect::HubReady(_)
@@ -56,7 +56,7 @@ pub(super) fn confirm_publish(
         Verdict::Accepted { matched } => accepted(*matched || live),
         Verdict::Duplicate => ReasonCode::Success,
         Verdict::RetainedFull => ReasonCode::QuotaExceeded,
-        // The requesting connection has lost its session and was already disconnected.
+        // The client's session has ended or been taken over, and its connection is already closed.
         _ => return,
     };
     if let Some(receipt) = receipt {
@@ -70,8 +70,8 @@ pub(super) struct SubscribeRequest {
     pub(super) filters: Vec<SubscribeTarget>,
 }
 
-/// Sends SUBACK, followed by the retained messages for a clean session's gateway-local
-/// subscriptions.
+/// Sends SUBACK, then the retained messages for the subscriptions that the gateway stores itself
+/// (the non-shared subscriptions of a clean session).
 pub(super) fn confirm_subscribe(
     state: &ShardState,
     receipt: Receipt,

@@ -89,8 +89,8 @@ pub trait Architecture {
     /// Applies committed entries, and delivers queued messages as far as flow control allows.
     fn advance(&mut self, gateway: &mut Gateway);
 
-    /// Runs work that is batched until the end of the event-loop turn. This may produce new
-    /// intents.
+    /// Runs work that is batched until the end of the event-loop turn. The gateway may have new
+    /// client requests to handle afterwards.
     fn advance_turn(&mut self, gateway: &mut Gateway) {
         let _ = gateway;
     }

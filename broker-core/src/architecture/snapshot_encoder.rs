@@ -11,18 +11,18 @@ use crate::shard::ShardSnapshotEncoder;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// The delay between two slices.
+/// The pause between two encoding steps, during which the node does other work.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// The maximum size of a slice, which takes less than a millisecond to encode.
+/// The maximum number of bytes encoded in one step, which takes less than a millisecond.
 const SLICE_BYTES_MAX: u64 = 128 << 10;
 
-/// A small state is still split into about this many slices. It could be encoded at once, but
-/// splitting makes every test exercise the interleaving with other work.
+/// The approximate number of steps in which a small state is encoded. One step would do, but with
+/// several, every test exercises the interleaving of encoding with other work.
 const SLICES: u64 = 8;
 const SLICE_BYTES_MIN: u64 = 128;
 
-/// An encoding in progress, which processes frozen shard states one after another.
+/// A snapshot that is being encoded incrementally from immutable copies of the shard states.
 #[derive(Debug)]
 pub(super) struct SnapshotEncoder {
     pending: VecDeque<(ShardId, ShardSnapshotEncoder)>,

@@ -25,20 +25,21 @@ const PAUSE: Duration = Duration::from_secs(2);
 const BYTES_PER_SECOND: u64 = 10 << 20;
 
 /// While the disk is full, a snapshot is taken at once when the log since the last snapshot exceeds
-/// the disk reserve divided by this number.
+/// the reserved disk space divided by this number.
 ///
-/// The WAL's space budget covers the next snapshot plus 25 %. That margin must hold this log, which
-/// is allocated in whole segments. If the log grew further, the snapshot might not fit, and without
-/// a snapshot no log space can be freed.
+/// The WAL sets aside the size of the next snapshot plus 25 %. The log, which is allocated in whole
+/// segments, must fit in that 25 %. Otherwise the snapshot might not fit, and without a snapshot no
+/// log space can be freed.
 const URGENT_SHARE: u64 = 16;
-/// While the disk is nearly full, a log smaller than the reserve divided by this number is not
-/// worth a snapshot.
+/// While the disk is nearly full, no snapshot is taken until the log reaches the reserved disk
+/// space divided by this number.
 const WORTHWHILE_SHARE: u64 = 32;
 
-/// A shorter log is not worth a snapshot: this is the usual segment size, and only whole segments
-/// are deleted.
+/// The minimum log size for a snapshot ahead of the configured threshold. It equals the usual WAL
+/// segment size, because only whole segments can be deleted.
 const LOG_BYTES_MIN: u64 = 16 << 20;
-/// The minimum ratio of log size to state size for an early snapshot.
+/// A snapshot is taken ahead of the configured threshold only if the log is at least this many
+/// times as large as the state.
 const LOG_PER_STATE: u64 = 4;
 
 /// The state of a node's snapshot policy.
@@ -51,13 +52,14 @@ pub(super) struct SnapshotPolicy {
     last_state_bytes: u64,
     is_pending: bool,
     was_discarded: bool,
-    /// Whether a second snapshot is needed to free space. Records are deleted only up to the older
-    /// of the last two snapshots, which predates the full disk.
+    /// Whether a second snapshot is needed to free disk space. WAL records are deleted only up to
+    /// the older of the last two snapshots, so one snapshot does not free the records that it
+    /// covers.
     wants_another: bool,
-    /// Whether a no-op record was written to enable that second snapshot.
+    /// Whether a no-op WAL record was written so that the snapshot in `wants_another` can be taken.
     for_another: bool,
-    /// When the last snapshot finished. Set at the end of that event-loop turn, and `None` until
-    /// then.
+    /// When the last snapshot finished. `None` from its completion until the next call of `is_due`,
+    /// which supplies the time.
     ended_at: Option<Instant>,
 }
 
@@ -98,8 +100,9 @@ impl SnapshotPolicy {
         }
         let space = disk_quota.space();
         if disk_quota.is_short() || self.was_discarded {
-            // Snapshot before consumers' progress records use up the space that it needs, or once
-            // the state has halved, to reclaim that space soon.
+            // Take a snapshot before the log of client acknowledgements uses up the disk space that
+            // the snapshot needs. Also take one when the state has halved, to reclaim disk space
+            // soon.
             let is_urgent =
                 log_bytes * URGENT_SHARE > space.reserve || 2 * self.cost(state_bytes()) < self.last_bytes;
             return (is_urgent && !self.was_discarded) || now.saturating_since(ended_at) >= self.pause();
@@ -117,14 +120,16 @@ impl SnapshotPolicy {
         PAUSE + Duration::from_secs(self.last_bytes / BYTES_PER_SECOND)
     }
 
-    /// Returns when to check again, if a snapshot can become due through time alone.
+    /// Returns when the pause between snapshots ends, if the node is short of disk space and is
+    /// waiting to take the next snapshot.
     pub(super) fn next_check_at(&self, disk_quota: &DiskQuota, now: Instant) -> Option<Instant> {
         let waits = !self.is_pending && (disk_quota.is_short() || self.was_discarded);
         self.ended_at.filter(|_| waits).map(|ended_at| ended_at + self.pause()).filter(|at| *at > now)
     }
 
-    /// Whether to write a no-op record so that a second snapshot can be taken. Without it, obsolete
-    /// records would occupy the disk for as long as all new data is refused.
+    /// Whether to append a no-op WAL record, because a snapshot needs at least one new record. A
+    /// full disk accepts no client data, so the second snapshot, which allows old records to be
+    /// deleted, would otherwise never be taken.
     pub(super) fn needs_record(&mut self, log_bytes: u64, disk_quota: &DiskQuota, now: Instant) -> bool {
         let is_over = !self.is_pending
             && !self.for_another

@@ -13,7 +13,7 @@ use std::rc::Rc;
 pub(super) enum SubscribeTarget {
     /// Refused without a log entry.
     Refused(ReasonCode),
-    /// Handled by the shard's state machine.
+    /// A durable session's subscription or a shared subscription, added through the shard's log.
     Shard,
     /// A clean session's subscription, handled by the gateway.
     Hub(TopicFilter, SubscriptionOptions),
@@ -24,7 +24,7 @@ pub(super) enum SubscribeTarget {
 pub(super) enum UnsubscribeTarget {
     /// Refused without a log entry.
     Refused(ReasonCode),
-    /// Handled by the shard's state machine.
+    /// A durable session's subscription or a shared subscription, removed through the shard's log.
     Shard,
     /// A clean session's subscription, handled by the gateway.
     Hub(TopicFilter),
@@ -35,13 +35,13 @@ pub(super) enum UnsubscribeTarget {
 pub(super) enum Ticket {
     /// No action.
     Silent,
-    /// Allow the next tick entry to be proposed.
+    /// Allow the next `Op::Tick`, the entry that advances the shard's clock, to be proposed.
     Tick,
     /// Count one `$SYS` report message as committed.
     Report,
     /// Close the connection, if the client is waiting for that after DISCONNECT.
     Close { receipt: Option<Receipt> },
-    /// Send PUBREL if one is pending, and resume delivery.
+    /// Send PUBREL if `receipt` is set, and resume delivering the session's queued messages.
     Progress { session: Incarnation, receipt: Option<Receipt> },
     /// Deliver and acknowledge a logged publish.
     Publish { conn: ConnId, receipt: Option<Receipt> },
@@ -60,7 +60,7 @@ pub(super) enum Ticket {
 }
 
 impl Ticket {
-    /// Returns the connection that counts this ticket among its uncommitted packets, if any.
+    /// Returns the connection whose later packets must wait for this entry to commit, if any.
     pub(super) fn ordered_connection(&self) -> Option<ConnId> {
         match self {
             Ticket::Publish { conn, .. } | Ticket::Volatile { conn, .. } => Some(*conn),

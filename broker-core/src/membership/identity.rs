@@ -12,16 +12,18 @@ use super::Introduction;
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// The reserved node ID under which the identity is replicated and stored. No member can have it.
+/// The reserved node ID under which the cluster ID is replicated and stored. No member can have
+/// this node ID.
 pub(crate) const IDENTITY_SLOT: NodeId = NodeId(u32::MAX);
 
-/// The identity of a cluster. Each variant is decided by exactly one entry of the meta group.
+/// The random ID of a cluster. The variant tells when the ID was chosen: at founding, or during an
+/// upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ClusterId {
-    /// Decided by the first entry of the meta group.
+    /// An ID chosen when the cluster was founded, in the first entry of the membership log.
     Founded(u64),
-    /// Decided by the entry that raised the cluster to feature level 3, if an older binary founded
-    /// it.
+    /// An ID chosen during the upgrade to feature level 3, for a cluster that an older binary
+    /// founded without an ID.
     Upgraded(u64),
 }
 
@@ -32,9 +34,9 @@ impl ClusterId {
         number
     }
 
-    /// Whether the two identities prove that there are two clusters. Different variants prove
-    /// nothing: a member that never applied the meta group's first entry may have the `Upgraded`
-    /// identity while its peers have the `Founded` one.
+    /// Whether the two IDs certainly belong to different clusters. A `Founded` and an `Upgraded` ID
+    /// never conflict: one cluster can have both, if a member never applied the first entry of the
+    /// membership log.
     pub(crate) fn conflicts_with(self, other: ClusterId) -> bool {
         std::mem::discriminant(&self) == std::mem::discriminant(&other) && self != other
     }
@@ -45,8 +47,8 @@ impl ClusterId {
 pub(crate) enum Affiliation {
     /// The data directory belongs to this cluster.
     Member(ClusterId),
-    /// The data directory was empty when the member `by` reported that this node once had different
-    /// data. It must never be used to found a cluster or to vote.
+    /// This node started with an empty data directory, but member `by` reported that the node once
+    /// had data. The directory must never be used to found a cluster or to vote.
     Fenced { by: NodeId },
 }
 

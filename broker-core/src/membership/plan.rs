@@ -100,7 +100,7 @@ impl<'a> Plan<'a> {
         }
         let holders =
             self.preference[&group].iter().copied().filter(|node| assignment.replicas.contains(node));
-        // Among equals `max_by_key` takes the last, which the group prefers least.
+        // On a tie, `max_by_key` returns the last node, which is the group's least preferred.
         let from = holders.filter(|node| is_eligible(*node)).max_by_key(|node| {
             (self.shares_domain(*node, &assignment.replicas, Some(*node)), self.relative_load(*node))
         })?;
@@ -117,8 +117,9 @@ impl<'a> Plan<'a> {
 
     /// Moves a replica from a node above its fair share to a node below it.
     ///
-    /// Groups that prefer the target node on the ring are tried first. Each move makes the
-    /// distribution more even, so balancing terminates, and no node is filled beyond its share.
+    /// Raft groups that consistent hashing would place on the target node are tried first. Each
+    /// move makes the distribution more even, so balancing terminates, and no node is filled beyond
+    /// its share.
     fn balance(&self) -> Option<MetaOp> {
         let mut by_load: Vec<NodeId> = self.directory.serving().map(|(node, _)| node).collect();
         by_load.sort_by_key(|node| self.relative_load(*node));
@@ -127,8 +128,8 @@ impl<'a> Plan<'a> {
         preferred.or_else(|| underloaded().find_map(|to| self.moves_to(to, false).next()))
     }
 
-    /// The possible moves to `to` from nodes above their fair share. If `preferred` is set, only of
-    /// groups that prefer `to` on the ring.
+    /// The possible replica moves to node `to` from nodes above their fair share. If `preferred` is
+    /// set, considers only the Raft groups that consistent hashing would place on `to`.
     fn moves_to(&self, to: NodeId, preferred: bool) -> impl Iterator<Item = MetaOp> {
         let wanted = self.wanted();
         self.preference.iter().filter_map(move |(group, preference)| {

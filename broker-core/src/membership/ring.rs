@@ -25,8 +25,8 @@ impl Default for Weight {
 /// The parameters that place a node on the ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RingParams {
-    /// The node ID from which the virtual nodes are hashed: the node's own, or that of the node it
-    /// replaced.
+    /// The node ID that is hashed to compute this node's ring positions: its own ID, or the ID of
+    /// the node that it replaced.
     pub seat: NodeId,
     /// The node's weight, which determines its number of virtual nodes.
     pub weight: Weight,

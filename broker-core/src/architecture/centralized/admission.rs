@@ -39,7 +39,8 @@ impl Centralized {
         self.disk_quota.set(space).into_iter().for_each(|event| gateway.event(event));
     }
 
-    /// Makes clients leave space for the messages that other nodes forward.
+    /// Sets aside some disk space for messages forwarded by federated peers, which local clients
+    /// may not use.
     pub(in crate::architecture) fn keep_forwarding_headroom(&mut self) {
         self.disk_quota.keep_headroom();
     }
@@ -71,12 +72,13 @@ impl Centralized {
         }
     }
 
-    /// Whether there is disk space for work that is already in progress.
+    /// Whether there is disk space for a step of an operation that has already begun, such as a
+    /// session migration. This can be true even while new messages are refused.
     pub(in crate::architecture) fn has_space_to_continue(&self) -> bool {
         self.disk_quota.has_space_to_continue(2 * ENTRY_BYTES, self.group.unwritten_bytes())
     }
 
-    /// Whether there is disk space for a client's attach, including its will and its later detach.
+    /// Whether there is disk space to log a client's CONNECT, its will and its later disconnect.
     pub(super) fn may_attach(&self, attach: &Attach) -> bool {
         let will = attach.will.as_ref().map_or(0, |will| will.message.size());
         let (bytes, pending) = (will + 2 * ENTRY_BYTES, self.group.unwritten_bytes());

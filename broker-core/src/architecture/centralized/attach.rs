@@ -2,8 +2,8 @@
 //!
 //! An *attach* is the log entry that binds a connection to its session, and a *detach* ends that
 //! binding. A will is valid only if its CONNECT is accepted. If the connection has closed by the
-//! time its attach commits, the following detach discards the will. A later attach of the same
-//! client must not be logged between the two, because that takeover would publish the will. Such an
+//! time its attach commits, the detach that follows discards the will. A second attach of the same
+//! client, logged before that detach, would take over the session and publish the will. The second
 //! attach is therefore deferred.
 
 use super::{Centralized, SHARD, Ticket};
@@ -18,19 +18,22 @@ use crate::shard::{Attach, Claim, Op, Verdict};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 
-/// Uncommitted attaches with a will, and the attaches that are deferred behind them.
+/// Tracks uncommitted CONNECTs that have a will, and the later CONNECTs of the same clients, which
+/// must wait for them.
 #[derive(Default)]
 pub(super) struct PendingWills {
-    /// The client identifier of each connection whose uncommitted attach has a will.
+    /// The client identifier of each connection whose CONNECT has a will and is not committed yet.
     clients: BTreeMap<ConnId, ByteString>,
-    /// The deferred attaches of each of these clients, in order.
+    /// For each client with an uncommitted CONNECT that has a will, the later CONNECTs that wait
+    /// for it, in order.
     deferred: BTreeMap<ByteString, Vec<(Receipt, Claim, Box<Attach>)>>,
-    /// Clients whose attach with a will has committed, so that their deferred attaches may proceed.
+    /// Clients whose CONNECT with a will has committed, so that their later CONNECTs may proceed.
     committed: Vec<ByteString>,
 }
 
 impl Centralized {
-    /// Proposes an attach, or defers it behind an uncommitted will of the same client.
+    /// Proposes the log entry for a CONNECT. Defers it if the same client has an earlier,
+    /// uncommitted CONNECT with a will.
     pub(super) fn on_attach(
         &mut self,
         receipt: Receipt,
@@ -42,7 +45,7 @@ impl Centralized {
         if let Some(deferred) = self.pending_wills.deferred.get_mut(&attach.client_id) {
             return deferred.push((receipt, claim, attach));
         }
-        // The connection may have been refused while it was deferred.
+        // Drop the will if the connection was refused or closed while its CONNECT was waiting.
         attach.will.take_if(|_| !gateway.is_attaching(conn));
         if attach.will.is_some() {
             gateway.set_will_in_doubt(conn, true);
@@ -57,11 +60,11 @@ impl Centralized {
         self.propose_connection(gateway, op, Ticket::Attach { receipt }, true);
     }
 
-    /// Proposes the deferred attaches whose predecessor has committed. Returns false if no client
-    /// was unblocked.
+    /// Proposes the CONNECTs that waited for an earlier CONNECT of the same client to commit.
+    /// Returns false if no client was unblocked.
     pub(super) fn release_attaches(&mut self, gateway: &mut Gateway) -> bool {
-        // Wait while the gateway has queued intents: one of them may be the detach that discards
-        // the will.
+        // Wait while the gateway has unprocessed client requests: one of them may be the disconnect
+        // that discards the earlier connection's will.
         if self.pending_wills.committed.is_empty() || gateway.has_intents() {
             return false;
         }
@@ -74,7 +77,8 @@ impl Centralized {
         true
     }
 
-    /// Sends CONNACK for a committed attach, accepting or refusing the client.
+    /// Sends the CONNACK that accepts or refuses a client, once its CONNECT's log entry has
+    /// committed.
     pub(super) fn confirm_attach(
         &mut self,
         receipt: Receipt,

@@ -8,8 +8,9 @@ use crate::replication::Receipt;
 use crate::shard::{Detach, Entry, Op};
 
 impl Centralized {
-    /// Proposes an attach or detach. If it leaves no durable state and no earlier entry is waiting
-    /// for the disk, it is applied immediately and written with a later batch.
+    /// Proposes the log entry for a client's connect or disconnect. If the entry leaves no durable
+    /// state and no earlier entry is waiting for the disk, it is applied immediately and written
+    /// with a later batch.
     pub(super) fn propose_connection(&mut self, gateway: &Gateway, op: Op, ticket: Ticket, urgent: bool) {
         if self.group.is_settled() && self.state.allows_lazy_commit(&op, gateway.wall()) {
             self.last_entry_at = gateway.now();
@@ -19,10 +20,10 @@ impl Centralized {
         }
     }
 
-    /// Proposes a detach. After DISCONNECT, the socket stays open until the detach commits only if
-    /// the client relies on it: to discard its will, to change its session expiry, or to get
-    /// responses to earlier packets. Otherwise the entry is written lazily; if it is lost, recovery
-    /// treats the session as connected until the crash.
+    /// Proposes the log entry that ends a connection. After DISCONNECT, the socket stays open until
+    /// the entry commits only if the client relies on the entry: to discard its will, to change its
+    /// session expiry, or to get responses to earlier packets. Otherwise the entry is written with
+    /// a later batch; if it is lost, recovery treats the session as connected until the crash.
     pub(super) fn end_connection(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &mut Gateway) {
         let session = self.state.session(detach.session.incarnation);
         let changes = detach.expiry_s.is_some() || session.is_none_or(|session| session.will.is_some());

@@ -36,9 +36,9 @@ use admission::DISK_FULL;
 use attach::PendingWills;
 use std::rc::Rc;
 
-/// The interval of heartbeat entries in the log while a session expiry or will delay depends on
-/// when a connection ends. Recovery assumes that a crash happened within `ALIVE_INTERVAL` of the
-/// last entry, so this interval must be shorter.
+/// How often a no-op entry records that the node is still running, while a connected client has a
+/// session expiry or will delay. Recovery assumes that a crash happened within `ALIVE_INTERVAL` of
+/// the last entry, so this period must be shorter.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
 
 /// The state that a standalone node has recovered from its disk.
@@ -64,7 +64,8 @@ pub struct Centralized {
     effects: Vec<Effect>,
     /// The wall-clock offset most recently proposed to the log.
     clock: ClockOffset,
-    /// A round-robin counter that picks shared subscription members for unlogged messages.
+    /// A round-robin counter that picks the receiving member of a shared subscription, for messages
+    /// that bypass the log.
     rotation: u64,
     last_entry_at: Instant,
     tick_proposed: bool,
@@ -124,9 +125,9 @@ impl Centralized {
         }
     }
 
-    /// Logs the start of a new process, which ends the previous process's connections and applies
-    /// `limits`. Also raises the feature level to this build's highest, since there are no peers to
-    /// stay compatible with.
+    /// Appends the log entry that marks a process start, which ends the previous process's
+    /// connections and applies `limits`. Also raises the feature level to this build's highest,
+    /// since there are no peers to stay compatible with.
     pub fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
         self.propose(gateway, Op::Boot(limits), Ticket::Silent, true);
         if self.state.level() < self.max_level {
@@ -137,7 +138,8 @@ impl Centralized {
         }
     }
 
-    /// Compares the wall clock with shard time, and logs a clock step if there is one.
+    /// If the system clock has jumped relative to the shard's monotonic clock, appends a log entry
+    /// with the new offset between them.
     pub fn set_wall(&mut self, wall: WallTime, gateway: &Gateway) {
         let offset = ClockOffset::between(wall, gateway.wall());
         if self.max_level >= FeatureLevel::OWNED_SESSIONS && offset.is_step_from(self.clock) {
@@ -221,8 +223,9 @@ impl Centralized {
         self.advance(gateway);
     }
 
-    /// Proposes a tick entry if an expiry is due or a heartbeat entry is needed, and closes
-    /// connections if the disk has stalled.
+    /// Proposes `Op::Tick` if an expiry is due, or to record in the log that the node is still
+    /// running. If WAL writes have stalled for too long, closes the connections that have a session
+    /// expiry or will delay.
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         let due = self.state.next_deadline().is_some_and(|at| at <= gateway.wall());
         let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
@@ -238,9 +241,9 @@ impl Centralized {
         }
     }
 
-    /// While the disk is stalled, returns when to close the connections whose end starts a session
-    /// expiry or will delay. Crash recovery would treat them as closed at that time, so they must
-    /// not stay open longer.
+    /// If WAL writes are stalled, returns when to close the connections whose disconnect would
+    /// start a session expiry or will delay timer. After a crash, recovery would assume that they
+    /// closed at that time, so they must not stay open longer.
     fn stall_ends(&self) -> Option<Instant> {
         let stalled = self.group.stalled_since().filter(|_| self.state.timed_sessions().len() > 0)?;
         Some(stalled + ALIVE_INTERVAL)
@@ -254,8 +257,8 @@ impl Centralized {
             self.on_commit(commit.ticket, verdict, commit.committed, &mut effects, gateway);
             self.effects = effects;
         }
-        // With asynchronous durability, the attaches just proposed are already committed, so apply
-        // them too.
+        // With asynchronous durability, the deferred CONNECTs commit as soon as they are proposed,
+        // so apply them too.
         if self.release_attaches(gateway) {
             self.advance(gateway);
         }
@@ -325,8 +328,9 @@ impl Centralized {
             let op = Op::Publish(Publish { session, inbound, message });
             self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
         } else if !gateway.keeps_order(conn, &message) {
-            // This publish would overtake a refused one, so the gateway is closing the connection.
-            // The client sends the message again on its next connection.
+            // An earlier publish on this connection was refused, and accepting this one would
+            // reorder them. The gateway closes the connection, and the client resends after it
+            // reconnects.
         } else if gateway.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
             self.group.propose_barrier(Ticket::Volatile { conn, receipt, message });
@@ -416,8 +420,8 @@ impl Centralized {
         }
     }
 
-    /// Handles a committed entry: responds to the client that caused it, and delivers its effects
-    /// to other clients.
+    /// Handles a committed entry: responds to the client that caused it, and delivers the resulting
+    /// messages and events.
     fn on_commit(
         &mut self,
         ticket: Ticket,
@@ -448,7 +452,8 @@ impl Centralized {
                 if let Some(receipt) = receipt {
                     gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
                 }
-                // Committed progress moves the send limit forward, so more messages may be sent.
+                // The client's delivery progress is committed, so more queued messages may be sent
+                // to it.
                 gateway.set_ready(session, SHARD);
             }
             (Ticket::Answer { receipt, reason, unless_taken }, _) => {
@@ -478,7 +483,8 @@ impl Centralized {
             (Ticket::Unsubscribe { receipt, filters }, Some(Verdict::Unsubscribed(existed))) => {
                 effects::confirm_unsubscribe(receipt, committed, filters, existed, gateway);
             }
-            // The requesting connection has lost its session and was already disconnected.
+            // The client's session has ended or been taken over, and its connection is already
+            // closed.
             (Ticket::Publish { .. } | Ticket::Release { .. } | Ticket::Unsubscribe { .. }, _) => {}
         }
         effects::dispatch_effects(effects, gateway);

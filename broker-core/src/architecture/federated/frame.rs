@@ -20,9 +20,9 @@ const VERSION: u8 = 32;
 pub(super) enum Frame {
     /// The sender starts or restarts the handshake.
     Hello(Hello),
-    /// A chunk of the MQTT byte stream. `to` is the link generation from the recipient's [`Hello`].
-    /// For flow control, `taken` is the number of the recipient's bytes that the sender has
-    /// consumed since its last report.
+    /// A chunk of the MQTT byte stream. `to` is the handshake counter from the recipient's
+    /// [`Hello`], so that chunks from before a reconnect can be dropped. For flow control, `taken`
+    /// is the number of the recipient's bytes that the sender has consumed since its last report.
     Packets { to: u64, taken: u64 },
     /// The topic filters that the sender's clients have added (`begun`) and removed (`ended`). If
     /// `all` is set, `begun` is the complete list.
@@ -37,12 +37,13 @@ pub(super) enum Frame {
     Answers { number: u64, client_id: ByteString, answer: MigrationResponse },
     /// A chunk of the requested session.
     Gives { number: u64, client_id: ByteString, session_chunk: SessionChunk },
-    /// Acknowledges that the latest chunk is persisted.
+    /// Acknowledges that the latest session chunk of migration request `number` is persisted.
     Has { number: u64 },
     /// Cancels migration request `number`.
     Declines { number: u64 },
-    /// Node `requester` has received the session that it requested from `holder`. The sender knows
-    /// the updated subscriptions of `requester`, so it now routes the session's messages there.
+    /// The session that node `requester` requested from node `holder` has arrived. The sender of
+    /// this frame knows the updated subscriptions of `requester`, so it now routes the session's
+    /// messages there.
     Settled { requester: NodeId, holder: NodeId, number: u64 },
     /// The migration is complete: the sender holds nothing more of the session.
     Moved { number: u64 },
@@ -51,7 +52,8 @@ pub(super) enum Frame {
 /// The handshake message of a federation link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
-    /// The sender's link generation, which increases with each handshake since its process started.
+    /// The sender's link generation: the number of handshakes that it has started with the
+    /// recipient since its process started.
     pub(super) end: u64,
     /// The maximum number of in-flight QoS 1 and 2 messages that the sender accepts.
     pub(super) receive_max: u16,

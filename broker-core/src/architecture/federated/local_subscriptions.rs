@@ -70,7 +70,8 @@ impl LocalSubscriptions {
         self.touched.insert(filter);
     }
 
-    /// Takes the changes to advertise, if there are any.
+    /// Returns the filters added and removed since the last call, and marks them as advertised to
+    /// peers. `None` if nothing has changed.
     pub(super) fn changes(&mut self) -> Option<Changes> {
         let mut changes = Changes { begun: Vec::new(), ended: Vec::new() };
         for filter in std::mem::take(&mut self.touched) {

@@ -36,7 +36,8 @@ impl Federated {
         self.federation.policy == RoutingPolicy::Routes
     }
 
-    /// Returns a claim for the user who owns the local session of `client_id`.
+    /// Returns the identity of the user who owns the local session of `client_id`, for use in a
+    /// migration request. The user is anonymous if there is no such session.
     pub(super) fn owner_of(&self, client_id: &str) -> Claim {
         let state = self.local.shard_state();
         let owner = state.session_of(client_id).and_then(|session| state.owner(session.incarnation));
@@ -51,8 +52,8 @@ impl Federated {
         self.retry_deferred_requests(gateway);
     }
 
-    /// Aborts the migrations to and from a disconnected peer. They are requested again when the
-    /// link is back.
+    /// Aborts the session migrations to and from a disconnected peer. The sessions are requested
+    /// again when the peer reconnects.
     pub(super) fn abort_migrations(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let migrations = &mut self.migrations;
         for (_, known) in migrations.remote_sessions.iter_mut().filter(|((node, _), _)| *node == peer) {
@@ -75,7 +76,7 @@ impl Federated {
     /// Whether `output` reports the end of a session that continues at another node.
     pub(super) fn is_migrated_session_end(&mut self, output: &Output) -> bool {
         let Output::Event(Event::SessionEnded { client_id, .. }) = output else { return false };
-        // The session has ended, so drop the migration requests that were waiting for a link.
+        // The session has ended, so drop its unsent migration requests to unreachable peers.
         for peer in self.links.keys() {
             let key = (*peer, client_id.clone());
             if self.migrations.remote_sessions.get(&key).is_some_and(|known| known.asked.is_none()) {

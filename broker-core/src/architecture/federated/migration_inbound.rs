@@ -60,8 +60,8 @@ impl Federated {
         self.migrations.pending_connects.insert(number, connect);
     }
 
-    /// Repeats the outstanding migration requests to a peer, for clients whose sessions are on this
-    /// node.
+    /// Sends `peer` the session migration requests that were postponed or interrupted while it was
+    /// unreachable. Skips clients that no longer have a session on this node.
     pub(super) fn resend_migration_requests(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let open = self
             .migrations
@@ -247,8 +247,8 @@ impl Federated {
         }
     }
 
-    /// Withdraws a migration request whose client will not be accepted. Transfers that have started
-    /// continue.
+    /// Cancels migration request `number`, because its client was refused or has disconnected. A
+    /// peer that has already started to send the session continues.
     fn withdraw(&mut self, number: u64, gateway: &mut Gateway) {
         let Migrations { remote_sessions, inbound, .. } = &mut self.migrations;
         let is_open = |(node, _): &(NodeId, ByteString), known: &mut RemoteSession| {
@@ -282,9 +282,9 @@ impl Federated {
         }
     }
 
-    /// Sends `Settled` for each session that has migrated here. The frame follows this node's
-    /// subscription updates on each link, so a peer that receives it already routes the session's
-    /// messages here.
+    /// Tells the peers, with a `Settled` frame, about each session that has just migrated to this
+    /// node. The frame is sent after this node's subscription updates, so a peer that receives the
+    /// frame already routes the session's messages here.
     pub(super) fn send_settled(&mut self, out: &mut Vec<Output>) {
         for (holder, number) in std::mem::take(&mut self.migrations.settled) {
             let frame = Frame::Settled { requester: self.own, holder, number }.encode(&[]);
@@ -294,8 +294,9 @@ impl Federated {
         }
     }
 
-    /// Resends `Settled` to a reconnected peer for each session that has arrived but is still
-    /// catching up.
+    /// Repeats to a reconnected peer the `Settled` frames, which announce that a session has moved
+    /// to this node. Covers each migration that is still receiving late messages from its source
+    /// node.
     pub(super) fn resend_settled(&self, peer: NodeId, gateway: &mut Gateway) {
         for ((holder, number), _) in
             self.migrations.inbound.iter().filter(|(_, inbound)| inbound.is_transferred)

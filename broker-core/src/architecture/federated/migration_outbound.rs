@@ -31,7 +31,7 @@ impl Federated {
         let is_sending =
             self.migrations.outbound.values().any(|one| one.has_unacked_chunk(&request.client_id));
         if is_attaching || is_sending || self.is_migrating_in(&request.client_id) {
-            // Defer the request until the session's location is no longer in flux.
+            // The session is being connected or transferred right now, so retry the request later.
             return self.migrations.deferred_requests.push((peer, request));
         }
         let MigrationRequest { number, client_id, claim, clean, late } = request;
@@ -113,20 +113,22 @@ impl Federated {
         outbound.written = Some(self.local.proposed());
     }
 
-    /// Handles `Settled` from a peer. If this node is not the session's old holder, it passes the
-    /// notice on to the holder.
+    /// Handles a `Settled` frame: node `from` now routes a migrating session's messages to
+    /// `requester`. If this node is not `holder`, the migration's source node, it queues its own
+    /// `Settled` frame for `holder`.
     pub(super) fn on_settled(&mut self, from: NodeId, requester: NodeId, holder: NodeId, number: u64) {
         if holder != self.own {
             return self.note_settled(requester, holder, number);
         }
         let Some(outbound) = self.migrations.outbound.get_mut(&(requester, number)) else { return };
-        // Messages that the peer forwarded earlier may not be in the session's queue yet, so count
-        // the peer as settled only once all records proposed so far are applied.
+        // Messages that the peer forwarded earlier may not be in the session's queue yet. So record
+        // that the peer routes to the new node only once all WAL records proposed so far are
+        // applied.
         let written = self.local.proposed();
         outbound.settling.push((from, written));
         if from == requester {
-            // This node now routes to the requester too, because the requester sent its
-            // subscriptions before this frame.
+            // The requesting node sent the session's subscriptions before this frame, so this node
+            // also routes the session's messages there by now.
             outbound.settling.push((self.own, written));
         }
     }
@@ -143,8 +145,9 @@ impl Federated {
         self.migrations.notices.push(Notice { requester, holder, number, written, behind: None });
     }
 
-    /// Sends each pending `Settled` notice, once all messages queued earlier for the session's old
-    /// holder are sent.
+    /// Tells the source node of each migration, with a `Settled` frame, that this node now routes
+    /// to the session's new node. Each frame waits until the messages queued earlier for the source
+    /// node are sent.
     pub(super) fn send_settled_notices(&mut self, out: &mut Vec<Output>, gateway: &Gateway) {
         for mut notice in std::mem::take(&mut self.migrations.notices) {
             if notice.behind.is_none() && self.local.has_applied(notice.written) {
@@ -255,7 +258,8 @@ impl Federated {
     }
 }
 
-/// Ends a session and its placeholder connection, by injecting DISCONNECT with expiry 0.
+/// Ends a session by injecting DISCONNECT with session expiry 0 into `conn`, the internal
+/// connection that occupies the session during its migration.
 fn end_session(conn: ConnId, gateway: &mut Gateway) {
     let mut disconnect = Disconnect::new(ReasonCode::NORMAL_DISCONNECTION);
     disconnect.properties.session_expiry_s = Some(0);

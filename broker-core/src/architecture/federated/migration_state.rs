@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// A request for the session of a client that has connected to another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MigrationRequest {
-    /// The request number. It increases within one boot epoch of the requesting node.
+    /// The ID of this request. IDs increase until the requesting node restarts.
     pub(super) number: u64,
     pub(super) client_id: ByteString,
     /// The user that the client has connected as.
@@ -40,10 +40,11 @@ pub(super) enum MigrationResponse {
 pub(super) struct SessionChunk {
     /// The session expiry interval in seconds.
     pub(super) expiry_s: u32,
-    /// The sender's shard time, to which the expiry times in the chunk refer.
+    /// The time on the sending node's clock, to which the expiry times in the chunk refer.
     pub(super) at: WallTime,
     pub(super) moved: MigrationChunk,
-    /// Whether this chunk completes the initial transfer, so that the client can be accepted.
+    /// Whether this chunk ends the session's queue and carries its subscriptions, so that the
+    /// receiving node can send CONNACK.
     pub(super) is_transferred: bool,
 }
 
@@ -53,15 +54,15 @@ pub(super) struct RemoteSession {
     /// The user that the client has connected as on this node.
     pub(super) claim: Claim,
     pub(super) clean: bool,
-    /// The number of the outstanding request, or `None` if it must be repeated when the link is
-    /// back.
+    /// The ID of the unanswered migration request, or `None` if the request must be sent again when
+    /// the peer reconnects.
     pub(super) asked: Option<u64>,
 }
 
 /// The state of all session migrations on this node.
 #[derive(Debug, Default)]
 pub(super) struct Migrations {
-    /// The number of the last request sent.
+    /// The ID of the last session migration request that this node sent.
     pub(super) last: u64,
     /// CONNECTs that wait for responses from peers, by request number.
     pub(super) pending_connects: BTreeMap<u64, PendingConnect>,
@@ -72,12 +73,14 @@ pub(super) struct Migrations {
     pub(super) outbound: BTreeMap<(NodeId, u64), OutboundMigration>,
     /// Clients whose sessions have migrated away. Ending the local copy emits no event.
     pub(super) migrated_away: BTreeSet<ByteString>,
-    /// Completed initial transfers to announce with `Settled` in this event-loop turn.
+    /// The source node and request number of each session that has just migrated here. The peers
+    /// are told in this event-loop turn, with a `Settled` frame.
     pub(super) settled: Vec<(NodeId, u64)>,
     /// Requests from peers that are deferred, for example because the session is still migrating
     /// here.
     pub(super) deferred_requests: Vec<(NodeId, MigrationRequest)>,
-    /// `Settled` notices that wait until earlier messages for their recipient are sent.
+    /// Unsent `Settled` frames, which tell a migration's source node that this node routes to the
+    /// new node. Each waits until the earlier messages for its recipient are sent.
     pub(super) notices: Vec<Notice>,
 }
 
@@ -100,9 +103,11 @@ pub(super) struct InboundMigration {
     pub(super) chunks: VecDeque<SessionChunk>,
     /// The WAL record that stores the first chunk in `chunks`, once it is proposed.
     pub(super) written: Option<Lsn>,
-    /// Whether the initial transfer is persisted, so that the client can be accepted.
+    /// Whether the session's queue and subscriptions are persisted here, so that CONNACK can be
+    /// sent.
     pub(super) is_transferred: bool,
-    /// Whether the peer has sent all chunks, including catch-up messages.
+    /// Whether the peer has sent all chunks, including messages that reached it during the
+    /// migration.
     pub(super) is_complete: bool,
 }
 
@@ -113,15 +118,17 @@ pub(super) struct OutboundMigration {
     /// The placeholder connection that holds the session during the migration.
     pub(super) conn: ConnId,
     pub(super) stage: OutboundStage,
-    /// Whether the client was last connected here, and its session was not already migrating to
-    /// another node. Only then are its unreleased QoS 2 packet identifiers known to be current.
+    /// Whether the client's most recent connection was to this node, and its session was not
+    /// already migrating elsewhere. Only then is this node's list of QoS 2 publishes awaiting
+    /// PUBREL known to be up to date.
     pub(super) was_last: bool,
     /// The WAL record of the last migration step. The next step waits until it is applied.
     pub(super) written: Option<Lsn>,
-    /// The nodes that now route the client's messages to its new node, each with the queue's tail
-    /// position at that moment.
+    /// The nodes that now route the client's messages to its new node, each with the tail position
+    /// of the session's queue when this node learned of the switch.
     pub(super) settled: BTreeMap<NodeId, Position>,
-    /// Nodes that move to `settled` once the given WAL record is applied.
+    /// Nodes that have reported that they route the client's messages to its new node. Each is
+    /// added to the `settled` map once the given WAL record is applied.
     pub(super) settling: Vec<(NodeId, Lsn)>,
 }
 
@@ -136,17 +143,18 @@ impl OutboundMigration {
     }
 }
 
-/// A pending `Settled` frame, which informs a session's old holder that this node routes to the new
-/// node.
+/// An unsent `Settled` frame. It tells `holder`, the source node of a session migration, that this
+/// node now routes the session's messages to `requester`.
 #[derive(Debug)]
 pub(super) struct Notice {
     pub(super) requester: NodeId,
     pub(super) holder: NodeId,
     pub(super) number: u64,
-    /// The last WAL record that may queue one of the session's messages for `holder`.
+    /// The last WAL record that may add one of the session's messages to the queue for `holder`,
+    /// the migration's source node.
     pub(super) written: Lsn,
-    /// The notice waits until this node's queue for `holder` has been sent up to this position.
-    /// `None` until `written` is applied.
+    /// The tail position of this node's outgoing queue to `holder`. The frame is sent only after
+    /// the messages before this position. `None` until the WAL record `written` is applied.
     pub(super) behind: Option<Position>,
 }
 
@@ -155,13 +163,13 @@ pub(super) struct Notice {
 pub(super) enum OutboundStage {
     /// The client's old connection is being closed. If `ends` is set, the session is discarded too.
     Closing { ends: bool },
-    /// The next chunk of the initial transfer is to be sent.
+    /// The next chunk of the session is ready to be sent to the requesting node.
     Sending,
-    /// A chunk with the queue up to `upto` awaits its acknowledgement. If `is_transferred` is set,
-    /// it completes the initial transfer.
+    /// A chunk with the session's queue up to `upto` awaits the peer's acknowledgement.
+    /// `is_transferred` marks the chunk that ends the queue and carries the subscriptions.
     AwaitingAck { upto: Position, is_transferred: bool },
-    /// The initial transfer is complete; messages that still arrive here are forwarded in catch-up
-    /// chunks.
+    /// The session's queue and subscriptions have been transferred. Messages that still reach this
+    /// node for the session are sent on in further chunks.
     CatchingUp,
     /// A catch-up chunk with the queue up to `upto` awaits its acknowledgement.
     AwaitingCatchUpAck { upto: Position },

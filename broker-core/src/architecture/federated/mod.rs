@@ -63,9 +63,9 @@ const REQUEST_ID: PacketId = PacketId::new(1).expect("1 is a valid packet identi
 /// The delay before a new handshake with a peer whose connection this node has closed.
 const HANDSHAKE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Consumed bytes are reported to the peer at this threshold, with the next packets, or after
-/// [`FLOW_REPORT_DELAY`]. The timeout is needed because the peer may wait for the last bytes before
-/// sending a large message.
+/// The number of processed bytes at which a flow-control report is sent to the peer. A smaller
+/// count is sent with the next outgoing packets or after [`FLOW_REPORT_DELAY`], because the peer
+/// may need that credit to send a large message.
 const FLOW_REPORT_BYTES: u64 = 4 << 10;
 const FLOW_REPORT_DELAY: Duration = Duration::from_secs(1);
 
@@ -171,7 +171,7 @@ impl Federated {
         session.is_none_or(|session| session.subscriptions.is_empty())
     }
 
-    /// Resets the link to a peer and sends `Hello` with a new link generation.
+    /// Resets the link to a peer, increments its handshake counter, and sends `Hello`.
     fn start_handshake(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let is_new = self.local.began_empty() && !self.link(peer).was_established;
         let (receive_max, packet_bytes_max) = (self.receive_max, self.packet_bytes_max);
@@ -189,8 +189,9 @@ impl Federated {
             self.start_handshake(peer, gateway);
         }
         let conn = self.open(peer, hello.receive_max, hello.packet_bytes_max, gateway);
-        // Skip the default subscription if the peer's session already has one. If the peer has
-        // subscribed to `#`, the default could briefly narrow that to retained messages only.
+        // Skip the default subscription to `#` if the peer's session already has subscriptions. The
+        // default may match only retained messages, and would briefly replace a full subscription
+        // to `#`.
         let is_known = self.federation.forward == Forward::Durable && !self.is_unknown(peer);
         if hello.is_new || !is_known {
             self.subscribe_default(conn, retain_handling_for(hello.is_new), gateway);
@@ -254,7 +255,7 @@ impl Federated {
             Frame::Listens { all, begun, ended } => {
                 self.on_filter_advertisement(peer, all, &begun, ended, gateway);
             }
-            // Ignore packets for an earlier link generation.
+            // Ignore packets that the peer sent before the latest handshake.
             Frame::Packets { to, .. } if to != link.own => {}
             Frame::Packets { taken, .. } => {
                 if !packets.is_empty() {
@@ -280,8 +281,8 @@ impl Federated {
         }
     }
 
-    /// Closes each temporary connection that creates a peer's session, once its subscription is
-    /// committed.
+    /// Closes each temporary connection that was opened at startup to create a peer's session, once
+    /// that session's subscription is committed.
     fn close_bootstrap_connections(&mut self, gateway: &mut Gateway) {
         let done = |(peer, link): (&NodeId, &PeerLink)| {
             let conn = link.bootstrap_conn?;

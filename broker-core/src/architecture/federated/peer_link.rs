@@ -22,7 +22,7 @@ pub(super) enum LinkStage {
     Handshaking,
     /// Both nodes have sent `Hello`.
     Established {
-        /// The peer's link generation.
+        /// The peer's link generation: its handshake counter, as sent in its `Hello`.
         theirs: u64,
         /// The peer's internal connection on this node.
         conn: ConnId,
@@ -34,7 +34,8 @@ pub(super) enum LinkStage {
 pub(super) struct PeerLink {
     pub(super) stage: LinkStage,
     pub(super) is_linked: bool,
-    /// This node's link generation. Packets addressed to an earlier generation are dropped.
+    /// This node's link generation, which counts its handshakes with the peer. Packets addressed to
+    /// an earlier generation are dropped.
     pub(super) own: u64,
     /// The temporary connection that creates the peer's session before the first handshake.
     pub(super) bootstrap_conn: Option<ConnId>,

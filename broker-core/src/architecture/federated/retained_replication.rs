@@ -22,8 +22,8 @@ pub(super) fn retain_handling_for(peer_is_new: bool) -> RetainHandling {
 }
 
 impl Federated {
-    /// Adds a peer's default subscription, which depends on the policy: all messages, only retained
-    /// messages, or none for a spanning tree.
+    /// Subscribes a peer's session to `#`. Depending on the routing policy, the subscription
+    /// matches all messages or only retained messages. Does nothing under the spanning-tree policy.
     pub(super) fn subscribe_default(
         &self,
         conn: ConnId,

@@ -25,11 +25,11 @@ pub(super) struct TreeForwarding {
     conns: BTreeMap<NodeId, ConnId>,
     /// Newly connected peers, which still need the full link state.
     begun: BTreeSet<NodeId>,
-    /// The nodes whose link state must be advertised when `due` is reached.
+    /// The nodes whose link-state advertisements must be sent to the peers at the time `due`.
     changed: BTreeSet<NodeId>,
     due: Option<Instant>,
-    /// This node's tree edges as of the last advertisement; `topology_hash` is the matching
-    /// topology hash.
+    /// This node's neighbours in the spanning tree, and the hash of the topology that the tree was
+    /// computed from. Both are updated when link-state changes are advertised.
     edges: BTreeSet<NodeId>,
     topology_hash: u64,
     /// The topology hash that each peer has advertised.
@@ -43,7 +43,8 @@ pub(super) struct TreeForwarding {
 impl TreeForwarding {
     pub(super) fn new(own: NodeId, boot_epoch: u64) -> Self {
         TreeForwarding {
-            // The boot epoch in the high bits keeps sequence numbers above those of earlier runs.
+            // The boot epoch in the high bits keeps the link-state sequence numbers increasing
+            // across restarts.
             tree: Tree::new(own, boot_epoch << 32),
             conns: BTreeMap::new(),
             begun: BTreeSet::new(),
@@ -142,7 +143,8 @@ impl Federated {
         due.into_iter().for_each(|at| self.schedule_maintenance(at, gateway));
     }
 
-    /// Subscribes the peers on agreed tree edges to all topics, and unsubscribes former neighbours.
+    /// Forwards all topics to each spanning-tree neighbour that has the same topology hash as this
+    /// node, and stops forwarding to all other peers.
     fn update_forwarding_edges(&mut self, gateway: &mut Gateway) {
         let Some(spanning_tree) = &mut self.spanning_tree else { return };
         let agreeing = spanning_tree.agreeing();
@@ -154,8 +156,8 @@ impl Federated {
             ended.filter(|(peer, _)| !forwarding.contains_key(peer)).map(|(_, conn)| *conn).collect();
         let everything = || vec![ByteString::from_static(ALL_TOPICS)];
         for (peer, conn) in agreeing {
-            // Clear the flag even if the peer is not a tree neighbour: a peer that started without
-            // data then gets the retained messages from its own neighbours.
+            // Clear `is_new` (the peer still needs the retained messages) even if the peer is not
+            // this node's tree neighbour: its own neighbours send it those messages.
             let is_new = std::mem::take(&mut self.link(peer).is_new);
             if forwarding.contains_key(&peer) && before.get(&peer) != Some(&conn) {
                 subscribe(conn, everything(), true, retain_handling_for(is_new), gateway);

@@ -62,7 +62,8 @@ impl Member {
 pub enum MemberState {
     /// The member holds replicas and serves clients.
     Serving,
-    /// The member's replicas and clients are moved to other members until it is set to serve again.
+    /// The member's replicas and clients are being moved to other members. `Change::Serve` returns
+    /// the member to service.
     Draining,
     /// The member is being drained permanently, and is removed once it holds no replicas.
     Leaving,
@@ -89,7 +90,7 @@ pub enum Change {
         /// The new member's address and placement settings.
         member: Member,
     },
-    /// Moves a member's replicas and clients to other members, until it is set to serve again.
+    /// Moves a member's replicas and clients to other members. `Change::Serve` reverses this.
     Drain(NodeId),
     /// Returns a drained member to service.
     Serve(NodeId),
@@ -176,7 +177,7 @@ impl Directory {
             (group, Assignment { replicas: nodes, epoch: 0, settled: true })
         });
         directory.assignments = assignments.collect();
-        // With this few groups the ring alone spreads replicas unevenly, so run the planner.
+        // With few Raft groups, consistent hashing spreads replicas unevenly, so rebalance them.
         while let Some(op) = directory.next_op() {
             directory.apply(&op).expect("planned operations are never refused");
             directory
@@ -285,8 +286,8 @@ impl Directory {
         self.assignments.iter().map(added).sum()
     }
 
-    /// Whether rebalancing is complete: all groups have settled, and the planner has no further
-    /// step.
+    /// Whether rebalancing is complete: no replica move is in progress, and none remains to be
+    /// made.
     pub fn is_at_rest(&self) -> bool {
         self.assignments.values().all(|assignment| assignment.settled) && self.next_op().is_none()
     }
@@ -302,7 +303,8 @@ impl Directory {
         moves
     }
 
-    /// Marks all groups as settled. Returns how many were not.
+    /// Marks every Raft group's replica move as complete. Returns the number of moves that were in
+    /// progress.
     fn settle(&mut self) -> usize {
         let open = self.assignments.values_mut().filter(|assignment| !assignment.settled);
         open.map(|assignment| assignment.settled = true).count()
@@ -342,7 +344,8 @@ impl Directory {
             }
             MetaOp::Gone(node) => self.remove_if_drained(*node),
             MetaOp::Lead => false,
-            // Require the same version: a member that has joined since may not support the level.
+            // Ignore the operation if the directory has changed since it was proposed: a member
+            // that joined in between may not support the new feature level.
             MetaOp::Raise { version, level } => {
                 let rises = self.version == *version && self.level < *level;
                 if rises {

@@ -64,8 +64,8 @@ impl Directory {
         self.founding_replicas.unwrap_or(self.replicas)
     }
 
-    /// Checks that every member can read `change`. A change that fails this check must be neither
-    /// sent nor proposed.
+    /// Checks that the cluster's feature level supports `change`. Otherwise some members could not
+    /// decode the change, so it must be neither sent nor proposed.
     pub(crate) fn check_level(&self, change: &Change) -> Result<(), Refusal> {
         if change.level() <= self.level {
             Ok(())
@@ -74,10 +74,11 @@ impl Directory {
         }
     }
 
-    /// Whether a node with this directory may adopt `newer`.
+    /// Whether a node with this copy of the cluster directory may replace it with `newer`.
     ///
-    /// Founders derive the first voters of each group from the founding count, so a founder that
-    /// began with another count has incompatible Raft logs. A joining node has no logs yet.
+    /// A founding member derives the first voters of each Raft group from the initial replica
+    /// count, so a member that began with a different count has incompatible Raft logs. A joining
+    /// node has no logs yet.
     pub(crate) fn is_compatible_with(&self, newer: &Directory) -> bool {
         let is_joining = self.version == 0;
         self.shards == newer.shards && (is_joining || self.founding_replicas() == newer.founding_replicas())

@@ -17,8 +17,8 @@ fn join(node: u32) -> MetaOp {
     MetaOp::Change(Change::Join { node, member: Member::plain(node, format!("at-{node}")) })
 }
 
-/// Runs the planner to completion, and settles each group immediately. Returns the number of
-/// replicas added to nodes.
+/// Runs the rebalancing planner to completion, marking each replica move as complete at once.
+/// Returns the number of replicas added to nodes.
 fn settle(directory: &mut Directory) -> usize {
     let mut moved = 0;
     while let Some(op) = directory.next_op() {
@@ -112,7 +112,7 @@ fn remaining_moves_count_down_to_zero() {
     while let Some(op) = directory.next_op() {
         directory.apply(&op).expect("planned operations are never refused");
         let MetaOp::Move { group, epoch, .. } = op else { panic!("{op:?}") };
-        // The move in progress counts as remaining until it has settled.
+        // A replica move counts as remaining until `MetaOp::Settled` records its completion.
         assert_eq!((directory.to_move(), directory.is_at_rest()), (left, false));
         directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("settling is never refused");
         counts.push(left);
@@ -207,7 +207,7 @@ fn move_to_leaving_node_is_redirected() {
     let MetaOp::Move { group, epoch, from, .. } = op else { panic!("{op:?}") };
     assert_eq!(from, Some(NodeId(4)));
     directory.apply(&op).expect("planned operations are never refused");
-    // The second move has superseded the first, so settling the first has no effect.
+    // The second move has superseded the first, so reporting the first as complete has no effect.
     directory.apply(&MetaOp::Settled { group, epoch }).expect("a stale epoch is ignored");
     assert!(!directory.assignments()[&group].settled);
     directory.apply(&MetaOp::Settled { group, epoch: epoch + 1 }).expect("settling is never refused");

@@ -99,7 +99,7 @@ fn lowering_removes_the_replicas_of_unreachable_members_first() {
     for node in [2, 4] {
         directory.apply(&MetaOp::Change(Change::Leave(NodeId(node)))).expect("three are left");
     }
-    // At most one replica is left on a dead member, from a move that cannot settle.
+    // At most one replica is left on a dead member, because its move cannot complete.
     assert!(directory.replicas_on(NodeId(2)) + directory.replicas_on(NodeId(4)) <= 1);
     run_plan(&mut directory, &[2, 4]);
     assert!(directory.is_at_rest());
