@@ -74,7 +74,7 @@ impl ShardClock {
         ClockOffset::between(wall, self.time(applied, now, wall))
     }
 
-    /// Fixes the reference point when this replica becomes leader.
+    /// Anchors the shard's clock to this node's monotonic clock when this replica becomes leader.
     pub(super) fn on_elected(&mut self, applied: WallTime, now: Instant, wall: WallTime) {
         self.known = Some((self.time(applied, now, wall), now));
         self.leads = true;
@@ -120,7 +120,8 @@ pub(super) fn convert_expiry(message: Rc<Message>, from: WallTime, to: WallTime)
     }
 }
 
-/// Converts the expiry time of a pushed item to this gateway's clock.
+/// Converts the expiry time of a queue item from the shard leader's clock, which reads `from`, to
+/// this gateway's clock, which reads `to`.
 pub(super) fn convert_item_expiry(item: Pushed, from: WallTime, to: WallTime) -> Pushed {
     match item {
         Pushed::Message { queued, message } => {
@@ -150,7 +151,8 @@ mod tests {
             clock.entry(Some(now), applied, now);
         }
         assert_eq!(applied, WallTime::from_millis(1_003_000));
-        // A follower that has applied these entries continues from the same time as leader.
+        // A follower that has applied these entries and then becomes leader continues from the same
+        // time.
         let mut next = ShardClock::default();
         next.entry(Some(at_us(3_000_500)), applied, at_us(3_000_500));
         next.on_elected(applied, at_us(4_000_500), WALL);

@@ -19,8 +19,9 @@ use std::collections::BTreeMap;
 /// The statuses that this node has sent and received.
 #[derive(Debug, Default)]
 pub(super) struct Statuses {
-    /// The status sent last, and the sum of all known terms at that time. A changed sum forces a
-    /// resend, in case this node became leader and stepped down again between two heartbeats.
+    /// The status sent last, and the sum of the known terms of all groups at that time. A changed
+    /// sum forces a resend, in case this node became leader and stepped down again between two
+    /// heartbeats.
     sent: Option<(Status, u64)>,
     received: BTreeMap<NodeId, Status>,
     /// For each group, the latest term whose leader is known to have stepped down.
@@ -115,9 +116,9 @@ impl Ownership {
         GroupHealth { term, ..health }
     }
 
-    /// The voters and the outgoing voters of a group, from this node's own state. A settled
-    /// assignment equals the committed configuration. During a reconfiguration only the replicas
-    /// know the voters.
+    /// The voters and the outgoing voters (joint consensus) of a Raft group, as far as this node
+    /// knows them. Outside a reconfiguration, the directory's replica assignment lists the voters.
+    /// During a reconfiguration, only the group's replicas know them.
     fn voters(&self, group: ShardId) -> (&[NodeId], &[NodeId]) {
         let assignment = self.directory.assignments().get(&group);
         let own = self.raft_group(group).map(RaftGroup::members).filter(|own| !own.voters.is_empty());
@@ -150,7 +151,8 @@ impl Ownership {
         }
     }
 
-    /// This node's replica of a group, if it leads and serves.
+    /// This node's replica of `group`, if the replica is the leader and has applied the first entry
+    /// of its term.
     fn led_group(&self, group: ShardId) -> Option<&RaftGroup> {
         let serving_since = match group {
             META => self.meta.as_ref()?.serving_since(),

@@ -22,8 +22,8 @@ use std::collections::BTreeMap;
 /// failed transfer restarts the period.
 const STABLE_TICKS: u64 = 100;
 
-/// Two seconds, in ticks. After this timeout the next group is transferred, even if the previous
-/// group has not announced a new leader.
+/// Two seconds, in ticks. After this timeout the next group's leadership transfer starts, even if
+/// the previous group has not announced a new leader.
 const ANNOUNCEMENT_TIMEOUT_TICKS: u64 = 20;
 
 /// How long a stopping node waits for other members to take over its groups.
@@ -41,12 +41,12 @@ pub(super) struct LeadershipTransfers {
     ticks: u64,
     /// For each connected peer, the tick at which its link came up.
     links: BTreeMap<NodeId, u64>,
-    /// The groups that this node leads and serves, each with its term and the start of its stable
-    /// period.
+    /// The groups in which this node is the leader and ready for requests, each with its term and
+    /// the tick at which the leadership began or a transfer last failed.
     leads: BTreeMap<ShardId, (Term, u64)>,
     /// The directory version, and the tick at which it was first seen.
     directory: (u64, u64),
-    /// The preferred leader of each group, according to that directory version.
+    /// The preferred leader of each group, cached for the directory version in `directory`.
     preferred: BTreeMap<ShardId, NodeId>,
     /// The transfer in progress: the group, this node's term as its leader, and the starting tick.
     current: Option<(ShardId, Term, u64)>,
@@ -153,12 +153,13 @@ impl Ownership {
         self.transfers.stop.as_ref().is_none_or(|stop| stop.over)
     }
 
-    /// Transfers all groups concurrently, if the node is stopping or its disk is full. For each
-    /// group, the candidates are tried in turn until one takes over.
+    /// Transfers the leadership of all groups concurrently, if the node is stopping or its disk is
+    /// full. For each group, the other voters are tried in turn until one takes over.
     pub(super) fn shed_leadership(&mut self, now: Instant) {
         if let Some(mut full_disk) = self.transfers.full_disk.take() {
             if now.saturating_since(full_disk.since) >= FULL_DISK_RETRY_INTERVAL {
-                // Members that could not take over may be able to by now.
+                // Start over, because members that could not take over leadership earlier may be
+                // able to by now.
                 full_disk = LeadershipHandoff::new(now);
             }
             for group in self.groups() {
@@ -202,8 +203,9 @@ impl Ownership {
         }
     }
 
-    /// Chooses the group's next leader: the preferred leader if possible, otherwise the serving
-    /// member that leads the fewest shards.
+    /// Chooses the group's next leader among the caught-up voters: the preferred leader if
+    /// possible, otherwise the member that leads the fewest shards. Members that do not accept
+    /// clients come last.
     fn choose_successor(&self, group: ShardId, replica: &RaftGroup, stop: &LeadershipHandoff) -> Successor {
         let asked = stop.asked.get(&group).map_or(&[][..], |asked| asked);
         let voters = replica.members().voters.iter().copied();
@@ -231,8 +233,8 @@ impl Ownership {
         leaders.filter(leads).count()
     }
 
-    /// Advances the tick counter, and restarts the stable period of a leadership or directory that
-    /// has changed.
+    /// Advances the tick counter. Records the current tick for each leadership that this node has
+    /// newly gained, and for a new directory version, to measure how long they stay unchanged.
     fn update_stable_periods(&mut self, ticks: u32) {
         self.transfers.ticks += u64::from(ticks);
         let served: Vec<(ShardId, Term)> = self.served().collect();
@@ -256,7 +258,8 @@ impl Ownership {
         }
         let ticks = self.transfers.ticks;
         if let Some((_, steady)) = self.transfers.leads.get_mut(&group).filter(|(led, _)| *led == term) {
-            // The transfer has failed, so restart the stable period.
+            // This node still leads in the same term, so the transfer has failed. Restart the wait
+            // before the next attempt.
             *steady = ticks;
         } else if self.latest_term(group) <= term.0 && ticks - since < ANNOUNCEMENT_TIMEOUT_TICKS {
             return true;
@@ -288,7 +291,8 @@ impl Ownership {
         self.replicas.iter().map(|(shard, _)| shard).chain(self.meta.iter().map(|_| META)).collect()
     }
 
-    /// The groups that this node leads and serves, each with its term.
+    /// The groups in which this node is the leader and has applied the first entry of its term,
+    /// each with that term.
     fn served(&self) -> impl Iterator<Item = (ShardId, Term)> {
         let meta = self.meta.iter().filter_map(|meta| Some((META, meta.serving_since()?)));
         self.replicas

@@ -94,26 +94,28 @@ pub struct Ownership {
     changes: BTreeMap<u64, (Instant, Change)>,
     /// For each shard, the last known leader and the highest term that a leader has announced.
     leaders: Vec<(Option<NodeId>, u64)>,
-    /// The status frames that were sent and received.
+    /// The health status (links and led groups) that this node last sent, and those received from
+    /// peers.
     statuses: Statuses,
-    /// Deferred confirmations of unlogged publishes (see [`Frame::Vouch`]), to send with the next
-    /// heartbeats: for each leader and shard, the term and the sequence number of the last
-    /// confirmed message.
+    /// Confirmations that this node still follows a shard's leader, deferred until the next
+    /// heartbeats (see [`Frame::Vouch`]). Maps the leader and shard to the term and the sequence
+    /// number of the last message received outside the Raft log.
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
     /// Low-priority frames that wait to be piggybacked on other frames.
     piggyback: PiggybackQueue,
     /// The identity that this node sends in the peer handshake.
     introduction: Introduction,
-    /// The number that this node proposes as the identity of its cluster.
+    /// The random cluster ID that this node proposes as leader of the meta group.
     identity_candidate: u64,
     founding: FoundingGrace,
-    /// The peer that rejected this node and thereby fenced it. See [`Ownership::fence_if_empty`].
+    /// The peer that reported that this node has lost its data. While set, the node refuses clients
+    /// and takes no part in the cluster. See [`Ownership::fence_if_empty`].
     fenced_by: Option<NodeId>,
     /// Links whose handshake is not complete.
     handshakes: BTreeMap<NodeId, PeerHandshake>,
     /// Connected peers that have completed the handshake.
     up: BTreeSet<NodeId>,
-    /// This node and the peers in `up`.
+    /// The reachable nodes: this node, and the connected peers that have completed the handshake.
     linked: Vec<NodeId>,
     transfers: LeadershipTransfers,
     /// A reusable buffer for outgoing frames.
@@ -125,7 +127,8 @@ pub struct Ownership {
     boot_epoch_record: Lsn,
     ticks: Ticks,
     next_renewal: Instant,
-    /// When the wall clock offsets are next checked.
+    /// The next time at which to check whether the wall clock has jumped relative to the shards'
+    /// clocks.
     next_clock_check: Instant,
     snapshots: SnapshotPolicy,
     encoders: SnapshotEncoders,

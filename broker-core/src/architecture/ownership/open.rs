@@ -94,13 +94,16 @@ pub struct MemberSetup {
     pub node: NodeId,
     /// The cluster configuration.
     pub cluster: ClusterSetup,
-    /// The random seed for election timeouts, and for the node's and the cluster's identity
-    /// numbers.
+    /// The random seed for election timeouts, for the ID of this node's data directory, and for the
+    /// cluster ID that this node proposes.
     pub seed: u64,
-    /// The queue limits that this node replicates to the shards that it leads.
+    /// The limits on queues, sessions, subscriptions and retained messages. Whenever this node
+    /// becomes a shard's leader, it writes them to the shard's log, so that all replicas enforce
+    /// the same limits.
     pub limits: QueueLimits,
-    /// The WAL size, in bytes since the last snapshot, that triggers a new snapshot of a large
-    /// state.
+    /// The WAL growth, in bytes since the last snapshot, that triggers a new snapshot. If twice the
+    /// size of the last snapshot is larger, that is the threshold. A small state may be snapshotted
+    /// earlier.
     pub snapshot_log_bytes: u64,
 }
 
@@ -144,7 +147,8 @@ impl Ownership {
         if begins {
             log.directory(&directory);
         }
-        // The new boot epoch is recorded only below, after any new replicas, hence the `+ 1`.
+        // The boot epoch of this start is not in the log yet: it is recorded below, after new
+        // replicas are created. So add 1 to the previous epoch.
         let shard_client = ShardClient::new(node, log.boot_epoch() + 1, placement, directory.level());
         let mut ownership = Ownership {
             node,

@@ -44,7 +44,8 @@ pub(super) struct ShardReplica {
     /// The latest term in which this replica led, which identifies the entries that it proposed
     /// itself.
     led_term: Option<Term>,
-    /// The target of the leadership transfer at the last check.
+    /// The target of the leadership transfer when the replica was last advanced. Used to detect
+    /// that a transfer has started or failed.
     transfer_target: Option<NodeId>,
     effects: Vec<Effect>,
     /// The applied index at the last compaction of the in-memory log.
@@ -85,7 +86,7 @@ impl ShardReplica {
         self.preloaded = Some(Box::new(state));
     }
 
-    /// The leader's state, if this replica leads and serves: it has applied the first entry of its
+    /// The leader's state, if this replica is the leader and has applied the first entry of its
     /// term.
     pub(super) fn leading(&mut self) -> Option<(&mut ShardLeader, &ShardState, &RaftGroup)> {
         let leader = self.leader.as_mut().filter(|leader| leader.serves())?;
@@ -107,7 +108,7 @@ impl ShardReplica {
         }
     }
 
-    /// The current term, if this replica leads and serves.
+    /// The current term, if this replica is the leader and has applied the first entry of its term.
     pub(super) fn serving_since(&self) -> Option<Term> {
         self.leader.as_ref().filter(|leader| leader.serves()).map(ShardLeader::term)
     }
@@ -172,8 +173,8 @@ impl ShardReplica {
         self.group.reconfigure_towards(&wanted.replicas, wanted.epoch)
     }
 
-    /// Pauses unlogged publishes, and returns whether all are answered, so that a leadership
-    /// transfer causes no retries.
+    /// Stops accepting publishes that bypass the Raft log, and returns whether all those in flight
+    /// have been answered. A leadership transfer waits for this, so that it causes no retries.
     pub(super) fn quiesce(&mut self) -> bool {
         self.leader.as_mut().is_none_or(ShardLeader::quiesce)
     }
@@ -222,7 +223,8 @@ impl ShardReplica {
         if is_dirty {
             self.advance_group(log, gateway, context, out);
         }
-        // Flush earlier unlogged publishes before answering a SUBSCRIBE.
+        // Send pending publishes that bypass the Raft log before applying entries, so that they are
+        // not delivered after the answer to a later SUBSCRIBE.
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
             let time = self.clock.time(self.state.time(), gateway.now(), gateway.wall());
             leader.flush_unlogged_publishes(&self.group, time, out);

@@ -1,5 +1,5 @@
-//! Reports on the shards that this node leads, and publishes the node's `$SYS` statistics through
-//! the shards of their topics.
+//! Provides statistics on the shards that this node leads, and publishes the node's `$SYS`
+//! messages, each through the shard that owns its topic.
 
 use super::Ownership;
 use crate::base::ids::{NodeId, ShardId};

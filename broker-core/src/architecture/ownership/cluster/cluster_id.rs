@@ -19,15 +19,16 @@ const FOUNDING_GRACE: Duration = Duration::from_secs(2);
 /// The log index of a new group's initial state.
 const INITIAL_INDEX: Index = Index(1);
 
-/// The reason in the CONNACK of a fenced node.
+/// The reason string in the CONNACK with which a node that has lost its data refuses clients.
 pub(in crate::architecture::ownership) const FENCED: &str =
     "this node has lost its data and must be replaced";
 
-/// The state of a node's [`FOUNDING_GRACE`].
+/// The grace period after startup in which a member without data starts no elections, while it
+/// waits for the other members to connect. See [`FOUNDING_GRACE`].
 #[derive(Debug)]
 pub(in crate::architecture::ownership) struct FoundingGrace {
     until: Instant,
-    /// The peers that have sent an introduction since this process started.
+    /// The peers that have sent their handshake introduction since this process started.
     introduced: BTreeSet<NodeId>,
 }
 
@@ -41,22 +42,26 @@ impl FoundingGrace {
     }
 }
 
-/// Derives the cluster identity from the log of the meta group.
+/// Derives the cluster ID from the log of the meta group.
 ///
-/// A leader tags each entry that could decide the identity with a random number, in the field that
-/// otherwise identifies an operator's request. Every replica that applies the deciding entry adopts
-/// the same number.
+/// The ID is determined by the group's first entry or, in an upgraded cluster, by the entry that
+/// raises the feature level to 3. The leader stores a random ID in such an entry, in the field that
+/// otherwise identifies an operator's request. Every replica that applies the entry adopts that ID.
 #[derive(Debug, Default)]
 pub(in crate::architecture::ownership) struct IdentityLog {
-    /// The number that this node proposes. `None` for binaries below feature level 3.
+    /// The random cluster ID that this node proposes as leader. `None` for binaries below feature
+    /// level 3.
     pub(in crate::architecture::ownership) candidate: Option<u64>,
     is_past_first_entry: bool,
-    /// A newly decided identity that the node has yet to store.
+    /// The cluster ID that an applied entry has just determined, until the node stores it in its
+    /// WAL.
     pub(in crate::architecture::ownership) decided: Option<ClusterId>,
 }
 
 impl IdentityLog {
-    /// The tag for an entry that this node proposes.
+    /// The proposed cluster ID to store in the log entry for `op`, or `None` if that entry cannot
+    /// determine the cluster ID. The reserved node ID `IDENTITY_SLOT` marks the value as a cluster
+    /// ID.
     pub(in crate::architecture::ownership) fn tag(&self, op: &MetaOp) -> Option<(NodeId, u64)> {
         let may_decide = match op {
             MetaOp::Lead => !self.is_past_first_entry,
@@ -70,8 +75,9 @@ impl IdentityLog {
         self.is_past_first_entry |= index > INITIAL_INDEX;
     }
 
-    /// Handles the tag of an applied entry. `levels` holds the cluster's feature level before and
-    /// after the entry.
+    /// Sets `decided` if an applied entry determines the cluster ID. `tag` may carry the ID that
+    /// the entry's leader proposed. `levels` holds the cluster's feature level before and after the
+    /// entry.
     pub(in crate::architecture::ownership) fn on_entry(
         &mut self,
         tag: Option<(NodeId, u64)>,
@@ -153,8 +159,9 @@ impl Ownership {
         }
     }
 
-    /// Whether this node's Raft timers are suspended: during the founding grace period, or when it
-    /// is fenced.
+    /// Whether this node's Raft timers are suspended: briefly after a start without data, while
+    /// other members have yet to connect, or permanently once the node is fenced for having lost
+    /// its data.
     pub(in crate::architecture::ownership) fn suspends_elections(&self, now: Instant) -> bool {
         let is_missing = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
         let is_in_grace = self.max_level >= FeatureLevel::THIRD

@@ -72,8 +72,8 @@ impl Ownership {
             let began = std::mem::replace(&mut self.shard_client.level, level);
             gateway.event(Event::LevelRisen { level });
             if began < FeatureLevel::OWNED_SESSIONS && level >= FeatureLevel::OWNED_SESSIONS {
-                // Record the owners of connected sessions. Otherwise the next user to connect with
-                // such a client identifier would become the owner.
+                // Record each connected user as the owner of its session. Otherwise the next user
+                // to connect with the same client identifier would become the owner.
                 for (session, user) in gateway.users() {
                     self.shard_client.record_owner(session, user, gateway.now());
                 }

@@ -47,8 +47,8 @@ impl Ownership {
                 self.add_replica(group, replica);
                 changed.push(Event::ReplicaBegun { shard: group });
             }
-            // The assignment has settled, so the group's committed configuration excludes this
-            // node.
+            // The reconfiguration is complete, so the group's committed configuration excludes this
+            // node and the replica can be deleted.
             if !is_assigned && exists && assignment.settled {
                 self.remove_replica(group);
                 changed.push(Event::ReplicaGivenUp { shard: group });
@@ -129,8 +129,8 @@ impl Ownership {
         }
     }
 
-    /// Called each tick. Reconfigures the groups that this node leads towards their assignments,
-    /// and reports the groups that have settled, that is, whose committed configuration matches the
+    /// Called each tick. Moves each Raft group that this node leads towards its assigned replicas.
+    /// Reports to the meta group's leader the groups whose committed configuration now matches the
     /// assignment.
     pub(in crate::architecture::ownership) fn reconfigure_groups(&mut self, out: &mut Vec<OutgoingFrame>) {
         let mut settled = Vec::new();
@@ -188,8 +188,9 @@ impl Ownership {
     }
 }
 
-/// The directory that a node starts with. The configured replica count applies only when the node
-/// founds the cluster: afterwards the count may have changed, even while this node was down.
+/// The cluster directory that a node starts with. The configured replica count applies only when
+/// the node founds the cluster. A restarted node uses its stored directory, because an operator may
+/// have changed the count since.
 pub(in crate::architecture::ownership) fn first_directory(
     node: NodeId,
     cluster: &ClusterSetup,

@@ -23,7 +23,8 @@ pub(in crate::architecture::ownership) struct MetaReplica {
     /// The directory as of the last applied entry.
     directory: Directory,
     leader: Option<MetaLeader>,
-    /// The target of the leadership transfer at the last check.
+    /// The target of the leadership transfer when the replica was last advanced. Used to detect
+    /// that a transfer has started or failed.
     transfer_target: Option<NodeId>,
     pub(in crate::architecture::ownership) identity: IdentityLog,
 }
@@ -32,7 +33,8 @@ pub(in crate::architecture::ownership) struct MetaReplica {
 #[derive(Debug)]
 struct MetaLeader {
     term: Term,
-    /// Whether the first entry of the term is proposed. `serves` is set once it is applied.
+    /// Whether the first entry of the term has been proposed. The next field, `serves`, records
+    /// whether that entry has been applied.
     proposed: bool,
     serves: bool,
     /// The directory version for which the planner has already run.
@@ -45,8 +47,8 @@ struct MetaLeader {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct MetaEntry {
     op: MetaOp,
-    /// The node that waits for the result, and its request ID. Alternatively, an identity tag of
-    /// [`IdentityLog`].
+    /// For a membership change, the requesting node and its request ID. An entry that may determine
+    /// the cluster ID instead stores `IDENTITY_SLOT` and the proposed ID here. See [`IdentityLog`].
     asked: Option<(NodeId, u64)>,
 }
 
@@ -108,13 +110,13 @@ impl MetaReplica {
         MetaReplica::chunks(&self.directory)
     }
 
-    /// The current term, if this replica leads and serves: it has applied the first entry of its
-    /// term.
+    /// The current term, if this replica is the leader and has applied the first entry of its term.
     pub(in crate::architecture::ownership) fn serving_since(&self) -> Option<Term> {
         self.leader.as_ref().filter(|leader| leader.serves).map(|leader| leader.term)
     }
 
-    /// Proposes an operator's membership change, if this replica leads and serves.
+    /// Proposes an operator's membership change, if this replica is the leader and has applied the
+    /// first entry of its term.
     pub(in crate::architecture::ownership) fn on_change(
         &mut self,
         from: NodeId,
@@ -128,8 +130,8 @@ impl MetaReplica {
         }
     }
 
-    /// Proposes to mark a group as settled, after its leader has reported that it matches the
-    /// assignment of `epoch`.
+    /// Proposes to record that the reconfiguration of `group` is complete. Called when the group's
+    /// leader reports that its Raft configuration matches the replica assignment of `epoch`.
     pub(in crate::architecture::ownership) fn on_settled(&mut self, group: ShardId, epoch: u64) {
         let assignment = self.directory.assignments().get(&group);
         let open = assignment.is_some_and(|assignment| assignment.epoch == epoch && !assignment.settled);
@@ -147,7 +149,8 @@ impl MetaReplica {
         gateway: &mut Gateway,
         out: &mut Vec<OutgoingFrame>,
     ) -> Option<Directory> {
-        // Discard the appended ranges: the meta group does not track arrival times.
+        // Drain the list of appended index ranges. Shards use it to record when entries arrived,
+        // but the meta group does not need it.
         self.group.take_appended();
         self.follow_role();
         self.track_leadership_transfer(linked, gateway, out);

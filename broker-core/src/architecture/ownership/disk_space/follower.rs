@@ -17,14 +17,14 @@ use crate::membership::META;
 use crate::raft::DiskDemand;
 use crate::replication::local::decode_entry;
 
-/// A follower may store messages in a part of its disk reserve: the reserve divided by this number.
-/// Replicas with equal disks become full at slightly different times, and this margin keeps the
-/// first of them from stalling.
+/// A follower may use `1 / GRACE_SHARE` of its disk reserve to store messages. Replicas with equal
+/// disks become full at slightly different times, and this margin keeps the first of them from
+/// dropping appends and falling behind.
 const GRACE_SHARE: u64 = 16;
 
 impl Ownership {
-    /// Checks that there is disk space for a Raft message, and updates the shard's stalled flag. A
-    /// rejected message is treated as lost, and the leader resends it.
+    /// Returns whether there is disk space to store an incoming Raft message, and marks the shard
+    /// as stalled if not. A rejected message is treated as lost, and the leader resends it.
     pub(in crate::architecture::ownership) fn admit_raft_message(
         &mut self,
         shard: ShardId,
@@ -52,7 +52,8 @@ impl Ownership {
         is_kept
     }
 
-    /// Called each tick. Arranges snapshots for stalled followers whose state would shrink.
+    /// Called each tick. Makes the leader send a snapshot to each follower that drops appends for
+    /// lack of disk space, if the snapshot is smaller than that follower's current state.
     pub(in crate::architecture::ownership) fn help_stalled_followers(&mut self) {
         if self.disks.peers.values().all(|status| status.stalled.is_empty()) {
             return;
@@ -74,8 +75,9 @@ impl Ownership {
         space.bytes.saturating_sub(space.reserve - space.reserve / GRACE_SHARE)
     }
 
-    /// Whether accepting an append would store MQTT messages. This is always true for a stalled
-    /// shard, because its next missing entries contain some.
+    /// Whether the entries in the Raft append `message` contain MQTT messages to store. Always true
+    /// if this follower has already dropped an append of the shard for lack of space, because the
+    /// next append repeats the dropped entries.
     fn adds_messages(&self, shard: ShardId, message: &[u8]) -> bool {
         self.disks.own.stalled.contains_key(&shard)
             || DiskDemand::entries(message).iter().any(|entry| {
@@ -98,8 +100,9 @@ impl Ownership {
             && self.disk_quota.for_clients(self.pending_bytes()) >= next_snapshot.saturating_add(bytes)
     }
 
-    /// Whether the other connected, unstalled replicas of `shard` fall short of a majority. Always
-    /// true below feature level 3, where members do not report stalls.
+    /// Whether `shard` needs this replica for a quorum: the other replicas that are connected and
+    /// still store appends are not a majority. Always true below feature level 3, where members do
+    /// not report that they drop appends.
     fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
         let Some(assigned) = self.directory.assignments().get(&shard) else { return true };
         let stores = |node: &&NodeId| {

@@ -28,10 +28,11 @@ use std::collections::BTreeMap;
 const TRANSFER_GRACE: Duration = Duration::from_secs(1);
 /// A credit (the allowed bytes of in-flight publishes) of at least this size counts as unlimited.
 const CREDIT_BYTES_MAX: u64 = 2 << 30;
-/// A credit is rounded down to this many significant bits, so that it seldom changes.
+/// The publish credit (the allowed bytes of in-flight publishes) is rounded down to this many
+/// significant bits, so that it seldom changes and needs few status updates.
 const CREDIT_BITS: u32 = 3;
-/// A credit is the unreserved disk space plus an overshoot. The overshoot is the space still
-/// available for connects, divided by this number.
+/// The publish credit (the allowed bytes of in-flight publishes) may exceed the unreserved disk
+/// space by a margin: the space still available for client connects, divided by this number.
 const OVERSHOOT_SHARE: u64 = 8;
 
 /// The default status of a member that has reported none: unlimited space.
@@ -41,12 +42,12 @@ static AMPLE: DiskStatus = DiskStatus { is_full: false, credit_bytes: u64::MAX, 
 #[derive(Debug)]
 pub(super) struct Disks {
     own: DiskStatus,
-    /// The status of each peer whose status differs from [`AMPLE`].
+    /// The disk status of each peer, except for peers with unlimited space ([`AMPLE`]).
     peers: BTreeMap<NodeId, DiskStatus>,
-    /// The status last sent to each peer, unless that was [`AMPLE`].
+    /// The disk status last sent to each peer. No entry means unlimited space ([`AMPLE`]).
     sent: BTreeMap<NodeId, DiskStatus>,
-    /// The links and the version of the directory from which the gateway's limits were derived.
-    /// `None` after a status has changed.
+    /// The reachable nodes and the directory version for which the per-shard publish limits were
+    /// last computed. `None` forces a recomputation.
     limits_basis: Option<(Vec<NodeId>, u64)>,
     /// Bytes accepted in this event-loop turn. The groups append them to the WAL only when the turn
     /// ends.
@@ -143,7 +144,8 @@ impl Ownership {
         self.send(out, gateway);
     }
 
-    /// Derives the gateway's limit for each shard from the disks of its replicas.
+    /// Recomputes, from the disk status of each shard's replicas, whether the gateway refuses
+    /// publishes to the shard and how many bytes of publishes it may have in flight.
     fn update_limits(&mut self) {
         self.disks.limits_basis = Some((self.linked.clone(), self.directory.version()));
         let status = |node| if node == self.node { &self.disks.own } else { self.disks.of_peer(node) };
@@ -164,8 +166,8 @@ impl Ownership {
         })
     }
 
-    /// Claims `bytes` of disk space for work in progress, which may use the reserve. Returns false
-    /// if the reserve is exhausted too.
+    /// Claims `bytes` of disk space for a Raft message or a request that a gateway has already
+    /// accepted. Both may use the disk reserve. Returns false if the reserve is exhausted too.
     pub(super) fn take_disk_space(&mut self, bytes: u64) -> bool {
         let has_space = self.disk_quota.has_space_to_continue(bytes, self.pending_bytes());
         if has_space {
@@ -174,7 +176,8 @@ impl Ownership {
         has_space
     }
 
-    /// Accepted bytes that have not been passed to the driver yet.
+    /// The bytes that were admitted for the WAL but not yet passed to the I/O driver, and are
+    /// therefore missing from its free-space report.
     fn pending_bytes(&self) -> u64 {
         self.disks.accepted_bytes.max(self.log.unwritten_bytes())
     }
@@ -192,7 +195,8 @@ fn shard_limit(replicas: usize, mut reachable: Vec<&DiskStatus>) -> Option<(bool
     (is_full || credit_bytes < u64::MAX).then_some((is_full, credit_bytes))
 }
 
-/// The credit to report when `bytes` are available.
+/// The publish credit (the allowed bytes of in-flight publishes) for `bytes` of available disk
+/// space: rounded down, or `u64::MAX` if there is enough space to need no limit.
 fn credit(bytes: u64) -> u64 {
     if bytes >= CREDIT_BYTES_MAX {
         return u64::MAX;

@@ -202,8 +202,8 @@ impl Ownership {
                     };
                 out.push(OutgoingFrame { to, frame });
             }
-            // Links are ordered, so all earlier messages for closed connections have already been
-            // returned.
+            // Confirm at once: links are ordered, so the gateway has already handled the leader's
+            // earlier QoS 0 messages and sent the undeliverable ones back.
             Frame::Recall { shard, session } => {
                 out.push(OutgoingFrame { to: from, frame: Frame::Recalled { shard, session } });
             }
@@ -252,7 +252,8 @@ impl Ownership {
         (self.leader_of(shard) == (Some(leader), term), votes)
     }
 
-    /// Sends leaders the deferred confirmations for the `Vouch` frames that this node has answered.
+    /// Sends each shard leader the deferred confirmation that this node still follows it. The
+    /// leader requested the confirmation with a `Vouch` frame.
     pub(in crate::architecture::ownership) fn flush_vouch_confirmations(
         &mut self,
         out: &mut Vec<OutgoingFrame>,

@@ -24,7 +24,7 @@ use std::rc::Rc;
 const VERSIONS: Versions =
     Versions(&[(5, FeatureLevel::FIRST), (6, FeatureLevel::OWNED_SESSIONS), (7, FeatureLevel::THIRD)]);
 
-/// A push frame is closed once its messages reach this many bytes.
+/// The leader stops adding messages to a frame for a gateway once they total this many bytes.
 pub(in crate::architecture::ownership) const PUSH_BYTES: u64 = 256 << 10;
 
 /// A message between members. The order of variants is part of the wire format: append new
@@ -48,13 +48,15 @@ pub(in crate::architecture::ownership) enum Frame {
     },
     /// The leader's answer to a `Request`.
     Answer { shard: ShardId, gateway: GatewayId, sequence: u64, verdict: Verdict },
-    /// A gateway asks the leader to stream a session's queue, from `next` or else from its start.
+    /// A gateway asks the shard leader to stream a session's message queue from position `next`, or
+    /// from the start if `next` is `None`.
     Feed { shard: ShardId, session: Attachment, next: Option<Position> },
     /// The first reply to a `Feed` without `next`: the queue starts at `base`, and messages below
     /// `sent` may already have been sent to the client.
     FeedStart { shard: ShardId, session: Attachment, base: Position, sent: Position },
-    /// Items of a session's queue, starting at `first`. Positions from `end` on must not be sent to
-    /// the client until more delivery progress is committed.
+    /// Items of a session's queue, starting at position `first`. The gateway must not send items at
+    /// or after position `end` to the client until the shard has committed more of the client's
+    /// delivery progress.
     Push {
         shard: ShardId,
         session: Attachment,
@@ -66,7 +68,8 @@ pub(in crate::architecture::ownership) enum Frame {
     /// A gateway asks the leader to stream its hub queue, starting at `next`. The hub queue is the
     /// one queue that a shard keeps for all clean sessions of a gateway.
     HubFeed { shard: ShardId, gateway: GatewayId, next: Position },
-    /// Items of a gateway's hub queue, starting at `first`.
+    /// Items of the queue that a shard keeps for all clean sessions of a gateway, starting at
+    /// position `first`.
     HubPush { shard: ShardId, gateway: GatewayId, wall: WallTime, first: Position, items: Vec<HubItem> },
     /// A QoS 0 publish without RETAIN, for the leader of its topic's shard. It is never
     /// retransmitted.
@@ -81,7 +84,8 @@ pub(in crate::architecture::ownership) enum Frame {
         live: bool,
         targets: Vec<VolatileTarget>,
     },
-    /// Notifies a gateway that this connection has lost its session and must be closed.
+    /// Notifies a gateway that the client connection `session` is no longer attached to its MQTT
+    /// session and must be closed.
     Evicted { session: Attachment },
     /// A gateway lists its connections whose sessions belong to the shard. The leader replies with
     /// `Evicted` for each stale connection.
@@ -96,8 +100,9 @@ pub(in crate::architecture::ownership) enum Frame {
     Confirmed { from: ShardId, to: ShardId, upto: u64 },
     /// A gateway asks for the most recent attachment (connection) of a client's session.
     AskSession { shard: ShardId, client_id: ByteString },
-    /// The answer to `AskSession`, sent once the previous connection has ended or cannot be
-    /// reached. It may be stale, so the shard checks it again when it applies the attach.
+    /// The answer to `AskSession`: the session's most recent connection. Sent once that connection
+    /// has ended or cannot be reached. The answer may be stale, so the shard checks it again when
+    /// it attaches the new connection to the session.
     SessionIs { shard: ShardId, client_id: ByteString, last: Option<Attachment> },
     /// The sender's copy of the directory, in the format used at feature level 1.
     Directory(Box<Directory>),
@@ -109,8 +114,8 @@ pub(in crate::architecture::ownership) enum Frame {
     /// Reports to the meta group's leader that the committed configuration of `group` matches the
     /// assignment of `epoch`.
     Settled { group: ShardId, epoch: u64 },
-    /// Returns a `VolatilePush` message to the leader, because the connections in `targets` are
-    /// closed.
+    /// Sends a QoS 0 message from a `VolatilePush` back to the shard leader as undelivered, because
+    /// the connections in `targets` are closed.
     Returned {
         shard: ShardId,
         place: Qos0Sequence,
@@ -118,19 +123,21 @@ pub(in crate::architecture::ownership) enum Frame {
         message: Rc<Message>,
         targets: Vec<VolatileTarget>,
     },
-    /// Asks the gateway of a replaced connection to confirm that it has returned all QoS 0 messages
-    /// that the connection did not receive.
+    /// Sent after a client has reconnected. Asks the gateway of the old connection to confirm that
+    /// it has sent all QoS 0 messages that it could not deliver back to the leader.
     Recall { shard: ShardId, session: Attachment },
-    /// The answer to `Recall`: all undelivered messages have been returned.
+    /// The answer to `Recall`: the gateway has sent all QoS 0 messages that it could not deliver on
+    /// this connection back to the leader.
     Recalled { shard: ShardId, session: Attachment },
     /// Asks a gateway to close this connection, because its client is reconnecting.
     Yield { session: Attachment },
-    /// The answer to `Yield`: the connection is closed, and its delivery progress and detach are
-    /// committed.
+    /// The answer to `Yield`: the gateway has closed the client's old connection. The connection's
+    /// delivery progress and its detachment from the session are committed.
     Yielded { session: Attachment },
     /// The sender's identity and supported feature levels. The first frame on each link.
     Introduction(Introduction, #[serde(skip)] FeatureLevels),
-    /// Rejects the receiver's `Introduction`, which contradicts the sender's record of that member.
+    /// Rejects the receiver's handshake: the data directory or boot epoch in its `Introduction`
+    /// contradicts what the sender has stored about that member.
     Stranger(IdentityMismatch),
     /// The sender's copy of the directory, in the form of [`Directory::encode`].
     Cluster(Bytes),
@@ -147,38 +154,42 @@ pub(in crate::architecture::ownership) enum Frame {
         shard: ShardId,
         gateway: GatewayId,
         wall: WallTime,
-        /// The gateway has received the answers to all unlogged publishes with a lower number.
+        /// The gateway has received the leader's answers to all of its unlogged publishes (those
+        /// that bypass the Raft log) with a sequence number below this value.
         answered: u64,
         first: u64,
         publishes: Vec<UnloggedCandidate>,
     },
-    /// The answers to `Pass`, by publish number: whether any subscriber matched, or `None` if the
-    /// gateway must resend the publish through the Raft log.
+    /// The results of the publishes in a `Pass` frame, by sequence number: whether any subscriber
+    /// matched, or `None` if the gateway must resend the publish through the Raft log.
     Passed {
         shard: ShardId,
         gateway: GatewayId,
         answers: Vec<(u64, Option<bool>)>,
         provided: Option<AnswerCondition>,
     },
-    /// Unlogged QoS 1 and 2 messages from the leader of `term` for the clean sessions of a gateway.
-    /// They bypass its hub queue.
+    /// QoS 1 and 2 messages from the leader of `term` for the clean sessions of a gateway. They
+    /// bypass both the Raft log and the shard's queue for that gateway.
     PassPush {
         shard: ShardId,
         term: u64,
         wall: WallTime,
-        /// The publishers' gateways, each with the number below which all its publishes are
-        /// answered.
+        /// The gateways on which `messages` were published, each with a sequence number below which
+        /// that gateway has received the answers to all its publishes.
         from: Vec<(GatewayId, u64)>,
         messages: Vec<UnloggedMessage>,
     },
     /// Asks the receiver to confirm that the sender leads the shard in `term`. Links are ordered,
-    /// so a confirmation also acknowledges the `PassPush` messages up to `upto`.
+    /// so a confirmation also acknowledges the messages sent earlier in `PassPush` frames, up to
+    /// sequence number `upto`.
     Follows { shard: ShardId, term: u64, upto: u64 },
-    /// The answer to `Follows`. `accepts_leader`: the sender's gateway accepts this leader and
-    /// term. `votes`: the sender's replica has not seen a later term.
+    /// The answer to the leadership check `Follows`. `accepts_leader`: the sender's gateway regards
+    /// the receiver as the shard's leader in `term`. `votes`: the sender has a replica of the shard
+    /// that has not seen a later term.
     Following { shard: ShardId, term: u64, upto: u64, accepts_leader: bool, votes: bool },
-    /// One item of a hub queue whose message the gateway may already have received in a `PassPush`.
-    /// `unlogged_id` identifies the message for deduplication.
+    /// One item of the queue for a gateway's clean sessions, whose message the gateway may already
+    /// have received outside the Raft log, in a `PassPush`. `unlogged_id` identifies the message
+    /// for deduplication.
     HubPushAgain {
         shard: ShardId,
         gateway: GatewayId,
@@ -187,12 +198,13 @@ pub(in crate::architecture::ownership) enum Frame {
         message: Rc<Message>,
         unlogged_id: UnloggedPublishId,
     },
-    /// Like `Follows`, but also delegates the answers to the unlogged publishes `numbers` of
-    /// `gateway`. The receiver is the only node with subscribers to them. If it still follows the
-    /// leader, it sends `Passed` directly to `gateway`, and `Following` to the leader with its next
-    /// heartbeats.
+    /// Like `Follows`, but also asks the receiver to acknowledge publishes on the leader's behalf.
+    /// `numbers` identifies publishes from `gateway` that bypassed the Raft log and have
+    /// subscribers only on the receiver. If the receiver still follows the leader, it sends
+    /// `Passed` directly to `gateway`, and `Following` to the leader with its next heartbeats.
     Vouch { shard: ShardId, term: u64, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
-    /// Declines a `Vouch`, so the leader must answer these publishes itself.
+    /// Declines a `Vouch` request to acknowledge the publishes `numbers` on the leader's behalf.
+    /// The leader must then acknowledge them itself.
     NotVouched { shard: ShardId, term: u64, gateway: GatewayId, numbers: Vec<u64> },
     /// A coalesced heartbeat for idle groups whose followers are up to date. The sender still leads
     /// `shards` and, if `meta` is set, the meta group.
@@ -206,27 +218,29 @@ pub(in crate::architecture::ownership) enum Frame {
     Status(Status),
 }
 
-/// An unlogged message in a `PassPush` frame.
+/// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::architecture::ownership) struct UnloggedMessage {
     /// The index of the publisher's gateway in the frame's `from` list.
     pub(in crate::architecture::ownership) from: u16,
-    /// The message's number among the unlogged publishes of that gateway.
+    /// The sequence number that the publisher's gateway assigned to this message.
     pub(in crate::architecture::ownership) number: u64,
     #[serde(deserialize_with = "Message::read_shared")]
     pub(in crate::architecture::ownership) message: Rc<Message>,
 }
 
-/// A condition on a `Passed` frame: its answers are valid only if the receiver accepts the sender
-/// as the leader in `term`.
+/// A condition on the publish results in a `Passed` frame: they are valid only if the receiver
+/// regards the sender as the shard's leader in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::architecture::ownership) struct AnswerCondition {
     pub(in crate::architecture::ownership) term: u64,
-    /// Whether the receiver must also be a replica that has not seen a later term.
+    /// Whether the publish results are valid only if the receiver also has a replica of the shard
+    /// that has not seen a term later than `term`.
     pub(in crate::architecture::ownership) votes: bool,
 }
 
-/// A publish in a `Pass` frame: a candidate for unlogged delivery.
+/// A publish in a `Pass` frame, which the shard leader may deliver without writing it to the Raft
+/// log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::architecture::ownership) struct UnloggedCandidate {
     pub(in crate::architecture::ownership) session: Attachment,
@@ -241,13 +255,13 @@ pub(in crate::architecture::ownership) struct Qos0Sequence {
     pub(in crate::architecture::ownership) number: u64,
 }
 
-/// One item of a hub queue.
+/// One item of a hub queue, the queue that a shard keeps for all clean sessions of one gateway.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::architecture::ownership) struct HubItem {
     /// `None` if the message was dropped.
     pub(in crate::architecture::ownership) message: Option<Rc<Message>>,
-    /// For a retained message, the tag (a number chosen by the gateway) of the subscription that
-    /// requested it. `None` for a message to all matching subscribers.
+    /// For a retained message, the gateway-assigned ID of the subscription that requested it.
+    /// `None` for a message to all matching subscribers.
     pub(in crate::architecture::ownership) tag: Option<u64>,
 }
 

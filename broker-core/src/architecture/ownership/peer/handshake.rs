@@ -34,8 +34,8 @@ impl Ownership {
             && self.handshakes.values().any(|handshake| !handshake.is_sent)
     }
 
-    /// Sends this node's introduction on new links, once its boot epoch is durable. Otherwise the
-    /// next process could reuse the same epoch.
+    /// Sends this node's handshake introduction on new links, once the boot epoch in it is durable.
+    /// If it were sent earlier, a restart after a crash could announce the same epoch again.
     pub(in crate::architecture::ownership) fn introduce(&mut self, gateway: &mut Gateway) {
         if !self.has_pending_introductions() {
             return;
@@ -96,7 +96,8 @@ impl Ownership {
         }
     }
 
-    /// Handles the rejection of this node's introduction by `peer`.
+    /// Handles the rejection of this node's handshake by `peer`: stops using the link, and fences
+    /// this node if it has no replicated data.
     pub(in crate::architecture::ownership) fn on_refused(
         &mut self,
         peer: NodeId,
@@ -117,7 +118,8 @@ impl Ownership {
         }
     }
 
-    /// Makes all leaders on this node verify the logs of a restarted member again.
+    /// Resets the match index of the restarted `peer` in every Raft group that this node leads, so
+    /// that its log is probed again.
     fn reset_progress(&mut self, peer: NodeId) {
         self.meta_mut().into_iter().for_each(|meta| meta.group.reset_progress(peer));
         for (_, replica) in self.replicas.iter_mut() {

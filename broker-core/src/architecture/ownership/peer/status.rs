@@ -5,12 +5,13 @@ use crate::replication::configuration::Configuration;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The facts about a member that its peers cannot observe.
+/// A member's report to its peers, for health monitoring: its links and the groups that it leads.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::architecture::ownership) struct Status {
     /// The sender and its connected peers.
     pub(in crate::architecture::ownership) linked: Vec<NodeId>,
-    /// The groups that the sender leads and serves, with their configurations.
+    /// The Raft groups in which the sender is the leader and ready for requests, with their
+    /// configurations.
     pub(in crate::architecture::ownership) led: BTreeMap<ShardId, Configuration>,
 }
 
@@ -19,8 +20,8 @@ pub(in crate::architecture::ownership) struct Status {
 pub(in crate::architecture::ownership) struct DiskStatus {
     /// Whether the member is too low on disk space to accept new messages.
     pub(in crate::architecture::ownership) is_full: bool,
-    /// How many bytes of publishes a gateway may have in flight. A status takes time to arrive, and
-    /// a burst must not exhaust the reserve meanwhile.
+    /// The maximum bytes of unanswered publishes that a gateway may have in flight. This limit
+    /// keeps a burst from exhausting the member's disk reserve before its next status arrives.
     pub(in crate::architecture::ownership) credit_bytes: u64,
     /// The shards whose appends the member drops for lack of space, each with the size of its local
     /// state in bytes.
