@@ -35,7 +35,8 @@ impl ShardLeader {
             Op::GatewayLost(lost) => {
                 gateway.event(Event::GatewayDropped { shard: self.shard, node: lost.node });
             }
-            // Progress moves the send window forward, so more of the queue can be pushed.
+            // The client's delivery progress advances the send window, so more of its queue can be
+            // sent.
             Op::Progress { session, .. } => drop(self.ready.insert(session.incarnation)),
             Op::Hear { .. } => self.unlogged.note_subscription(),
             Op::Heard { .. } => {
@@ -87,7 +88,8 @@ impl ShardLeader {
         is_stale
     }
 
-    /// Starts serving, once the first entry of the term is applied.
+    /// Marks this leader as ready for requests and announces it to the other nodes. Called when the
+    /// first entry of its term is applied.
     fn begin(
         &mut self,
         state: &ShardState,
@@ -127,10 +129,9 @@ impl ShardLeader {
         }
     }
 
-    /// Sends an answer. The answer to an attach may have waited for another shard to confirm the
-    /// previous connection's will, and the new connection may have lost the session in the
-    /// meantime. A gateway ignores `Evicted` for an attachment that it does not know yet, so
-    /// `Evicted` is sent again after the answer.
+    /// Sends the answer to a gateway's request. If the answer confirms an attach, but the
+    /// connection lost its session while the answer was delayed, an `Evicted` frame follows. The
+    /// gateway ignored any earlier `Evicted`, because it did not know the attachment yet.
     pub(super) fn push_answer(
         &self,
         gateway: GatewayId,
@@ -184,13 +185,14 @@ impl ShardLeader {
             }
             Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
             Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
-            // Every replica logs dropped messages when it applies the entry.
+            // Nothing to do: every replica, including this one, logs dropped messages when it
+            // applies the entry.
             Effect::Dropped { .. } => {}
         }
     }
 }
 
-/// Whether the attachment `session` is its session's current connection, and that connection is on
+/// Whether `session` identifies the current connection of its session, and that connection is on
 /// `gateway`.
 fn is_current_attachment(gateway: GatewayId, session: Attachment, state: &ShardState) -> bool {
     let record = state.session(session.incarnation);

@@ -23,8 +23,8 @@ pub(super) struct Refused {
     /// accepted.
     first: BTreeMap<GatewayId, u64>,
     /// For each gateway, the lowest sequence number refused since the gateway was last told to
-    /// resend. Unlike `first`, this includes duplicates of applied requests: the gateway still
-    /// needs their answers, which were lost with a link.
+    /// resend. Unlike `first`, this includes duplicates of applied requests: a gateway resends
+    /// those when a link failure has lost their answers, and still needs the answers.
     resend_from: BTreeMap<GatewayId, u64>,
     /// Whether all requests are currently refused.
     all: bool,
@@ -38,10 +38,11 @@ impl Refused {
         self.all
     }
 
-    /// Whether an earlier request of the gateway is still refused, so that `sequence` must be
-    /// dropped. `applied` is the gateway's last applied request.
+    /// Whether request `sequence` must be dropped, because an earlier request from the same gateway
+    /// was refused and has not been accepted since. `applied` is the sequence number of the
+    /// gateway's last applied request.
     pub(super) fn is_before(&mut self, from: GatewayId, sequence: u64, applied: u64) -> bool {
-        // The refused request was a duplicate of one that has been applied.
+        // If the refused request has already been applied, it was a duplicate and blocks nothing.
         if self.first.get(&from).is_some_and(|first| *first <= applied) {
             self.first.remove(&from);
         }
@@ -56,7 +57,8 @@ impl Refused {
     /// Records that a gateway's request was refused.
     pub(super) fn note(&mut self, from: GatewayId, sequence: u64) {
         self.all = true;
-        // Earlier boot epochs and generations of this node's gateway send no more requests.
+        // A node gets a higher gateway ID after a restart or a lost lease. Forget its older IDs,
+        // which send no more requests.
         self.first.retain(|gateway, _| gateway.node != from.node || *gateway >= from);
         let first = self.first.entry(from).or_insert(sequence);
         *first = sequence.min(*first);
@@ -64,7 +66,8 @@ impl Refused {
         *resend_from = sequence.min(*resend_from);
     }
 
-    /// Ends the refusal. Returns the sequence number from which each gateway must resend.
+    /// Starts accepting requests again. Returns the sequence number from which each gateway must
+    /// resend its refused requests.
     fn resume(&mut self) -> BTreeMap<GatewayId, u64> {
         (self.all, self.over) = (false, false);
         let mut resend_from = self.first.clone();

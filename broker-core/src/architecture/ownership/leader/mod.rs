@@ -51,14 +51,15 @@ pub(super) struct ShardLeader {
     /// The next outbox sequence number to send to each shard.
     outbox_next: BTreeMap<ShardId, u64>,
     outbox_ready: BTreeSet<ShardId>,
-    /// When the outbox to each shard last made progress, was retransmitted, or was found fully
-    /// confirmed.
+    /// For each destination shard, the start of the outbox's retransmission timer. The timer
+    /// restarts on a new confirmation, on a retransmission, and while no entry is unconfirmed.
     outbox_progress_at: BTreeMap<ShardId, Instant>,
     confirmed: BTreeMap<ShardId, u64>,
-    /// For each shard, the confirmed sequence number up to which trimming the outbox has been
-    /// proposed.
+    /// For each destination shard, the sequence number up to which this leader has proposed to
+    /// remove confirmed entries from the outbox.
     trimmed: BTreeMap<ShardId, u64>,
-    /// For each other shard, the node that last forwarded an entry of its outbox.
+    /// For each source shard, the node that last sent an entry of that shard's outbox.
+    /// Confirmations are sent to that node.
     forwarders: BTreeMap<ShardId, NodeId>,
     waiting: WaitingAnswers,
     last_seen: BTreeMap<GatewayId, Instant>,
@@ -122,14 +123,14 @@ impl ShardLeader {
         self.term
     }
 
-    /// Whether this leader serves requests. It does once it has applied the first entry of its
-    /// term, and with it every entry that was ever acknowledged.
+    /// Whether this leader is ready to handle requests. It is ready once it has applied the first
+    /// entry of its term, and therefore every entry that earlier leaders committed.
     pub(super) fn serves(&self) -> bool {
         self.serves
     }
 
-    /// Whether the next tick can be skipped: the leader serves normally, and no shard timer expires
-    /// by `soon`.
+    /// Whether the next tick can be skipped: the leader is accepting all requests, and no shard
+    /// timer expires by the time `soon`.
     pub(super) fn is_idle(&self, state: &ShardState, soon: WallTime) -> bool {
         let is_due = state.next_deadline().is_some_and(|at| at <= soon);
         self.serves && !is_due && !self.refused.is_all() && !self.unlogged.is_closed()
@@ -161,7 +162,8 @@ impl ShardLeader {
         self.unlogged.on_peer_down(peer);
     }
 
-    /// Handles a new leader of `shard` by resending the unconfirmed part of the outbox to it.
+    /// Handles a leader change in another shard: schedules the unconfirmed outbox entries for
+    /// `shard` to be resent to its new leader.
     pub(super) fn on_leads(&mut self, shard: ShardId) {
         self.outbox_next.remove(&shard);
         self.outbox_ready.insert(shard);

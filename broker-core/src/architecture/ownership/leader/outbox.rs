@@ -21,7 +21,8 @@ pub(super) fn is_confirmed(
     state: &ShardState,
 ) -> bool {
     let is_acknowledged = confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
-    // Entries whose confirmation is committed have been removed from the outbox.
+    // An outbox entry is removed once its confirmation is committed, so an entry that is no longer
+    // in the outbox also counts as confirmed.
     is_acknowledged || state.outbox(shard, 0).next().is_none_or(|(first, _)| first > upto)
 }
 
@@ -74,7 +75,7 @@ impl ShardLeader {
         if *confirmed < upto {
             *confirmed = upto;
             self.outbox_progress_at.insert(by, now);
-            // The in-flight window has moved forward.
+            // The confirmation frees space in the send window, so more outbox entries can be sent.
             self.outbox_ready.insert(by);
         }
         let is_met = |condition| is_confirmed(&self.confirmed, condition, state);

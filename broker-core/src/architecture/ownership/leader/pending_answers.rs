@@ -1,28 +1,32 @@
-//! Answers that wait until other shards have confirmed a part of this shard's outbox.
+//! Answers to gateway requests that are delayed until other shards have applied the outbox entries
+//! (the messages between shards) that the request depends on.
 //!
-//! Each answer is indexed by one of its conditions. A confirmation therefore visits only the
-//! answers that it advances, however many are waiting.
+//! Each answer is indexed by one of its unmet conditions. A shard's confirmation therefore visits
+//! only the answers that it affects, however many are waiting.
 
 use crate::base::ids::ShardId;
 use crate::shard::GatewayId;
 use std::collections::BTreeMap;
 
-/// A shard, and the outbox sequence number that it must have confirmed.
+/// A condition for sending an answer: the given shard must have confirmed this shard's outbox up to
+/// the given sequence number.
 pub(super) type Condition = (ShardId, u64);
 
 /// A gateway, and the sequence number of its request.
 pub(super) type Request = (GatewayId, u64);
 
-/// The waiting answers of one leader.
+/// The answers that a leader delays until other shards have confirmed its outbox entries.
 #[derive(Debug, Default)]
 pub(super) struct WaitingAnswers {
-    /// By shard: the answers that wait for it, with their remaining conditions.
+    /// The delayed answers, grouped by the shard whose confirmation they await. The inner key is
+    /// the awaited outbox sequence number and the request. The value lists the remaining
+    /// conditions.
     by_shard: BTreeMap<ShardId, BTreeMap<(u64, Request), Vec<Condition>>>,
 }
 
 impl WaitingAnswers {
-    /// Holds the answer to `request` until all `conditions` are met. Returns false, and holds
-    /// nothing, if they are met already.
+    /// Delays the answer to `request` until all `conditions` are met. Returns false, and stores
+    /// nothing, if they are already met.
     pub(super) fn hold(
         &mut self,
         request: Request,
@@ -38,8 +42,8 @@ impl WaitingAnswers {
         false
     }
 
-    /// Handles a new confirmation from `shard`. Returns the requests whose conditions are all met
-    /// now.
+    /// Called when `shard` has confirmed more outbox entries. Removes and returns the requests that
+    /// have no unmet condition left, so that they can be answered.
     pub(super) fn release(&mut self, shard: ShardId, is_met: &impl Fn(Condition) -> bool) -> Vec<Request> {
         let mut released = Vec::new();
         while let Some(first) = self.by_shard.get_mut(&shard).and_then(BTreeMap::first_entry)
@@ -61,8 +65,8 @@ mod tests {
 
     const SHARDS: u16 = 15;
 
-    /// Holds `count` answers that each wait for all shards, and lets the shards confirm one number
-    /// at a time, in the given order. Returns how many conditions were evaluated.
+    /// Registers `count` answers that each wait for all shards. The shards then confirm one outbox
+    /// sequence number at a time, taking turns in `order`. Returns the number of condition checks.
     fn checks_for_burst(count: u64, order: &[u16]) -> u64 {
         let confirmed = vec![Cell::new(0); SHARDS.into()];
         let checks = Cell::new(0);

@@ -10,8 +10,8 @@ use crate::shard::{Attachment, GatewayId, ShardState};
 
 /// Maximum number of items in one push frame.
 const PUSH_ITEMS: usize = 64;
-/// Flow control window of a hub queue: the maximum number of positions pushed beyond the gateway's
-/// committed progress.
+/// Flow control window of a hub queue (a gateway's queue for all its clean sessions): the maximum
+/// number of items sent beyond the last position that the gateway has reported as delivered.
 const HUB_WINDOW: u64 = 1_024;
 
 /// The cursor of a session queue that is being pushed to a gateway.
@@ -24,7 +24,8 @@ pub(super) struct QueuePush {
     pub(super) end: Position,
 }
 
-/// The cursor of a hub queue that is being pushed to its gateway.
+/// The send cursor of a hub queue, the queue that a shard keeps for all clean sessions of one
+/// gateway.
 #[derive(Debug)]
 pub(super) struct HubFeed {
     pub(super) to: NodeId,
@@ -32,8 +33,8 @@ pub(super) struct HubFeed {
 }
 
 impl ShardLeader {
-    /// Handles a gateway's request for a session's queue. Pushing starts once this shard has bound
-    /// the session to that connection.
+    /// Handles a gateway's request to stream a session's queue. Streaming starts once this shard
+    /// has applied the attach of the connection `session`.
     pub(in crate::architecture::ownership) fn on_feed(
         &mut self,
         from: NodeId,
@@ -48,7 +49,8 @@ impl ShardLeader {
         self.ready.insert(session.incarnation);
     }
 
-    /// Handles a gateway's request for its hub queue.
+    /// Handles a gateway's request to stream its hub queue (the messages for its clean sessions),
+    /// starting at position `next`.
     pub(in crate::architecture::ownership) fn on_hub_feed(
         &mut self,
         from: NodeId,

@@ -102,8 +102,9 @@ impl ShardLeader {
     }
 }
 
-/// The session's latest attachment known to this shard, and its node if that gateway has requested
-/// the queue. `None` if the shard does not know the session.
+/// Returns the session's latest connection known to this shard, and the node to send its messages
+/// to. The node is `None` until the connection's gateway has requested the session's queue. Returns
+/// `None` if the shard does not know the session.
 fn locate_session(
     session: Incarnation,
     state: &ShardState,
@@ -111,7 +112,8 @@ fn locate_session(
 ) -> Option<(Attachment, Option<NodeId>)> {
     let participant = state.participant(session)?;
     let epoch = participant.bound.map_or(participant.epoch, |bound| bound.epoch);
-    // Until the gateway requests the queue, it may not have received the answer to its attach.
+    // Send only to a gateway that has requested the session's queue. Before that request, the
+    // gateway may not know yet that the connection is attached.
     let fed = feeds.get(&session).filter(|feed| participant.is_bound(feed.session));
     Some((Attachment { incarnation: session, epoch }, fed.map(|feed| feed.to)))
 }

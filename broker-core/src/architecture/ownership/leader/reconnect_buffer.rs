@@ -15,12 +15,14 @@ use crate::shard::{Attachment, GatewayId, ShardState};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-/// How long a message is buffered, and the timeout for the previous gateway's answer to `Recall`.
+/// How long a message stays in the buffer. Also how long the leader waits for the gateway of a
+/// closed connection to return undelivered messages.
 const BUFFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of buffered messages per session.
 const MESSAGES_PER_SESSION_MAX: usize = 256;
-/// Maximum number of buffered messages over all sessions. The leader cannot tell which few of the
-/// offline sessions are about to reconnect. At the limit, the oldest message is dropped.
+/// Maximum number of buffered messages over all sessions. The leader buffers for every offline
+/// session, because it cannot tell which will reconnect. At the limit, the oldest message is
+/// dropped.
 const MESSAGES_TOTAL_MAX: usize = 16_384;
 
 /// A buffered QoS 0 message.
@@ -54,13 +56,14 @@ pub(super) struct ReconnectBuffer {
     /// The messages of each session, in delivery order. No queue is empty.
     waiting: BTreeMap<Incarnation, VecDeque<BufferedMessage>>,
     count: usize,
-    /// The buffering time and the session of each message, oldest first. May still list messages
-    /// that have been removed.
+    /// The insertion time and session of each buffered message, oldest first, for eviction. May
+    /// contain stale entries for messages that have already left the buffer.
     order: VecDeque<(Instant, Incarnation)>,
-    /// The recently closed connection of each session that has not been recalled yet.
+    /// Each session's recently closed connection, until its gateway is asked to return the messages
+    /// that it could not deliver.
     left: BTreeMap<Incarnation, PreviousConnection>,
-    /// Previous connections whose gateways were sent `Recall`. No QoS 0 is sent to the session's
-    /// next connection until they answer.
+    /// Closed connections whose gateways were asked, with a `Recall` frame, to return undelivered
+    /// messages. The session's new connection gets no QoS 0 messages until the gateway replies.
     recalled: BTreeMap<Incarnation, PreviousConnection>,
 }
 
@@ -104,9 +107,10 @@ impl ReconnectBuffer {
         }
     }
 
-    /// Records that a connection has lost its session. Does nothing while the recall of an even
-    /// earlier connection is due or in progress: messages were buffered during that time, so this
-    /// connection has none to return.
+    /// Records that the connection `session` has ended, so that its gateway can later be asked to
+    /// return undelivered messages. Does nothing if messages are still expected back from an
+    /// earlier connection: new messages were buffered meanwhile, so none were sent to this
+    /// connection.
     pub(super) fn on_connection_left(&mut self, session: Attachment, gateway: GatewayId, now: Instant) {
         let earlier = self.left.get(&session.incarnation).is_some_and(|earlier| earlier.is_recent(now));
         if !earlier && !self.is_recalling(session.incarnation) {
@@ -115,8 +119,9 @@ impl ReconnectBuffer {
         }
     }
 
-    /// Whether messages returned by this connection can still be delivered in order, because no
-    /// later connection has been sent any.
+    /// Whether undelivered messages that a gateway returns for the connection `session` can still
+    /// be delivered in order. They can if no later connection of the session has been sent a
+    /// message.
     fn accepts_returned(&self, session: Attachment, bound: Option<Attachment>) -> bool {
         let of = |earlier: &PreviousConnection| earlier.session == session;
         match self.recalled.get(&session.incarnation) {
@@ -135,8 +140,9 @@ impl ReconnectBuffer {
         self.recalled.contains_key(&session)
     }
 
-    /// Starts the recall when a session has reconnected. Returns the previous connection, if its
-    /// gateway must be asked for undelivered messages.
+    /// Called when `session` has reconnected. Returns its previous connection if that closed
+    /// recently and its gateway is reachable. The caller must then ask that gateway for undelivered
+    /// messages.
     fn recall(
         &mut self,
         session: Incarnation,
@@ -149,15 +155,16 @@ impl ReconnectBuffer {
         Some(earlier)
     }
 
-    /// Ends the recall of a previous connection. Returns true if the answer was expected.
+    /// Records that `node` has returned all undelivered messages of the closed connection
+    /// `session`. Returns true if the leader was waiting for this reply.
     fn on_recalled(&mut self, node: NodeId, session: Attachment) -> bool {
         let awaited = |earlier: &PreviousConnection| earlier.node == node && earlier.session == session;
         let done = self.recalled.get(&session.incarnation).is_some_and(awaited);
         done && self.recalled.remove(&session.incarnation).is_some()
     }
 
-    /// Cancels the recalls from an unreachable peer. Returns the sessions that were waiting for
-    /// them.
+    /// Stops waiting for the unreachable `peer` to return undelivered messages. Returns the
+    /// sessions that this unblocks.
     pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) -> Vec<Incarnation> {
         self.left.retain(|_, earlier| earlier.node != peer);
         self.cancel_recalls(|earlier| earlier.node == peer)
@@ -173,7 +180,8 @@ impl ReconnectBuffer {
         waiting.into_iter().filter(move |waiting| now.saturating_since(waiting.since) < BUFFER_TIMEOUT)
     }
 
-    /// Drops expired messages and times out recalls. Returns the sessions whose recall timed out.
+    /// Drops expired messages, and stops waiting for gateways that have not returned undelivered
+    /// messages in time. Returns the sessions that this unblocks.
     pub(super) fn on_timer(&mut self, now: Instant) -> Vec<Incarnation> {
         self.drop_expired(now);
         self.left.retain(|_, earlier| earlier.is_recent(now));
@@ -188,8 +196,9 @@ impl ReconnectBuffer {
 }
 
 impl ShardLeader {
-    /// Sends the buffered messages of a session that is connected and whose gateway has requested
-    /// its queue. If a previous connection may have undelivered messages, recalls them first.
+    /// Sends the buffered QoS 0 messages to a session's new connection on node `to`. If the
+    /// previous connection's gateway may have undelivered messages, asks for those first and sends
+    /// no message yet.
     pub(super) fn flush_reconnect_buffer(
         &mut self,
         session: Attachment,

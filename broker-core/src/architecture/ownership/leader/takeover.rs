@@ -10,8 +10,8 @@ use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
-/// How long a CONNECT waits for the old connection's gateway, if that is connected but does not
-/// answer.
+/// How long a session takeover waits for a reachable gateway to confirm that it has closed the old
+/// connection. After this timeout, the new CONNECT proceeds without the confirmation.
 const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A query for a client's session, with the connecting user if the gateway sent one.
@@ -21,7 +21,8 @@ pub(in crate::architecture::ownership) struct SessionQuery {
     pub(in crate::architecture::ownership) claim: Option<Claim>,
 }
 
-/// The session queries of one gateway that wait for the old connection to close.
+/// One gateway's session queries, whose answers are delayed until the session's old connection has
+/// closed.
 #[derive(Debug)]
 struct BlockedQueries {
     queries: Vec<SessionQuery>,
@@ -30,7 +31,8 @@ struct BlockedQueries {
     since: Instant,
 }
 
-/// The pending session queries.
+/// The leader's state for session takeovers: the gateways' session queries that are not answered
+/// yet.
 #[derive(Debug, Default)]
 pub(super) struct Takeovers {
     /// The blocked queries, by old connection and querying node.
@@ -57,9 +59,9 @@ impl Takeovers {
         !self.ready.is_empty()
     }
 
-    /// Drops the queries from `peer`, and stops waiting for its connections to close. An
-    /// unreachable gateway closes them itself when its lease expires, or is evicted after
-    /// reconnecting.
+    /// Handles the loss of the link to `peer`: drops its session queries, and unblocks the
+    /// takeovers that wait for it to close a connection. The peer closes such a connection when its
+    /// lease expires, or is told to close it when the link is restored.
     pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
         self.waiting.retain(|(_, requester), _| *requester != peer);
         self.end(.., |blocked| blocked.node == peer);
@@ -102,7 +104,8 @@ impl ShardLeader {
         }
     }
 
-    /// Handles `Yielded`: the old connection is closed, and its last requests are committed.
+    /// Handles a `Yielded` frame, in which node `from` confirms that the old connection `session`
+    /// is closed and its last requests are committed. Unblocks the takeovers that waited for it.
     pub(in crate::architecture::ownership) fn on_yielded(&mut self, from: NodeId, session: Attachment) {
         let of_session = (session, NodeId(0))..=(session, NodeId(u32::MAX));
         self.takeovers.end(of_session, |blocked| blocked.node == from);

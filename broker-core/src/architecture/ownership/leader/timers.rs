@@ -16,11 +16,12 @@ const LEASE: Duration = Duration::from_secs(10);
 /// confirming leases for this long. After an ordinary election, the election timeout has already
 /// provided that margin.
 const TRANSFER_LEASE_GRACE: Duration = Duration::from_secs(1);
-/// Maximum interval between entries while a session's expiry depends on its disconnect time. After
-/// a crash, the disconnect time is estimated from the timestamp of the last entry.
+/// Maximum interval between log entries while a connected session has a timer that starts at its
+/// disconnect. After a crash, the disconnect time is estimated from the timestamp of the last
+/// entry, so this interval bounds the error.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
-/// Retransmission timeout of the outbox. The other shard's leader drops forwarded entries during a
-/// leadership transfer or while it is full.
+/// Retransmission timeout for outbox entries. The destination shard's leader drops entries during a
+/// leadership transfer or under backpressure.
 const OUTBOX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 const _: () = assert!(ALIVE_PERIOD.as_nanos() < ALIVE_INTERVAL.as_nanos());
@@ -35,7 +36,8 @@ impl ShardLeader {
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        // A dropped gateway has no state here. It gets no confirmation, so its lease expires.
+        // `last` is 0 if the shard has already dropped this gateway's state. The renewal is then
+        // not confirmed, so the lease expires at the gateway too.
         let last = state.last_sequence(Producer::Gateway(gateway));
         if last > 0 {
             self.last_seen.insert(gateway, now);
@@ -44,7 +46,8 @@ impl ShardLeader {
         }
     }
 
-    /// Checks the connections that a gateway lists, and evicts those that have lost their session.
+    /// Checks the connections that node `from` reports as open. Tells the node to close each
+    /// connection whose session has ended or was taken over.
     pub(in crate::architecture::ownership) fn on_holds(
         &self,
         from: NodeId,

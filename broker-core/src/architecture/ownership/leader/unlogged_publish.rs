@@ -63,7 +63,8 @@ impl ShardLeader {
             && state.admits(session)
             && self.publisher_fencing.admit(&message.publisher, session, time, TOMBSTONE_TTL);
         let subscribers = state.unlogged_recipients(&message.topic).filter(|_| may)?;
-        // To preserve order, each gateway's hub queue must have been pushed completely.
+        // The message bypasses the queue that each gateway has for its clean sessions (the hub
+        // queue). To preserve order, everything in that queue must already have been sent.
         let is_next = |gateway: &GatewayId| {
             let feed = self.hub_feeds.get(gateway);
             feed.zip(state.hub(*gateway)).is_some_and(|(feed, hub)| feed.next == hub.tail())
@@ -71,7 +72,8 @@ impl ShardLeader {
         subscribers.iter().all(is_next).then_some(subscribers)
     }
 
-    /// Handles a node's confirmation of this leader, which covers the messages up to `upto`.
+    /// Handles a node's reply to a leadership check. The reply covers the unlogged messages up to
+    /// sequence number `upto`. Replies from other terms are ignored.
     pub(in crate::architecture::ownership) fn on_following(
         &mut self,
         from: NodeId,
@@ -83,7 +85,9 @@ impl ShardLeader {
         }
     }
 
-    /// Handles a declined `Vouch`. The leader asks all voters and answers these publishes itself.
+    /// Handles a subscriber gateway's refusal to acknowledge the publishes `numbers` on the
+    /// leader's behalf. The leader then asks all voters to confirm its leadership, and answers the
+    /// publisher's gateway `from` itself.
     pub(in crate::architecture::ownership) fn on_not_vouched(
         &mut self,
         term: u64,
@@ -95,8 +99,8 @@ impl ShardLeader {
         }
     }
 
-    /// Sends the queued unlogged messages, the requests for confirmation, and the answers that are
-    /// ready.
+    /// Sends the queued unlogged messages to subscriber gateways, leadership checks to other nodes,
+    /// and the completed answers to the publishers' gateways.
     pub(in crate::architecture::ownership) fn flush_unlogged_publishes(
         &mut self,
         group: &RaftGroup,

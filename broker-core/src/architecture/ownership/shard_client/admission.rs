@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 /// The disk space limits of the shards, and the sizes of in-flight publishes.
 #[derive(Debug, Default)]
 pub(in crate::architecture::ownership) struct Admission {
-    /// The members whose disks are full, each with the time from which publishes to the shards that
-    /// it leads are refused.
+    /// The nodes whose disks are full. From the given time on, the gateway refuses publishes to the
+    /// shards that the node leads.
     pub(in crate::architecture::ownership) full_leaders: BTreeMap<NodeId, Instant>,
     /// For each shard with limited space: whether it is full, and the maximum bytes of unanswered
     /// publishes.

@@ -61,9 +61,9 @@ impl ShardClient {
                 }
                 Verdict::NotOwner { owner } => {
                     gateway.refuse_non_owner(receipt, committed, &owner);
-                    // During a feature level upgrade, the owner's connection may have been frozen
-                    // (paused for a takeover) on behalf of this CONNECT. The takeover has failed,
-                    // so close that connection instead of leaving it frozen.
+                    // While the cluster's feature level is being raised, this CONNECT may have
+                    // paused the owner's connection in preparation for a takeover. The takeover has
+                    // failed, so close that connection instead of leaving it paused.
                     gateway.abandon_attach(&attach.client_id);
                 }
                 Verdict::AttachedSince { .. } => gateway.abandon_attach(&attach.client_id),

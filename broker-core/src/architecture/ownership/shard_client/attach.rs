@@ -25,7 +25,8 @@ use crate::replication::{Committed, Receipt};
 use crate::shard::{Attach, Attachment, Claim, Expected, OldConnection, Op, Owner, ShardSet, Verdict};
 use bytestring::ByteString;
 
-/// The precondition of a probe. It is never met, because connection epochs start at 1.
+/// An attach precondition that is never met, because connection epochs start at 1. An attach with
+/// this precondition changes nothing, and only tests whether the shard can commit entries.
 const NEVER: Expected = Expected::Last(Some(Attachment { incarnation: Incarnation(0), epoch: Epoch(0) }));
 
 impl ShardClient {
@@ -139,8 +140,9 @@ impl ShardClient {
         self.request_attach(attach.clone(), PendingAttach { receipt, claim, attach }, gateway.now());
     }
 
-    /// Sends the attach request `sent` to the session's shard. It is either the probe or the real
-    /// attach for the connection `arriving`.
+    /// Sends the attach request `sent` to the session's shard, on behalf of the connection
+    /// `arriving`. `sent` is either the real attach, or a no-op attach that tests whether the shard
+    /// can commit.
     fn request_attach(&mut self, sent: Box<Attach>, arriving: PendingAttach, now: Instant) {
         let PendingAttach { receipt, claim, attach } = arriving;
         let shard = self.placement.session_shard(&attach.client_id);

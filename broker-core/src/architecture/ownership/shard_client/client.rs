@@ -35,7 +35,8 @@ pub(super) struct ClientState {
     /// The shards that may hold unreleased QoS 2 packet identifiers of this session, according to
     /// the session record.
     pub(super) touched: ShardSet,
-    /// The shards for which an `Op::Touch` was sent, to add them to `touched`.
+    /// The shards that this connection has asked to add to `touched`, by sending `Op::Touch`.
+    /// Prevents duplicate requests.
     pub(super) touching: ShardSet,
     /// The shard of each unreleased QoS 2 publish received on this connection.
     pub(super) inbound: BTreeMap<PacketId, ShardId>,
@@ -54,7 +55,8 @@ pub(super) struct ClientState {
     /// Per shard, the state that selects the logged or the unlogged path for this client's
     /// publishes.
     pub(super) paths: Vec<(ShardId, PublishPath)>,
-    /// The filters that this client has subscribed to through the gateway's hub queues.
+    /// The topic filters that the gateway has subscribed to at the shards on behalf of this client.
+    /// Only clean sessions have any.
     pub(super) hub_filters: BTreeSet<TopicFilter>,
     /// Whether the connection was closed because a publish could not be stored. Its later publishes
     /// are then ignored too.

@@ -9,7 +9,7 @@ use crate::shard::{Attachment, ShardSet};
 use crate::topic::TopicFilter;
 use std::collections::BTreeMap;
 
-/// The kind of request that was sent to one shard.
+/// The kind of a per-shard request whose answer contributes to a SUBACK, UNSUBACK or PUBCOMP.
 #[derive(Debug)]
 pub(super) enum GatherPart {
     /// The release of a QoS 2 packet identifier after PUBREL.
@@ -17,14 +17,16 @@ pub(super) enum GatherPart {
     /// A request to the session's shard for some filters of a SUBSCRIBE or UNSUBSCRIBE, given by
     /// their indices in the packet.
     Shard(Vec<usize>),
-    /// A clean session's subscription, which adds a filter to the gateway's hub queue.
+    /// A subscription that the gateway makes on behalf of a clean session. `tag` is a unique number
+    /// that identifies the retained messages sent for this subscription.
     HubSubscribe { filter: TopicFilter, tag: u64 },
-    /// A query for the hub queue position at which a clean session's UNSUBSCRIBE takes effect.
+    /// A query for the current end of the gateway's queue for clean sessions (the hub queue). An
+    /// UNSUBSCRIBE takes effect at that position.
     HubPosition,
 }
 
 impl GatherPart {
-    /// Whether the request concerns the hub queue.
+    /// Whether the request belongs to a SUBSCRIBE or UNSUBSCRIBE of a clean session.
     pub(super) fn is_hub_request(&self) -> bool {
         matches!(self, GatherPart::HubSubscribe { .. } | GatherPart::HubPosition)
     }
@@ -32,7 +34,7 @@ impl GatherPart {
 
 #[derive(Debug)]
 enum GatherKind {
-    /// PUBCOMP. `known`: whether any shard knew the identifier.
+    /// A PUBCOMP. `known` is true if any shard had stored the packet identifier `id`.
     Release { id: PacketId, known: bool },
     /// SUBACK or UNSUBACK, with the reason codes that are known so far.
     Reasons(Vec<Option<ReasonCode>>),
@@ -70,7 +72,8 @@ impl Gather {
         Gather { receipt, session, remaining: shards, kind, feeds: ShardSet::default(), ends: Vec::new() }
     }
 
-    /// Starts a SUBACK or UNSUBACK with `filters` reason codes.
+    /// Starts collecting the reason codes of a SUBACK or UNSUBACK. `filters` is the number of topic
+    /// filters in the request.
     pub(super) fn filters(receipt: Receipt, session: Attachment, filters: usize) -> Self {
         let kind = GatherKind::Reasons(vec![None; filters]);
         Gather { receipt, session, remaining: 0, kind, feeds: ShardSet::default(), ends: Vec::new() }
@@ -98,7 +101,7 @@ impl Gather {
         }
     }
 
-    /// Records whether a shard held the released packet identifier.
+    /// Records one shard's answer to a PUBREL: whether the shard had stored the packet identifier.
     pub(super) fn released(&mut self, was_known: bool) {
         if let GatherKind::Release { known, .. } = &mut self.kind {
             *known |= was_known;
@@ -142,7 +145,7 @@ impl Gather {
     }
 }
 
-/// All incomplete acknowledgements of a gateway.
+/// A gateway's SUBACKs, UNSUBACKs and PUBCOMPs that still wait for answers from shards.
 #[derive(Debug, Default)]
 pub(super) struct Gathers {
     next: u64,

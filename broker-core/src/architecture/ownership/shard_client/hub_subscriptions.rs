@@ -15,7 +15,8 @@ use crate::shard::{GatewayId, Op};
 use crate::topic::TopicFilter;
 use std::ops::RangeToInclusive;
 
-/// The gateway reports its progress to the shard after consuming this many hub queue positions.
+/// The gateway reports its delivery progress to a shard each time it has consumed this many items
+/// of its hub queue (the queue for its clean sessions).
 const HUB_PROGRESS_STEP: u64 = 64;
 
 impl ShardClient {
@@ -61,22 +62,24 @@ impl ShardClient {
         }
     }
 
-    /// Removes one client's subscription to `filter`. Messages published earlier must still be
-    /// delivered, so the UNSUBACK waits until the hub queue is consumed up to its current end. Only
-    /// the answer to a subscribe request (`Op::Hear`) reports that position, so the gateway
-    /// subscribes to the filter once more before it unsubscribes.
+    /// Removes a clean session's subscription to `filter`. The UNSUBACK must wait until the
+    /// messages already in the gateway's hub queue are delivered. Only the answer to a subscribe
+    /// request (`Op::Hear`) reports where that queue ends, so the gateway subscribes to the filter
+    /// once more before it unsubscribes.
     pub(super) fn begin_hub_unsubscribe(&mut self, gather: u64, filter: &TopicFilter, now: Instant) {
         for shard in self.shards_of(filter) {
             self.next_tag += 1;
             let op = Op::Hear { filter: filter.clone(), retained: false, tag: self.next_tag };
             self.request(shard, op, OnAnswer::Part { gather, part: GatherPart::HubPosition }, now);
         }
-        // Release two references: one for the request above, and one for the subscription.
+        // The shard reference-counts filters, so unsubscribe twice: once for the extra subscribe
+        // request above, and once for the client's subscription.
         self.unsubscribe_hub(filter, now);
         self.unsubscribe_hub(filter, now);
     }
 
-    /// Asks the shard's leader to stream the hub queue from the next undelivered position.
+    /// Asks the shard's leader to stream the messages for this gateway's clean sessions, starting
+    /// at the next undelivered queue position.
     pub(super) fn request_hub_feed(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
         let stream = self.stream(shard);
         if let Some((next, to)) = stream.hub_next.zip(stream.requests.leader()) {
@@ -84,10 +87,10 @@ impl ShardClient {
         }
     }
 
-    /// Records that the shard answered a hub subscription, which is the gateway's subscription on
-    /// behalf of a clean session. After a leader change, the gateway counts the outstanding answers
-    /// and resumes the hub queue only when none is left: each answer gives the queue position at
-    /// which a subscription starts, and a message consumed before then could miss its subscriber.
+    /// Counts the shard's answer to a clean session's subscribe request. After a leader change,
+    /// message delivery to clean sessions resumes only when all such requests are answered. Each
+    /// answer gives the queue position at which a subscription starts, so resuming earlier could
+    /// make a subscriber miss a message.
     pub(super) fn on_hub_subscription_answered(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
         let stream = self.stream(shard);
         if stream.unanswered_subscriptions > 0 {
@@ -98,8 +101,8 @@ impl ShardClient {
         }
     }
 
-    /// Handles a confirmed hub subscription: `filter` takes effect at position `from` of the hub
-    /// queue.
+    /// Handles the shard's confirmation of a clean session's subscription. `filter` takes effect at
+    /// position `from` of the hub queue, the gateway's queue for all its clean sessions.
     pub(super) fn on_hub_subscribed(
         &mut self,
         conn: ConnId,
@@ -122,8 +125,8 @@ impl ShardClient {
         self.advance_hub_subscriptions(shard, gateway);
     }
 
-    /// Activates the subscriptions, and completes the UNSUBSCRIBEs, whose hub queue position has
-    /// been reached.
+    /// Activates the pending subscriptions and completes the pending UNSUBSCRIBEs of clean
+    /// sessions, once delivery has reached the queue position at which each takes effect.
     pub(super) fn advance_hub_subscriptions(&mut self, shard: ShardId, gateway: &mut Gateway) {
         let Some(next) = self.stream(shard).hub_next else { return };
         self.activate_hub_subscriptions(shard, next, gateway);

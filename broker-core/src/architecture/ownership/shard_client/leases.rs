@@ -9,9 +9,9 @@ use crate::gateway::Gateway;
 use crate::shard::GatewayId;
 use std::collections::BTreeSet;
 
-/// How long a gateway keeps serving without a renewed lease, measured from the send time of the
-/// last confirmed renewal. It then closes the clients that depend on the shard, two seconds before
-/// the shard may drop the gateway.
+/// How long a gateway's lease with a shard is valid, measured from the send time of the last
+/// confirmed renewal. When it expires, the gateway disconnects the clients that depend on the
+/// shard. The shard waits two seconds longer before it drops the gateway's state.
 const GATEWAY_LEASE: Duration = Duration::from_secs(8);
 
 impl ShardClient {
@@ -42,8 +42,8 @@ impl ShardClient {
         }
     }
 
-    /// Renews the lease with each shard in use. Also reports hub queue progress and resends session
-    /// queries.
+    /// Renews the lease with each shard in use. Also reports the delivery progress of clean
+    /// sessions, and resends the session queries of pending CONNECTs.
     pub(in crate::architecture::ownership) fn renew(
         &mut self,
         gateway: &mut Gateway,

@@ -44,9 +44,9 @@ pub(super) struct ShardClient {
     placement: Placement,
     /// One stream of requests for each shard.
     streams: Vec<RequestStream>,
-    /// The shards that may have unsent requests. `unlogged_pending` is the same for unlogged
-    /// publishes.
+    /// The shards that may have unsent requests.
     requesting: ShardSet,
+    /// The shards that may have unsent unlogged publishes.
     unlogged_pending: ShardSet,
     clients: BTreeMap<ConnId, ClientState>,
     conns: BTreeMap<Incarnation, ConnId>,
@@ -54,12 +54,14 @@ pub(super) struct ShardClient {
     next_tag: u64,
     /// The unlogged publishes that were delivered to clients of this gateway.
     pub(super) unlogged_dedup: UnloggedDedup,
-    /// Connections that wait for the answer to `AskSession` before they can request their attach.
+    /// New connections that wait for the shard to report their session's most recent attachment,
+    /// which is the precondition of their attach request.
     arriving: BTreeMap<(ByteString, ConnId), PendingAttach>,
     /// Session takeovers in progress: the connections that a leader has asked this gateway to
     /// close. An entry stays until the gateway confirms the close with a `Yielded` frame.
     yields: Yields,
-    /// Whether the current boot epoch is durable. The gateway sends no requests before that.
+    /// Whether this process's boot epoch (its restart counter) has been written to disk. The
+    /// gateway sends no requests before that.
     pub(super) is_boot_epoch_durable: bool,
     /// The cluster's feature level.
     pub(super) level: FeatureLevel,
@@ -101,7 +103,8 @@ impl ShardClient {
         self.requesting.is_empty() && self.unlogged_pending.is_empty() && !self.yields.has_changed()
     }
 
-    /// A `Committed` token for an answer that does not depend on a log entry.
+    /// Returns a `Committed` token for an acknowledgement that can be sent immediately, because it
+    /// does not depend on a log entry.
     fn at_once(&self) -> Committed {
         self.streams[0].requests.at_once()
     }
@@ -157,7 +160,8 @@ impl ShardClient {
         );
     }
 
-    /// Drops the state of a closed connection, and releases its hub subscriptions at the shards.
+    /// Drops the state of a closed connection, and removes the subscriptions that the gateway made
+    /// at the shards on its behalf.
     fn forget_client(&mut self, session: Attachment, now: Instant) {
         // Keep the state if a later connection has already attached to the session.
         if !self.has(session) {

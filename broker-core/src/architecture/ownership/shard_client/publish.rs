@@ -46,8 +46,9 @@ impl ShardClient {
         let message = Rc::new(Rc::unwrap_or_clone(message).owned());
         let Some(client) = self.clients.get_mut(&conn) else { return };
         if message.qos == QoS::AtMostOnce {
-            // To preserve order, a QoS 0 publish that follows an unanswered one with RETAIN is
-            // logged too. [MQTT-4.6.0-6]
+            // Only a QoS 0 publish without RETAIN may bypass the Raft log. To preserve order, it
+            // must use the log too while an earlier logged QoS 0 publish is unanswered.
+            // [MQTT-4.6.0-6]
             if !message.retain && !client.unanswered_qos0.contains_key(&shard) {
                 let wall = gateway.wall();
                 if let Some(to) = self.stream(shard).requests.leader() {
@@ -112,9 +113,9 @@ impl ShardClient {
         }
     }
 
-    /// Refuses a QoS 2 publish of a durable session, unless a shard accepted it on an earlier
-    /// connection. In that case it is acknowledged as successful, and the packet identifier stays
-    /// in use until PUBREL: the client may miss this answer too and resend the message.
+    /// Refuses a QoS 2 publish of a durable session, unless it is a retransmission of a publish
+    /// that a shard has already accepted. A retransmission is acknowledged as successful, and its
+    /// packet identifier stays in use until PUBREL, in case the client retransmits it again.
     pub(super) fn refuse_unless_taken(
         &mut self,
         receipt: Receipt,
@@ -135,7 +136,8 @@ impl ShardClient {
         let shards: Vec<ShardId> = client.touched.iter().collect();
         client.refusals.insert(ack_slot, RefusedPublish { reason, remaining: shards.len() });
         gateway.add_uncommitted(conn);
-        // At feature level 1, the only way to query a packet identifier is to release it.
+        // Feature level 1 has no read-only query for a packet identifier. There, release the
+        // identifier instead: the answer also tells whether the shard had stored it.
         let asks = self.level >= FeatureLevel::OWNED_SESSIONS;
         for shard in shards {
             let op = if asks { Op::AskTaken { session, id } } else { Op::Release { session, id } };

@@ -32,12 +32,13 @@ pub(super) enum OnAnswer {
     },
     /// A query whether a shard holds the packet identifier of a refused QoS 2 publish.
     Refusal { conn: ConnId, session: Attachment, ack_slot: PublishSequence },
-    /// A request to record in the session that `shard` may hold its QoS 2 packet identifiers.
+    /// A request to add `shard` to the session's list of shards that may store its QoS 2 packet
+    /// identifiers.
     Touch { conn: ConnId, session: Attachment, shard: ShardId },
     /// One part of an acknowledgement that combines the answers of several shards.
     Part { gather: u64, part: GatherPart },
-    /// Delivery progress in a session's queue. A PUBREL or the next message may wait for the
-    /// answer.
+    /// A report of delivery progress in a session's queue. If `receipt` is set, a PUBREL or the
+    /// next message to the client waits until the report is committed.
     Progress { session: Attachment, receipt: Option<Receipt> },
 }
 
@@ -48,9 +49,9 @@ impl OnAnswer {
     }
 }
 
-/// The recipient of a hub subscription's retained messages. The gateway gives each hub subscription
-/// a unique number, its tag, and the shard attaches the tag to the retained messages that it queues
-/// for that subscription.
+/// The subscriber that receives the retained messages of one clean-session subscription. The
+/// gateway gives each such subscription a unique number, its tag, and the shard marks the retained
+/// messages with that number.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tag {
     pub(super) conn: ConnId,
@@ -58,8 +59,9 @@ pub(super) struct Tag {
     pub(super) subscription_id: Option<u32>,
 }
 
-/// The ordered requests from this gateway to one shard, and the gateway's position in that shard's
-/// hub queue. After a lost lease, the stream restarts under a new gateway ID.
+/// The ordered requests from this gateway to one shard, and the gateway's position in the queue
+/// that the shard keeps for its clean sessions. After a lost lease, the stream restarts under a new
+/// gateway ID.
 #[derive(Debug)]
 pub(super) struct RequestStream {
     pub(super) gateway: GatewayId,
@@ -70,30 +72,31 @@ pub(super) struct RequestStream {
     pub(super) used_since: Option<Instant>,
     /// The send time of the last lease renewal that the leader confirmed.
     pub(super) renewed_at: Option<Instant>,
-    /// The last request that the shard had applied when it confirmed a renewal.
+    /// The sequence number of this gateway's last applied request, as reported by the shard in its
+    /// latest lease confirmation.
     pub(super) applied: u64,
-    /// The next position to consume from the hub queue. `None` until the first hub subscription.
+    /// The next position to consume from the hub queue, which is the shard's queue for this
+    /// gateway's clean sessions. `None` until the first clean session subscribes.
     pub(super) hub_next: Option<Position>,
-    /// After a leader change, the number of hub subscriptions that must be answered before the hub
-    /// queue is resumed. The previous leader may have applied these subscriptions, so the queue may
-    /// already hold messages for them. The gateway needs each answer first, to know where the
-    /// subscription starts.
+    /// After a leader change, the number of clean-session subscribe requests that must be answered
+    /// before delivery to clean sessions resumes. The queue may already hold messages for these
+    /// subscriptions, and only the answers tell at which position each subscription starts.
     pub(super) unanswered_subscriptions: usize,
-    /// The hub queue position last reported to the shard as delivered.
+    /// The position up to which the gateway has reported its clean sessions' queue as delivered.
     pub(super) hub_reported: Position,
-    /// Subscriptions that start at a hub queue position that has not been reached yet, by position
-    /// and tag.
+    /// Clean-session subscriptions that become active when delivery reaches their start position in
+    /// the queue. The key is that position and the subscription's unique number.
     pub(super) beginning: BTreeMap<(Position, u64), (ConnId, TopicFilter)>,
     /// UNSUBACKs that wait until the hub queue is consumed up to a position. The key is that
     /// position and the ID of the UNSUBACK's [`Gather`](super::gather::Gather). The value is the
     /// number of its filters that wait for the position.
     pub(super) ending: BTreeMap<(Position, u64), usize>,
-    /// The subscriber of each hub subscription that requested retained messages, by tag. The shard
-    /// marks those messages with the tag, so that the gateway delivers them to that subscriber only.
+    /// The subscriber of each clean-session subscription that requested retained messages, by the
+    /// subscription's unique number (its tag). The shard marks the retained messages with the tag,
+    /// so that the gateway delivers them to that subscriber only.
     pub(super) tags: BTreeMap<u64, Tag>,
-    /// The removal schedule for `tags`, as (hub queue position, tag). A subscription's retained
-    /// messages precede its start position, so its tag is removed when the queue reaches that
-    /// position.
+    /// When to remove each entry of `tags`, as (the subscription's start position in the queue, key
+    /// in `tags`). An entry is needed only for retained messages, which all precede that position.
     pub(super) tags_end: BTreeSet<(Position, u64)>,
 }
 
@@ -139,7 +142,7 @@ impl RequestStream {
         self.applied = last;
     }
 
-    /// Reports to the shard how far the hub queue has been delivered.
+    /// Reports to the shard how far the queue for this gateway's clean sessions has been delivered.
     pub(super) fn report_hub_progress(&mut self, now: Instant) {
         if let Some(upto) = self.hub_next.filter(|next| *next > self.hub_reported) {
             self.hub_reported = upto;

@@ -26,8 +26,9 @@ impl ShardClient {
         is_joining: bool,
         gateway: &Gateway,
     ) {
-        // Only members of a shared subscription need read rules. A session without a queue at any
-        // shard cannot be a member, unless it is joining now.
+        // The shards need a session's read permissions only for shared subscriptions. A session
+        // that has no queue at any shard has no shared subscription, unless it is subscribing right
+        // now.
         let may_be_member =
             is_joining || self.placement.all().any(|shard| gateway.has_shard_queue(conn, shard));
         if self.level >= FeatureLevel::THIRD && may_be_member {
@@ -178,8 +179,8 @@ impl ShardClient {
         }
     }
 
-    /// Sends the acknowledgement of `gather` if it is complete. Returns the session and the shards
-    /// that now have a queue for it.
+    /// Sends the SUBACK, UNSUBACK or PUBCOMP with ID `gather`, if all shards have answered. Returns
+    /// the session and the shards that now have a queue for it.
     pub(super) fn finish_gather(
         &mut self,
         gather: u64,

@@ -30,7 +30,8 @@ impl Yields {
         self.changed.push(session);
     }
 
-    /// Counts a request that delays the `Yielded` frame for `session`. Does nothing for `None`.
+    /// Counts an unanswered progress or detach request of the connection `session`. In a takeover,
+    /// the connection is reported as closed only when this count is zero. Does nothing for `None`.
     pub(super) fn on_request(&mut self, session: Option<Attachment>) {
         if let Some(session) = session {
             *self.unanswered.entry(session).or_default() += 1;
@@ -49,19 +50,21 @@ impl Yields {
         }
     }
 
-    /// Schedules `session` to be checked again, if a leader waits for it to close.
+    /// If a leader waits for the connection `session` to close, schedules a check of whether it has
+    /// finished closing.
     pub(super) fn note_changed(&mut self, session: Attachment) {
         if self.leaders.contains_key(&session) {
             self.changed.push(session);
         }
     }
 
-    /// Whether any connection needs to be checked.
+    /// Whether any connection that is being taken over may have finished closing since the last
+    /// check.
     pub(super) fn has_changed(&self) -> bool {
         !self.changed.is_empty()
     }
 
-    /// Takes the connections that need to be checked.
+    /// Removes and returns the connections that may have finished closing since the last check.
     pub(super) fn take_changed(&mut self) -> Vec<Attachment> {
         std::mem::take(&mut self.changed)
     }
@@ -90,8 +93,8 @@ impl ShardClient {
         self.yields.ask(session, to);
     }
 
-    /// Sends `Yielded` for the connections that have finished closing. Their last requests must
-    /// already have been sent.
+    /// Tells the waiting leaders, with a `Yielded` frame, which connections have finished closing
+    /// for a session takeover. Call this after the pending shard requests have been sent.
     pub(in crate::architecture::ownership) fn send_yielded(
         &mut self,
         gateway: &Gateway,
@@ -101,8 +104,8 @@ impl ShardClient {
             return;
         }
         for session in self.yields.take_changed() {
-            // The client state remains while packets received before the close are still being
-            // processed.
+            // The connection has finished closing once its client state is gone. That state is kept
+            // until all packets received before the close are processed.
             if !self.has(session) {
                 let leaders = self.yields.finish(session).into_iter();
                 out.extend(leaders.map(|to| OutgoingFrame { to, frame: Frame::Yielded { session } }));
@@ -112,7 +115,8 @@ impl ShardClient {
 }
 
 impl OnAnswer {
-    /// The connection whose `Yielded` frame must wait for this answer, if any.
+    /// The connection that made this request, if it is a progress or detach request. A takeover of
+    /// the connection's session waits until such requests are answered.
     pub(super) fn of_session(&self) -> Option<Attachment> {
         match self {
             OnAnswer::Progress { session, .. } | OnAnswer::Detach { session, .. } => Some(*session),

@@ -20,9 +20,9 @@ use crate::shard::{GatewayId, Op, UnloggedPublishId};
 /// Backoff after an unlogged publish falls back to the log. For this long, the connection's
 /// publishes to that shard are logged directly.
 const UNLOGGED_BACKOFF: Duration = Duration::from_secs(10);
-/// Timeout for an unlogged publish. The leader's own timeout is shorter and normally triggers the
-/// retry. This timeout covers an answer that the leader delegated to a subscriber gateway, and that
-/// was then lost.
+/// The gateway's timeout for retrying an unlogged publish through the Raft log. Normally the
+/// leader's shorter timeout triggers the retry. This one is needed when a subscriber gateway
+/// answers on the leader's behalf and that answer is lost.
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ShardClient {

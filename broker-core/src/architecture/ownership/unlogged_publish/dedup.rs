@@ -28,8 +28,8 @@ impl UnloggedDedup {
         let UnloggedPublishId { gateway: from, number } = unlogged_id;
         let new = || Delivered { from, numbers: VecDeque::new() };
         let delivered = self.0.entry((shard, from.node)).or_insert_with(new);
-        // The shard rejects retries from an earlier boot epoch or generation of the gateway, so
-        // only the latest is tracked.
+        // A node gets a higher gateway ID after a restart or a lost lease. The shard rejects
+        // retries from older IDs, so only the highest ID needs deduplication.
         match delivered.from.cmp(&from) {
             Ordering::Less => *delivered = new(),
             Ordering::Equal => {}

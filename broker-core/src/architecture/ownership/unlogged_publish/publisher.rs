@@ -58,7 +58,7 @@ impl PublishPath {
 #[derive(Debug)]
 pub(in crate::architecture::ownership) struct PendingUnlogged<Ack> {
     pub(in crate::architecture::ownership) conn: ConnId,
-    /// The publish's place among the acknowledgements of its connection.
+    /// The publish's position in its connection's queue of pending acknowledgements.
     pub(in crate::architecture::ownership) ack_slot: Ack,
     pub(in crate::architecture::ownership) publish: Publish,
     pub(in crate::architecture::ownership) since: Instant,
@@ -119,7 +119,8 @@ impl<Ack> UnloggedPublishes<Ack> {
         self.repeated.remove(&number);
     }
 
-    /// The number below which all publishes are answered, on either path.
+    /// The lowest publish number that is still outstanding. Every publish with a lower number is
+    /// finished, including any retry through the Raft log.
     pub(in crate::architecture::ownership) fn answered(&self) -> u64 {
         self.repeated.first().map_or(self.first, |repeated| self.first.min(*repeated))
     }

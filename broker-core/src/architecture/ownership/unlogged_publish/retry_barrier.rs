@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// The refused unlogged publishes whose retries may still be outstanding.
 #[derive(Debug, Default)]
 pub(super) struct RetryBarrier {
-    /// For each gateway and connection, the highest refused number.
+    /// For each gateway and connection, the highest number of an unlogged publish that was refused.
     refused: BTreeMap<GatewayId, BTreeMap<Attachment, u64>>,
 }
 
@@ -34,7 +34,8 @@ impl RetryBarrier {
         }
     }
 
-    /// Forgets the gateways of `peer`. They retry all unanswered publishes through the log.
+    /// Removes the refusals recorded for node `peer`, whose link was lost. The node retries all its
+    /// unanswered publishes through the Raft log anyway.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.refused.retain(|gateway, _| gateway.node != peer);
     }

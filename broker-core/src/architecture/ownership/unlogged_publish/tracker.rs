@@ -18,7 +18,8 @@ use std::rc::Rc;
 const ASK_ALL_VOTERS_AFTER: Duration = Duration::from_millis(50);
 /// Timeout after which an unconfirmed publish falls back to the log.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(500);
-/// A connection that has been idle for one to two of these periods must log its next publish.
+/// The interval at which idle publishers are forgotten. After one to two intervals without a
+/// publish, a connection must send its next publish through the Raft log.
 const PUBLISHER_IDLE_PERIOD: Duration = Duration::from_secs(60);
 
 /// An unlogged message that was sent to its subscriber gateways. It is tracked until the
@@ -29,7 +30,8 @@ struct InFlight {
     since: Instant,
     number: u64,
     session: Attachment,
-    /// The value of `UnloggedTracker::subscriptions` when the message was sent.
+    /// The number of clean-session subscriptions that the leader had applied when it sent this
+    /// message. A higher count later means that there may be a new subscriber.
     subscriptions: u64,
     subscribers: Vec<GatewayId>,
     is_answered: bool,
@@ -43,7 +45,8 @@ pub(in crate::architecture::ownership) struct UnloggedTracker {
     /// The connections that may publish unlogged: one of their logged publishes was applied in this
     /// term, and no unlogged one has been refused since.
     known: BTreeSet<Attachment>,
-    /// The previous generation of `known`: connections that have not published since `rotated_at`.
+    /// The connections that were in `known` at `rotated_at` and have not published since. They are
+    /// forgotten at the next rotation, which bounds the memory used for idle connections.
     known_before: BTreeSet<Attachment>,
     rotated_at: Option<Instant>,
     barrier: RetryBarrier,
@@ -54,19 +57,20 @@ pub(in crate::architecture::ownership) struct UnloggedTracker {
     subscriptions: u64,
     /// The sequence number of the last unlogged message, counted from 1 in each term.
     last: u64,
-    /// The last sequence number for which confirmations have been requested.
+    /// The sequence number of the last unlogged message that a leadership check has been sent for.
     asked: u64,
     pushes: BTreeMap<NodeId, Push>,
-    /// For each gateway, the number below which it has the answers to all its publishes.
+    /// For each publisher's gateway, the publish number below which the gateway has reported all
+    /// its unlogged publishes as answered.
     answered_below: BTreeMap<GatewayId, u64>,
     /// The tracked messages by publisher's gateway, in order.
     in_flight: BTreeMap<GatewayId, VecDeque<InFlight>>,
-    /// The last sequence number that each node has confirmed: as a subscriber gateway in
-    /// `received`, and as a replica that follows this leader in `voted`.
+    /// For each node, the sequence number up to which it has confirmed receiving unlogged messages.
     received: BTreeMap<NodeId, u64>,
+    /// For each voter, the message sequence number up to which it has confirmed this leader.
     voted: BTreeMap<NodeId, u64>,
-    /// Whether the next round asks all voters, because a confirmation is overdue or a `Vouch` was
-    /// declined.
+    /// Whether the next leadership check goes to all voters instead of a minimal quorum. Set when a
+    /// confirmation is overdue, or a subscriber gateway declined to answer on the leader's behalf.
     asks_all: bool,
     answers: BTreeMap<GatewayId, Answers>,
 }
@@ -90,11 +94,12 @@ impl Push {
     }
 }
 
-/// Answers for a publisher's gateway.
+/// The results of unlogged publishes that are ready to be sent to one publisher's gateway.
 #[derive(Debug, Default)]
 struct Answers {
     of: Vec<(u64, Option<bool>)>,
-    /// The condition that the publisher's gateway must check before it uses the answers.
+    /// The leadership check that the publisher's node must pass locally before it may acknowledge
+    /// these publishes. Set if the leader answered without waiting for that node's confirmation.
     provided: Option<AnswerCondition>,
 }
 
@@ -119,7 +124,8 @@ impl UnloggedTracker {
         in_flight.take_while(earlier).any(|in_flight| in_flight.session == session)
     }
 
-    /// Stops tracking the publishes of `from` below `answered`, whose answers it has received.
+    /// Stops tracking the publishes of gateway `from` with numbers below `answered`. The gateway
+    /// has reported that it has their answers.
     pub(in crate::architecture::ownership) fn forget_answered(&mut self, from: GatewayId, answered: u64) {
         self.barrier.on_answered(from, answered);
         self.answered_below.insert(from, answered);
@@ -244,7 +250,9 @@ impl UnloggedTracker {
         });
     }
 
-    /// Handles a node's confirmation of this leader, which covers the messages up to `upto`.
+    /// Records a node's reply to a leadership check, which covers the unlogged messages up to
+    /// sequence number `upto`. The reply counts as a delivery confirmation if `accepts_leader` is
+    /// set, and toward the quorum if `votes` is set.
     pub(in crate::architecture::ownership) fn on_following(
         &mut self,
         from: NodeId,
@@ -262,8 +270,9 @@ impl UnloggedTracker {
         }
     }
 
-    /// Cancels the delegation of these publishes, so that the leader answers them itself. The next
-    /// round asks all voters for confirmation.
+    /// Handles a subscriber gateway's refusal to answer the publishes `numbers` on the leader's
+    /// behalf. The leader will answer them itself, after asking all voters to confirm its
+    /// leadership.
     pub(in crate::architecture::ownership) fn on_not_vouched(&mut self, from: GatewayId, numbers: &[u64]) {
         let in_flight = self.in_flight.get_mut(&from);
         for in_flight in
@@ -274,8 +283,8 @@ impl UnloggedTracker {
         }
     }
 
-    /// Sends the queued unlogged messages, the requests for confirmation, and the answers that are
-    /// ready.
+    /// Sends the queued unlogged messages to subscriber gateways, leadership checks to other nodes,
+    /// and the completed answers to the publishers' gateways.
     pub(in crate::architecture::ownership) fn flush(
         &mut self,
         (shard, term): (ShardId, u64),
@@ -318,9 +327,9 @@ impl UnloggedTracker {
         }
     }
 
-    /// Answers the publishes that all subscriber gateways and a quorum have confirmed. The
-    /// publisher's node need not confirm: it receives the answer after the message, and checks the
-    /// [`AnswerCondition`] itself.
+    /// Queues the answers to publishes that all subscriber gateways have received, once a quorum
+    /// has confirmed this leader. The leader does not wait for the publisher's own node: that node
+    /// receives the message before the answer, and checks the [`AnswerCondition`] locally.
     fn settle(&mut self, group: &RaftGroup) {
         let own = group.node();
         let (received, voted) = (&self.received, &self.voted);
@@ -328,7 +337,8 @@ impl UnloggedTracker {
             node == own || by.get(&node).is_some_and(|upto| *upto >= sequence)
         };
         for (from, in_flight) in &mut self.in_flight {
-            // The last sequence number that a quorum has confirmed, counting `with` as confirmed.
+            // Computes the highest sequence number for which a quorum has confirmed this leader.
+            // The node `with`, if given, is assumed to have confirmed every sequence number.
             let confirmed = |with: Option<NodeId>| {
                 let follows = |upto: u64| {
                     let agrees = |node| Some(node) == with || reached(voted, node, upto);
@@ -366,8 +376,9 @@ impl UnloggedTracker {
         }
     }
 
-    /// Delegates the answer to a new publish to its only subscriber gateway, if that node and this
-    /// leader form a quorum. This saves one network hop.
+    /// Selects the new publishes that a subscriber gateway can answer on the leader's behalf, which
+    /// saves one network hop. It must be the publish's only subscriber gateway, and its node must
+    /// form a quorum with this leader.
     fn delegate(&mut self, group: &RaftGroup) -> BTreeMap<(NodeId, GatewayId), Vec<u64>> {
         let (own, since) = (group.node(), self.asked);
         let mut delegated: BTreeMap<_, Vec<u64>> = BTreeMap::new();

@@ -90,7 +90,7 @@ fn only_matching_answer_ends_recall() {
     assert!(buffer.is_recalling(SESSION));
     assert!(buffer.on_recalled(NodeId(1), attachment(3)));
     assert!(!buffer.is_recalling(SESSION));
-    // A recall is cancelled when the link to its node is lost.
+    // The buffer stops waiting for undelivered messages from a node when the link to it is lost.
     buffer.on_connection_left(attachment(4), gateway(1), at(2));
     assert!(buffer.recall(SESSION, &ALL, at(3)).is_some());
     assert_eq!(buffer.on_peer_down(NodeId(2)), []);
