@@ -42,7 +42,8 @@ impl Default for FeatureLevel {
     }
 }
 
-// Simulator traces hash this output, so it keeps the type's released name.
+// Prints `Level(n)`, the type's former name, because the simulator's trace hashes depend on this
+// output.
 impl fmt::Debug for FeatureLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Level").field(&self.0).finish()

@@ -22,7 +22,8 @@ pub use crate::compat::names::base_format::*;
 /// never writes, so no unversioned value starts with it.
 const MARK: [u8; 2] = [0x80, 0x00];
 
-/// The version number assigned to values without a version byte (feature level 1).
+/// The format version that stands for the original encoding (feature level 1), which has no version
+/// byte.
 pub(crate) const UNMARKED: u8 = 0;
 
 /// The format versions of one type, oldest first, each with the feature level that introduced it.
@@ -124,8 +125,8 @@ pub(crate) fn encode<T: Serialize>(version: u8, value: &T) -> Bytes {
     encode_with_prefix(&[version], value)
 }
 
-/// Encodes a value of an originally unversioned type, prefixed with `MARK` and the version. Version
-/// [`UNMARKED`] has no prefix.
+/// Encodes a value whose type had no version byte in the first release, prefixed with `MARK` and
+/// `version`. Version [`UNMARKED`] keeps the original encoding, without a prefix.
 pub(crate) fn encode_marked<T: Serialize>(version: u8, value: &T) -> Bytes {
     match version {
         UNMARKED => encode_with_prefix(&[], value),
@@ -133,7 +134,8 @@ pub(crate) fn encode_marked<T: Serialize>(version: u8, value: &T) -> Bytes {
     }
 }
 
-/// Splits an encoded value of an originally unversioned type into its version and its payload.
+/// Splits an encoded value into its format version and its payload. A value without the `MARK`
+/// prefix has version `UNMARKED`.
 pub(crate) fn split_marked(bytes: &[u8]) -> Result<(u8, &[u8]), FormatError> {
     match bytes.strip_prefix(&MARK) {
         None => Ok((UNMARKED, bytes)),

@@ -64,7 +64,7 @@ number! {
     Term(u64)
 }
 number! {
-    /// The position of a message in a shard's message log.
+    /// The key of a message in a shard's message store. Offsets are assigned in ascending order.
     Offset(u64)
 }
 number! {

@@ -277,8 +277,8 @@ fn merge_with_next<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, index: u
     match (Rc::make_mut(&mut children[index].1), Rc::unwrap_or_clone(right)) {
         (MapNode::Leaf(entries), MapNode::Leaf(more)) => entries.extend(more),
         (MapNode::Inner(children), MapNode::Inner(mut more)) => {
-            // The first child's separator was unused and may be stale, so replace it with the
-            // parent's.
+            // The separator key of the right node's first child is ignored and may be stale. After
+            // the merge that child is no longer first, so use the parent's separator.
             more[0].0 = key;
             children.extend(more);
         }

@@ -13,7 +13,7 @@ pub use std::time::Duration;
 pub struct Instant(u64);
 
 impl Instant {
-    /// The driver's origin.
+    /// The start of monotonic time, which the runtime or simulator chooses at node startup.
     pub const ZERO: Instant = Instant(0);
 
     /// `nanos` nanoseconds after the origin.

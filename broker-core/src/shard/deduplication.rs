@@ -14,14 +14,15 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Streams {
     streams: BTreeMap<Producer, Stream>,
-    /// For each node, the newest gateway ID that has started a stream or was dropped. Only a newer
-    /// ID may start a stream, so a dropped gateway stays fenced.
+    /// For each node, the newest gateway ID that has sent a request or was dropped. A node takes a
+    /// higher ID after a restart or lost lease. Only a higher ID may start a new request stream, so
+    /// a dropped gateway stays fenced.
     newest: BTreeMap<NodeId, GatewayId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Stream {
-    /// The last request applied.
+    /// The sequence number of the last applied request.
     last: u64,
     /// Cached responses to the latest requests, including responses that cannot be sent yet.
     answers: VecDeque<CachedResponse>,
@@ -32,7 +33,8 @@ struct Stream {
 pub(super) enum SequenceCheck {
     /// Apply the request: it is the next in its stream.
     Next,
-    /// The first request of a new gateway: drop the node's older gateways, then apply it.
+    /// The first request under a new gateway ID, which a node takes after a restart or lost lease.
+    /// Drop the state of the node's earlier IDs, then apply the request.
     First(GatewayId),
     /// Do not apply the request, and respond with this verdict.
     Skip(Verdict),
@@ -74,8 +76,8 @@ impl Streams {
         let stream = self.streams.entry(stamp.producer).or_default();
         stream.last = stamp.sequence;
         if matches!(stamp.producer, Producer::Shard(_)) {
-            // Cache no response for a shard: it is only told the last sequence number that was
-            // applied.
+            // Cache no response if the sender is another shard, because it is only told the last
+            // applied sequence number.
             return;
         }
         stream.answers.push_back(cached);
@@ -85,7 +87,8 @@ impl Streams {
         }
     }
 
-    /// Permanently drops the streams of this gateway and of older gateways of the same node.
+    /// Permanently drops the request streams of the gateway ID `lost` and of the IDs that its node
+    /// used before a restart or lost lease.
     pub(super) fn drop_gateway(&mut self, lost: GatewayId) {
         let newest = self.newest.entry(lost.node).or_insert(lost);
         *newest = lost.max(*newest);
@@ -93,7 +96,8 @@ impl Streams {
             .retain(|producer, _| producer.gateway().is_none_or(|gateway| !gateway.is_covered_by(lost)));
     }
 
-    /// The sequence number of a producer's last applied request, or 0.
+    /// The sequence number of the last applied request from `producer` (a gateway or another
+    /// shard), or 0 if there is none.
     pub(super) fn last_sequence(&self, producer: Producer) -> u64 {
         self.streams.get(&producer).map_or(0, |stream| stream.last)
     }
@@ -138,7 +142,7 @@ mod tests {
     }
 
     fn response(expected: u64) -> CachedResponse {
-        // Any verdict will do, as long as it differs per request.
+        // The verdict is arbitrary. The tests only need a distinct response for each request.
         CachedResponse { verdict: Verdict::OutOfTurn { expected }, awaits: Vec::new() }
     }
 

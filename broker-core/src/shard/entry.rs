@@ -28,7 +28,7 @@ pub struct Entry {
     /// The shard time, the clock for expiry, at which the entry was proposed. Shard time never goes
     /// backwards: a value earlier than that of the previous entry is treated as equal to it.
     pub at: WallTime,
-    /// The producer and sequence number of the request, used for deduplication. `None` for an entry
+    /// The sender and sequence number of the request, used for deduplication. `None` for an entry
     /// that the shard's leader or a standalone node creates itself: such an entry is either
     /// idempotent or never proposed twice.
     pub stamp: Option<Stamp>,
@@ -89,7 +89,7 @@ pub enum Op {
     /// has the same outcome. Unlike [`Op::Boot`], it closes no connections.
     Lead(QueueLimits),
     /// A gateway's lease has expired, so it has either crashed or closed its clients. Removes the
-    /// gateway and all older gateways of the same node.
+    /// state held for this gateway ID and for the IDs that its node used earlier.
     GatewayLost(GatewayId),
     /// Registers, at the session's home shard, that `shard` may hold packet identifiers of the
     /// session's QoS 2 publishes from now on. The home shard then tells `shard` when the session
@@ -107,7 +107,8 @@ pub enum Op {
         filter: TopicFilter,
         /// Whether to queue the matching retained messages.
         retained: bool,
-        /// The tag attached to those retained messages, which identifies the SUBSCRIBE.
+        /// An ID of the SUBSCRIBE request. The queued retained messages carry this ID, so that the
+        /// gateway delivers them only to the requesting session.
         tag: u64,
     },
     /// Unsubscribes the gateway from a filter on behalf of one clean session.
@@ -115,7 +116,8 @@ pub enum Op {
         /// The topic filter.
         filter: TopicFilter,
     },
-    /// Acknowledges a prefix of the gateway's hub queue, which can then be discarded.
+    /// Acknowledges that the gateway has received a prefix of its hub queue (the messages for its
+    /// clean sessions), so that the shard can discard that prefix.
     Heard {
         /// The first position that the gateway still needs.
         upto: Position,
@@ -142,16 +144,17 @@ pub enum Op {
         /// The connection parameters.
         attach: Box<Attach>,
     },
-    /// Assigns a session to its connected user if it has no owner yet, because it was attached
-    /// before sessions had owners.
+    /// Makes the connected user the owner of a session that has none, because it was created before
+    /// the cluster enabled session ownership.
     Own {
         /// The session and its current connection.
         session: Attachment,
         /// The connected user.
         user: Owner,
     },
-    /// Records the wall clock offset of a standalone node. A cluster member uses a node-local WAL
-    /// record instead, because the other replicas do not need the offset.
+    /// Records the offset between a standalone node's wall clock and the shard's expiry clock, from
+    /// which the node computes its downtime after a restart. A cluster member writes the offset to
+    /// a node-local WAL record instead, because the other replicas do not need it.
     Clock(ClockOffset),
     /// Imports all or part of a session that is migrating from another node. Creates the session if
     /// necessary, and is not tied to any connection.
@@ -170,7 +173,8 @@ pub enum Op {
     PublishAgain {
         /// The message.
         publish: Publish,
-        /// The ID of the unlogged publish, with which gateways deduplicate it.
+        /// The ID of the earlier attempt to deliver this message without a log entry. Gateways use
+        /// the ID to avoid delivering the message twice.
         passage: UnloggedPublishId,
     },
     /// Queries whether the shard holds an unreleased QoS 2 publish with this packet identifier.
@@ -263,7 +267,8 @@ impl From<&Limits> for QueueLimits {
     }
 }
 
-/// CONNECT. The entry's stamp identifies the gateway to which the client is connected.
+/// A request to connect a client to its session (MQTT CONNECT). The client's gateway is the sender
+/// recorded in the log entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Attach {
     /// The client identifier.
@@ -278,29 +283,34 @@ pub struct Attach {
     pub will: Option<Will>,
     /// The delivery state of the connection being taken over, as far as the proposer knows it.
     pub old: OldConnection,
-    /// The precondition of the attach.
+    /// The condition on the session's latest connection that must hold for this connection to be
+    /// accepted.
     pub expected: Expected,
 }
 
-/// The compare-and-set precondition of an attach. If it fails, another connection has attached in
-/// the meantime, possibly because this client gave up and connected elsewhere.
+/// The compare-and-set precondition for connecting a client to its session. It fails if another
+/// connection has been accepted in the meantime, possibly because this client gave up and connected
+/// elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expected {
     /// No precondition. Used where attaches are always applied in the order in which the clients
     /// connected, as on a standalone node.
     Anything,
-    /// The session's latest attachment must be this one; `None` if no session must exist.
+    /// The session's latest connection must have this session ID and epoch. `None` requires that no
+    /// session exists.
     Last(Option<Attachment>),
 }
 
 /// The delivery state of a connection that is being taken over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OldConnection {
-    /// The connection was not on the proposer's node, or there is none.
+    /// The delivery state is unknown, for example because the old connection is on another node or
+    /// does not exist.
     Unknown,
     /// No message was sent on the connection.
     Silent,
-    /// The connection had this attachment, and its queues were sent up to these positions.
+    /// Messages may have been sent. Holds the old connection's session and epoch, and the first
+    /// unsent position of each shard's queue.
     Sent(Attachment, SentUpto),
 }
 
@@ -328,11 +338,12 @@ pub struct Detach {
     pub expiry_s: Option<u32>,
     /// Whether the will is deleted without being sent: DISCONNECT with 0x00. \[MQTT-3.14.4-3\]
     pub discard_will: bool,
-    /// The first unsent position of each queue.
+    /// For each shard's queue of the session, the first position that was not sent on this
+    /// connection.
     pub sent: SentUpto,
-    /// The delay before the session expiry and the will delay start, in milliseconds. If another
-    /// connection of the client is about to attach, this is the longest that its attach may take;
-    /// otherwise 0.
+    /// The delay before the session expiry and the will delay start, in milliseconds. Nonzero only
+    /// if the client may already be reconnecting, in which case it is the maximum time that the new
+    /// connection may take to resume the session.
     pub grace_ms: u32,
 }
 
@@ -341,8 +352,9 @@ pub struct Detach {
 pub struct Publish {
     /// The publisher's session and epoch.
     pub session: Attachment,
-    /// The QoS 2 packet identifier to keep until PUBREL. In the ownership architecture, an earlier
-    /// [`Op::Touch`] has recorded this shard at the session's home shard.
+    /// The QoS 2 packet identifier to keep until PUBREL. If the session's home is another shard,
+    /// the gateway has first sent [`Op::Touch`] there to record that this shard holds such
+    /// identifiers.
     pub inbound: Option<PacketId>,
     /// The message.
     #[serde(deserialize_with = "Message::read_shared")]
@@ -357,13 +369,15 @@ pub enum DeliveryStep {
     Received,
     /// The message was delivered, or dropped with a recorded reason.
     Done,
-    /// The client may not read this message of a shared subscription. It goes to another member.
+    /// The client is not authorized to read this message of a shared subscription, so the shard
+    /// reassigns the message to another member.
     Declined,
 }
 
 impl DeliveryStep {
-    /// Adapts `steps` to the cluster's feature level. Below level 3, shards cannot pass a message
-    /// on to another member, so `Declined` becomes `Done`.
+    /// Adapts the delivery outcomes `steps` to the cluster's feature level. Below level 3, a shard
+    /// cannot reassign a shared subscription's declined message to another member, so `Declined`
+    /// becomes `Done`.
     pub(crate) fn at_level(
         level: FeatureLevel,
         mut steps: Vec<(Position, DeliveryStep)>,

@@ -24,8 +24,8 @@ pub use crate::compat::names::shard_hub::*;
 pub struct HubEntry {
     /// The message's offset in the shard's message store.
     pub offset: Offset,
-    /// For a retained message, the tag of the SUBSCRIBE that requested it. `None` for a message to
-    /// all matching subscribers.
+    /// For a retained message, the gateway's ID of the SUBSCRIBE that requested it. `None` for a
+    /// message to all matching subscribers.
     pub tag: Option<u64>,
 }
 
@@ -210,7 +210,8 @@ impl HubQueues {
         }
     }
 
-    /// Removes the queues of this gateway and of older gateways of the same node.
+    /// Removes the queues of the gateway ID `lost` and of the IDs that its node used before a
+    /// restart or lost lease.
     pub(super) fn remove_gateway(&mut self, lost: GatewayId, messages: &mut MessageStore) {
         for (gateway, hub) in self.by_gateway.extract_if(.., |gateway, _| gateway.is_covered_by(lost)) {
             for filter in hub.filters() {

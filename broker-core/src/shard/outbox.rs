@@ -77,19 +77,21 @@ impl Outboxes {
         Some(outbox.confirmed + outbox.ops.len() as u64)
     }
 
-    /// For each receiving shard, the sequence number of this client's last unconfirmed will.
+    /// For each shard that has not yet confirmed a will of `client_id`, the outbox sequence number
+    /// of the last such will.
     pub(super) fn wills_of(&self, client_id: &ByteString) -> Vec<(ShardId, u64)> {
         let all = self.wills.range((client_id.clone(), ShardId(0))..);
         all.take_while(|((other, _), _)| other == client_id).map(|((_, to), last)| (*to, *last)).collect()
     }
 
-    /// The shards with unconfirmed operations.
+    /// The destination shards that have not yet confirmed all operations sent to them.
     pub(super) fn waiting(&self) -> impl Iterator<Item = ShardId> {
         self.outboxes.iter().filter(|(_, outbox)| !outbox.ops.is_empty()).map(|(to, _)| *to)
     }
 }
 
-/// The key of `op` in the index of wills, if it is a will.
+/// The key (publisher's client identifier, destination shard) under which `op` is indexed, if it
+/// publishes a will.
 fn will_key(to: ShardId, op: &PeerOp) -> Option<(ByteString, ShardId)> {
     let PeerOp::Publish { message, .. } = op else { return None };
     Some((message.publisher.clone(), to))

@@ -39,7 +39,8 @@ pub struct Participant {
     pub epoch: Epoch,
     /// The connection that may read the queue, as reported by the session's home shard.
     pub bound: Option<BoundConnection>,
-    /// The maximum number of positions that a gateway may send beyond the committed progress.
+    /// The maximum number of queue positions that a gateway may send to the client beyond the
+    /// delivery progress committed to the log.
     pub span: u64,
     /// The session's subscriptions that can match topics of this shard.
     pub routes: BTreeMap<TopicFilter, Subscription>,
@@ -54,8 +55,9 @@ pub struct Participant {
 pub struct BoundConnection {
     /// The connection's epoch.
     pub epoch: Epoch,
-    /// The connection's gateway, as reported by the session's home shard. A gateway has a separate
-    /// generation for each shard, so this generation applies to the home shard and not to this one.
+    /// The connection's gateway, as reported by the session's home shard. A gateway keeps a
+    /// separate `generation` counter for each shard, so the counter in this ID is valid only at the
+    /// home shard.
     pub gateway: GatewayId,
 }
 
@@ -73,18 +75,20 @@ impl Participant {
         }
     }
 
-    /// The fields that precede the queue's slots in a snapshot.
+    /// The fields that a snapshot encodes before the session's queued messages.
     pub(super) fn before_slots(&self) -> impl Serialize + '_ {
         let Participant { client_id, epoch, bound, span, routes, inbound, queue } = self;
         (client_id, epoch, bound, span, routes, inbound, queue.before_slots())
     }
 
-    /// The first position that the gateway may not send until more progress is committed.
+    /// The end (exclusive) of the queue positions that the gateway may send to the client. It
+    /// advances as delivery progress is committed to the log.
     pub fn send_end(&self) -> Position {
         Position(self.queue.base().0 + self.span)
     }
 
-    /// Whether this attachment may read the queue.
+    /// Whether `attachment` identifies the connection that is currently allowed to read the
+    /// session's queue.
     pub fn is_bound(&self, attachment: Attachment) -> bool {
         self.bound.is_some_and(|bound| bound.epoch == attachment.epoch)
     }
@@ -140,7 +144,8 @@ impl Recipient {
     }
 }
 
-/// All participants of a shard, with the routes of their non-shared subscriptions.
+/// The per-session state for a shard's topics, with an index of the sessions' non-shared
+/// subscriptions.
 #[derive(Debug)]
 pub(super) struct Participants {
     by_session: BySession<Participant>,
@@ -152,7 +157,8 @@ pub(super) struct Participants {
 }
 
 impl Participants {
-    /// Indexes the participants' routes and schedules the removal of the tombstones.
+    /// Builds the subscription index from `by_session`, and schedules the removal of the tombstones
+    /// of ended sessions.
     pub(super) fn new(
         by_session: BySession<Participant>,
         tombstones: SharedMap<Incarnation, WallTime>,
@@ -210,7 +216,8 @@ impl Participants {
         admits
     }
 
-    /// Handles a new connection of the session, or the session's first use of this shard.
+    /// Records the epoch and gateway of a session's connection, creating this shard's state for the
+    /// session if necessary. Called when the session reconnects or first uses this shard.
     pub(super) fn bind(
         &mut self,
         attachment: Attachment,
@@ -236,10 +243,10 @@ impl Participants {
         }
     }
 
-    /// Handles a closed connection. Only the session's home shard reports a close, even when the
-    /// cause is a lost gateway. This shard cannot infer it from the loss of the gateway, because a
-    /// `Bind` may arrive here late, and only the home shard knows whether the attach or the loss
-    /// came first.
+    /// Records that a session's connection has closed. Only the session's home shard reports a
+    /// close, even when the cause is a lost gateway. This shard cannot infer the close from the
+    /// loss of the gateway, because a `Bind` may arrive here late, and only the home shard knows
+    /// whether the client connected before or after the loss.
     pub(super) fn unbind(&mut self, attachment: Attachment, sent: Sent, effects: &mut Vec<Effect>) {
         let Some(participant) = self.get_mut(attachment.incarnation) else { return };
         if !participant.is_bound(attachment) {
@@ -255,7 +262,8 @@ impl Participants {
         }
     }
 
-    /// Removes a participant. The caller removes its routes and releases its messages.
+    /// Removes and returns this shard's state for `session`. The caller must remove the session's
+    /// subscriptions from the index and release its queued messages.
     pub(super) fn remove(&mut self, session: Incarnation) -> Option<Participant> {
         self.by_session.remove(&session)
     }
@@ -319,7 +327,8 @@ impl Participants {
         found
     }
 
-    /// Whether a subscription of `session` excludes a message that its filter matches.
+    /// Whether `message` must be withheld from `session` although the subscription's filter
+    /// matches, for example because of the No Local option.
     pub(super) fn excludes(
         &self,
         session: Incarnation,
@@ -349,7 +358,7 @@ impl Participants {
     }
 
     /// Queues a message for a session. If the queue is full, the message is dropped with a recorded
-    /// reason. Returns false if the session is not a participant.
+    /// reason. Returns false if this shard holds no queue for the session.
     pub(super) fn enqueue(
         &mut self,
         recipient: Recipient,
@@ -375,7 +384,8 @@ impl Participants {
 
     /// Imports the queue slots and QoS 2 packet identifiers of a migrating session, preserving the
     /// queue positions. If messages were queued here in the meantime, the imported messages are
-    /// appended after them and delivered as new. Returns false if the session is not a participant.
+    /// appended after them and delivered as new. Returns false if this shard holds no queue for the
+    /// session.
     pub(super) fn import(
         &mut self,
         session: Incarnation,

@@ -95,9 +95,9 @@ impl PeerOp {
 pub enum Sent {
     /// No message was sent.
     Nothing,
-    /// Only positions below this one may have been sent.
+    /// Only messages at queue positions below this one may have been sent to the client.
     Below(Position),
-    /// Not known, so any position within the send span beyond the committed progress may have been
-    /// sent.
+    /// The amount sent is unknown, so every position that flow control allowed the gateway to send
+    /// counts as possibly sent.
     Unknown,
 }

@@ -106,8 +106,8 @@ impl Queue {
         self.slots.push_back(Slot::Waiting(queued));
     }
 
-    /// Whether slots that start at `position` would be contiguous with this queue. An empty queue
-    /// is first advanced to `position`.
+    /// Returns whether the next appended slot will get `position`. If the queue is empty and starts
+    /// before `position`, it is first advanced to start there.
     pub(super) fn try_continue_at(&mut self, position: Position) -> bool {
         if self.slots.is_empty() && self.base < position {
             self.base = position;
@@ -115,7 +115,8 @@ impl Queue {
         self.tail() == position
     }
 
-    /// Adds a slot that no longer needs its message.
+    /// Appends a position that holds no message: a QoS 2 delivery that awaits only PUBREL and
+    /// PUBCOMP if `is_received`, and otherwise a completed delivery.
     pub(super) fn push_without_message(&mut self, is_received: bool) {
         if is_received {
             self.slots.push_back(Slot::Received);
@@ -162,7 +163,8 @@ impl Queue {
         taken
     }
 
-    /// Raises the sent mark to `mark`, not beyond the tail.
+    /// Records that messages below position `mark` may have been sent. The recorded position never
+    /// decreases and never passes the end of the queue.
     pub(super) fn mark_sent(&mut self, mark: Position) {
         self.sent = self.sent.max(mark.min(self.tail()));
     }

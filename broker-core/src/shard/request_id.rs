@@ -14,13 +14,14 @@ pub struct GatewayId {
     pub node: NodeId,
     /// The boot epoch, which increases with every process start.
     pub life: u64,
-    /// Increases whenever the gateway must assume that the shard has dropped it, as after a lease
-    /// expiry.
+    /// A counter that the gateway increments whenever it must assume that the shard has discarded
+    /// its state, for example after its lease expired.
     pub generation: u32,
 }
 
 impl GatewayId {
-    /// Whether `self` is `other` or an older gateway of the same node.
+    /// Whether `self` equals `other`, or is an ID that the same node used earlier, before a restart
+    /// or lost lease.
     pub(super) fn is_covered_by(self, other: GatewayId) -> bool {
         self.node == other.node && self <= other
     }
@@ -77,7 +78,7 @@ pub struct Stamp {
     pub producer: Producer,
     /// The sequence number, starting at 1 and without gaps.
     pub sequence: u64,
-    /// The producer has received the responses to all requests below this number, so they can be
-    /// discarded.
+    /// The sender has received the responses to all its requests with a lower sequence number, so
+    /// the shard can evict those responses from its cache.
     pub answered: u64,
 }

@@ -120,7 +120,8 @@ impl SharedSubscriptions {
             .or_else(|| self.groups.pick(group, |_| true, |session| participants.is_connected(session)))
     }
 
-    /// Chooses a member that may read `topic`, other than `except`.
+    /// Chooses a member of the shared subscription `group` that is authorized to read `topic`.
+    /// Never chooses the session `except`.
     pub(super) fn pick_reader(
         &mut self,
         group: &TopicFilter,
@@ -233,8 +234,9 @@ impl Groups {
         Some(group.members[chosen])
     }
 
-    /// Chooses the `rotation`-th connected member, wrapping around, for a message that is not
-    /// logged. Leaves the replicated state unchanged.
+    /// Chooses the shared subscription member for a message that bypasses the log: the connected
+    /// member at index `rotation`, wrapping around. Does not advance the replicated round-robin
+    /// cursor.
     fn pick_volatile(
         &self,
         filter: &TopicFilter,

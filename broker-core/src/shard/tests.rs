@@ -70,7 +70,7 @@ fn migration_chunk() -> MigrationChunk {
     }
 }
 
-/// A publish that may already have been delivered through the unlogged path.
+/// A publish that may already have been delivered once without a log entry.
 fn publish_again(session: Attachment) -> Op {
     let gateway = GatewayId { node: NodeId(2), life: 300, generation: 2 };
     let publish = Publish { session, inbound: None, message: message().into() };
@@ -203,7 +203,8 @@ fn session_rejects_other_users() {
         panic!("the first attach must succeed")
     };
     assert_eq!(apply(attach_as("bob")), Verdict::NotOwner { owner: Owner::User("alice".into()) });
-    // A gateway that is still below the feature level for session owners must retry.
+    // A connect request without a user, from a gateway that has not yet enabled session ownership,
+    // must be retried.
     let Op::AttachAs { attach, .. } = attach_as("bob") else {
         unreachable!("`attach_as` returns `Op::AttachAs`")
     };

@@ -56,27 +56,34 @@ pub enum Verdict {
     Unsubscribed(Vec<bool>),
     /// The entry was applied and has no further result.
     Applied,
-    /// The request is not the next one in its stream. Nothing changed.
+    /// The request's sequence number is not the next one expected from its sender. Nothing changed.
     OutOfTurn {
         /// The next sequence number that the shard expects.
         expected: u64,
     },
-    /// The producer was dropped, or is unknown and this is not its first request, or may not
-    /// request this operation. Nothing changed.
+    /// The request was rejected because of its sender: the shard has dropped the sender, or does
+    /// not know it and this is not its first request, or the sender may not request this operation.
+    /// Nothing changed.
     UnknownProducer,
-    /// The request is a duplicate whose response the producer has already confirmed.
+    /// The request is a duplicate, and its response is no longer cached because the sender has
+    /// already confirmed receiving it.
     AnsweredBefore,
-    /// The session may now publish QoS 2 messages to the requested shard.
+    /// The session's home shard has recorded that the shard named in `Op::Touch` may hold the
+    /// session's QoS 2 packet identifiers. The session may now publish QoS 2 messages there.
     Touched,
     /// The gateway is now subscribed to the filter.
     Hearing {
-        /// The hub queue position at which the subscription takes effect. Any requested retained
-        /// messages precede it, and carry the request's tag.
+        /// The position in the gateway's queue of clean-session messages at which the subscription
+        /// takes effect. Any requested retained messages precede it, and carry the ID of the
+        /// SUBSCRIBE request.
         from: Position,
     },
-    /// The attach's precondition failed, so the gateway must retry. Nothing changed.
+    /// The connection was not attached to the session, typically because another connection has
+    /// attached since the gateway last read the session. Nothing changed, and the gateway must
+    /// retry.
     AttachedSince {
-        /// The session's latest attachment; `None` if there is no session.
+        /// The session ID and epoch of the client's latest connection; `None` if there is no
+        /// session.
         last: Option<Attachment>,
     },
     /// The session belongs to another user. Nothing changed.
@@ -104,7 +111,7 @@ pub enum Effect {
         /// The message.
         message: Rc<Message>,
         /// For QoS 0, the gateways with matching clean sessions when the message was applied. Empty
-        /// for higher QoS, which goes through the hub queues.
+        /// for QoS 1 and 2, because those messages are queued for each gateway instead.
         hearers: Vec<GatewayId>,
     },
     /// A session's queue has new messages.
@@ -123,7 +130,7 @@ pub enum Effect {
     },
     /// Another connection has taken the session over.
     Evicted {
-        /// The old attachment.
+        /// The session ID and epoch of the connection that was taken over.
         session: Attachment,
         /// The gateway of the old connection.
         gateway: GatewayId,
@@ -161,7 +168,7 @@ pub enum Effect {
         /// The connection's gateway.
         gateway: GatewayId,
     },
-    /// A gateway's hub queue has new messages.
+    /// The queue of messages for a gateway's clean sessions has new entries.
     HubReady(GatewayId),
     /// The outbox for another shard has new operations.
     Forward {

@@ -130,8 +130,8 @@ enum SearchStep<'s> {
     Match,
     /// Neither this topic nor any later one matches, so the search ends.
     None,
-    /// The topic does not match. Seek to the concatenation of the two strings; no earlier topic
-    /// matches.
+    /// The topic does not match. Resume the search at the key formed by concatenating the two
+    /// strings, because no topic before that key matches.
     SeekTo(&'s str, &'s str),
 }
 

@@ -79,7 +79,7 @@ pub struct Latencies {
     /// From the arrival of a PUBLISH until it is sent to a subscriber. This is sampled: one message
     /// at a time is tracked, and only to subscribers connected to the same node.
     pub delivered: Latency,
-    /// From a proposal at a shard's leader until it is committed.
+    /// The time from a proposal at a shard's leader until the entry is committed.
     pub replicated: Latency,
 }
 

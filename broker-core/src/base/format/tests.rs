@@ -56,7 +56,8 @@ pub(crate) fn hold<T: Debug>(
     );
 }
 
-/// Like [`hold`], for a type that is encoded as a single buffer.
+/// Checks a type that is encoded as a single buffer against its stored encodings in the golden
+/// files. See [`hold`].
 pub(crate) fn check_golden_bytes<T: Debug>(
     kind: &str,
     decode: impl Fn(&Bytes) -> Option<T>,
@@ -66,7 +67,8 @@ pub(crate) fn check_golden_bytes<T: Debug>(
     hold(kind, |chunks| decode(&chunks[0]), |value| vec![encode(value)], new);
 }
 
-/// Like [`hold`], for a type that only occurs nested in other types.
+/// Checks a type that only occurs nested in other types against its stored encodings in the golden
+/// files. See [`hold`].
 pub(crate) fn check_golden_nested<T: Debug + Serialize + DeserializeOwned>(kind: &str, new: &[(&str, T)]) {
     check_golden_bytes(kind, |bytes| exactly(bytes), |value| encode_marked(UNMARKED, value), new);
 }
@@ -120,7 +122,8 @@ fn debug_with_original_names(value: &impl Debug) -> String {
     RENAMED.iter().fold(now, |text, (today, then)| text.replace(today, then))
 }
 
-/// Whether the tokens of `then` are a subsequence of those of `now`. This allows for added fields.
+/// Whether the tokens of the stored `Debug` output `then` are a subsequence of the tokens of the
+/// current output `now`. This allows fields to be added to a type.
 fn is_token_subsequence(then: &str, now: &str) -> bool {
     const ENDS: [char; 8] = [' ', '(', ')', ',', '{', '}', '[', ']'];
     let mut now = now.split_inclusive(ENDS);

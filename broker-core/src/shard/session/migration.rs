@@ -38,8 +38,8 @@ impl MigrationChunk {
         }
     }
 
-    /// Rebases the expiry times onto this node's clock, given that the source node's clock reads
-    /// `theirs` when this node's reads `ours`.
+    /// Converts the messages' expiry times from the source node's clock to this node's clock.
+    /// `theirs` and `ours` are readings of the two clocks at the same instant.
     pub fn set_clock(&mut self, theirs: WallTime, ours: WallTime) {
         for message in &mut self.messages {
             if let Some(at) = message.expires_at {

@@ -60,7 +60,7 @@ pub struct SessionRecord {
 }
 
 impl SessionRecord {
-    /// The current attachment.
+    /// The session ID together with the epoch of the session's latest connection.
     pub fn attachment(&self) -> Attachment {
         Attachment { incarnation: self.incarnation, epoch: self.epoch }
     }

@@ -57,7 +57,9 @@ mod tests {
     }
 
     proptest! {
-        /// If shards and gateways disagreed, a message would be reassigned between members forever.
+        /// Shards and gateways must agree on which topics a client may read. Otherwise a shard
+        /// could keep assigning a shared subscription's message to members whose gateways decline
+        /// it.
         #[test]
         fn shards_and_gateways_agree(rules in collection::vec(rule(), 0..5), otherwise in any::<bool>()) {
             let permissions = Permissions { rules, otherwise };

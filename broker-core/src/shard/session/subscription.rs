@@ -14,16 +14,17 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Whether this subscription of `client_id` excludes a message that its filter matches. For a
-    /// client, that is the effect of No Local. For a peer node, it applies to messages that must
-    /// not be [forwarded again](message::is_second_hop), and to non-retained messages if the
-    /// subscription is [only for retained ones](Subscription::is_for_retained).
+    /// Whether `message` must be withheld from the subscriber `client_id` although the filter
+    /// matches. For a client, this implements No Local. If the subscriber is a peer node, this
+    /// withholds messages that must not be [forwarded again](message::is_second_hop), and
+    /// non-retained messages if the subscription is [only for retained
+    /// ones](Subscription::is_for_retained).
     pub fn excludes(&self, client_id: &str, message: &Message) -> bool {
         if message::is_node(client_id) {
             return message::is_second_hop(client_id, &message.publisher)
                 || (self.is_for_retained() && !message.retain);
         }
-        // [MQTT-3.8.3-3]
+        // No Local: a client does not receive its own messages. [MQTT-3.8.3-3]
         self.options.no_local && client_id == &*message.publisher
     }
 

@@ -140,7 +140,8 @@ impl ShardSnapshotEncoder {
         }));
     }
 
-    /// Adds a gateway's hub queue and its filters as the next section to encode.
+    /// Adds a gateway's hub queue (the messages and topic filters of its clean sessions) as the
+    /// next section to encode.
     pub(in crate::shard) fn hub(&mut self, hub: &HubQueue) {
         let (filters, base, entries, bytes) = hub.parts();
         self.map(filters);
@@ -149,8 +150,8 @@ impl ShardSnapshotEncoder {
         self.value(bytes);
     }
 
-    /// Queues the participants for encoding. Their message queues can be long, so they are encoded
-    /// block by block.
+    /// Adds the per-session state of the shard's topics as the next section to encode. A session's
+    /// message queue can be long, so it is encoded block by block.
     pub(in crate::shard) fn participants(&mut self, len: usize, mut all: Walk<Incarnation, Rc<Participant>>) {
         self.value(len);
         let mut current = None;

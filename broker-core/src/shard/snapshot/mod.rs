@@ -76,8 +76,8 @@ pub(super) struct SnapshotExtension {
     pub(super) owners: SharedMap<Incarnation, LazyBox<Owner>>,
     /// The wall clock offset of a standalone node.
     pub(super) clock: ClockOffset,
-    /// The messages in hub queues that may already have been delivered through the unlogged path.
-    /// Encoded after the fields above, in format versions that include them.
+    /// The IDs of messages queued for gateways that may already have been delivered without a log
+    /// entry. Encoded after the fields above, in format versions that include them.
     #[serde(skip)]
     pub(super) unlogged_ids: UnloggedIds,
     /// The read rules of shared subscription members that may not read every topic. Encoded after

@@ -101,7 +101,8 @@ fn check_session(record: &SessionRecord, context: &ShardContext, participants: &
     }
 }
 
-/// Checks a participant against its session record on the same shard.
+/// Checks that a session's queue and subscription state agrees with its session record, when both
+/// are on this shard.
 fn check_local_participant(
     session: Incarnation,
     participant: &Participant,

@@ -52,7 +52,7 @@ pub struct ShardState {
     sessions: SessionTable,
     topics: Topics,
     outboxes: Outboxes,
-    /// The shards whose outbox the current entry has appended to.
+    /// The destination shards for which the entry being applied has added operations to the outbox.
     dirty_outboxes: ShardSet,
 }
 
@@ -92,7 +92,8 @@ impl ShardState {
     pub fn apply(&mut self, entry: &Entry, effects: &mut Vec<Effect>) -> Verdict {
         let last_entry_at = self.context.time;
         self.context.time = last_entry_at.max(entry.at);
-        // The proposer has ensured that all replicas support the entry's feature level.
+        // Raise the feature level if the operation needs it. This is safe because an operation is
+        // proposed only once all replicas support its level.
         self.level = self.level.max(entry.op.level());
         let verdict = match entry.stamp {
             None => self.apply_unstamped(&entry.op, last_entry_at, effects),
@@ -142,7 +143,8 @@ impl ShardState {
         verdict
     }
 
-    /// Executes an operation requested by `producer`; `None` is the proposer itself.
+    /// Executes `op` for its sender `producer`, which is `None` if the shard's leader or a
+    /// standalone node created the entry itself.
     fn execute(&mut self, producer: Option<Producer>, op: &Op, effects: &mut Vec<Effect>) -> Verdict {
         if !may_request(producer, op) {
             return Verdict::UnknownProducer;
@@ -227,9 +229,9 @@ impl ShardState {
         }
     }
 
-    /// Checks that a connection is not fenced, and records its epoch. The session's home shard sees
-    /// every attach and session end. Other shards learn of a new epoch from the home shard or from
-    /// the connection's own requests, whichever arrives first.
+    /// Checks that a connection has not been superseded, and records its epoch. The session's home
+    /// shard sees every connect and session end. Other shards learn of a new epoch from the home
+    /// shard or from the connection's own requests, whichever arrives first.
     fn admit(&mut self, session: Attachment) -> bool {
         if self.context.is_home_of(session.incarnation) {
             self.sessions.is_current(session)
@@ -273,8 +275,9 @@ impl ShardState {
         }
     }
 
-    /// Drops a gateway and all older gateways of its node: disconnects their sessions and removes
-    /// their hub queues and streams. Participants are unbound by their sessions' home shards.
+    /// Removes the state held for the gateway ID `lost` and for the IDs that its node used before a
+    /// restart or lost lease: disconnects their sessions, and removes their clean-session queues
+    /// and request streams. Sessions whose home is another shard are disconnected by that shard.
     fn drop_gateway(&mut self, lost: GatewayId, last_entry_at: WallTime, effects: &mut Vec<Effect>) {
         self.lifecycle(effects).close_all(last_entry_at, |gateway| gateway.is_covered_by(lost));
         self.topics.hubs.remove_gateway(lost, &mut self.topics.messages);
@@ -324,9 +327,9 @@ fn standalone_placement() -> Placement {
     Placement::new(1)
 }
 
-/// Whether `producer` may request `op`. A gateway acts for its clients, a shard for its sessions,
-/// and the proposer (`None`) for the shard itself. On a standalone node, the proposer also acts for
-/// the clients.
+/// Whether the sender `producer` may request `op`. Gateways request client operations, and other
+/// shards request operations for their sessions. `None` is the shard's own leader, which requests
+/// maintenance operations, or a standalone node, which also requests client operations.
 fn may_request(producer: Option<Producer>, op: &Op) -> bool {
     match op {
         Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::StreamConfirmed { .. } => producer.is_none(),

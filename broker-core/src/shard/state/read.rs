@@ -112,7 +112,7 @@ impl ShardState {
         self.sessions.find_record(client_id)
     }
 
-    /// The last attachment of a client's session, if it has one.
+    /// The session ID and epoch of the client's latest connection, if the client has a session.
     pub fn last_attachment(&self, client_id: &str) -> Option<Attachment> {
         self.session_of(client_id).map(SessionRecord::attachment)
     }
@@ -121,8 +121,9 @@ impl ShardState {
     pub fn pending<'m>(&'m self, participant: &'m Participant, position: Position) -> Option<Pending<'m>> {
         let queue = &participant.queue;
         if position < queue.base() {
-            // A connection can fall behind the base if it was paused at the end of its send span
-            // while the following positions were completed by other means.
+            // Delivery is complete for every position before the queue's base. A connection can
+            // still ask for such a position if flow control paused it while later messages were
+            // completed by other means.
             return Some(Pending::Done);
         }
         Some(match queue.get(position)? {
@@ -228,12 +229,14 @@ impl ShardState {
         self.outboxes.waiting()
     }
 
-    /// The sequence number of a producer's last applied request, or 0.
+    /// The sequence number of the last applied request from `producer` (a gateway or another
+    /// shard), or 0 if there is none.
     pub fn last_sequence(&self, producer: Producer) -> u64 {
         self.streams.last_sequence(producer)
     }
 
-    /// The gateways that have a request stream to this shard.
+    /// The gateways whose request sequence numbers this shard tracks: those that have sent a
+    /// request and have not been dropped.
     pub fn gateways(&self) -> impl Iterator<Item = GatewayId> {
         self.streams.gateways()
     }
@@ -244,10 +247,10 @@ impl ShardState {
         self.streams.response(producer, sequence)
     }
 
-    /// Whether an entry at time `at` may take effect before fsync. This holds if it only attaches
-    /// or detaches a clean session that has no will and no queue. Only that client can observe the
-    /// effect, and a crash closes the connection, so the recovered state is the same whether or not
-    /// the entry survived.
+    /// Whether `op`, logged at time `at`, may take effect before its log entry is fsynced. This
+    /// holds if it only connects or disconnects a clean session that has no will and no queue. Only
+    /// that client can observe the effect, and a crash closes the connection, so the recovered
+    /// state is the same whether or not the entry survived.
     pub fn allows_lazy_commit(&self, op: &Op, at: WallTime) -> bool {
         // Applying any entry also processes expired deadlines, whose effects must be durable.
         if self.next_deadline().is_some_and(|due| due <= at.max(self.context.time)) {

@@ -44,9 +44,9 @@ impl SessionLifecycle<'_> {
                     return Verdict::NotOwner { owner: owner.clone() };
                 }
             }
-            // The session has an owner, but the attach names no user, because its gateway has not
-            // yet learned of the feature level for session owners. The gateway will retry with the
-            // user.
+            // The session belongs to a user, but the request names no user: its gateway does not
+            // know yet that the cluster has enabled session ownership. Make the gateway retry, so
+            // that it sends the user.
             None if existing.is_some_and(|session| self.sessions.owner(session).is_some()) => {
                 return Verdict::AttachedSince { last };
             }
@@ -215,8 +215,8 @@ impl SessionLifecycle<'_> {
         }
         for (filter, subscription) in &chunk.subscriptions {
             if !self.sessions.get(session).is_some_and(|record| record.subscriptions.contains_key(filter)) {
-                // Ignore the error: a subscription limit exceeded here was also exceeded on the
-                // source node.
+                // Skip a subscription of the migrating session if it exceeds this shard's
+                // subscription limit. The rest of the session is still imported.
                 let _ = self.add_subscription(session, filter, *subscription);
             }
         }
@@ -279,8 +279,8 @@ impl SessionLifecycle<'_> {
         }
     }
 
-    /// Sends `Unbind` for a closed connection to every shard that holds state for the session, with
-    /// how much of that shard's queue was sent.
+    /// Notifies every shard that holds state for the session that a connection has closed. Each
+    /// `Unbind` operation reports how much of the receiving shard's queue was sent to the client.
     fn unbind_all(&mut self, attachment: Attachment, connection: &OldConnection) {
         for shard in self.sessions.records()[&attachment.incarnation].involved_shards().iter() {
             let sent = match connection {
@@ -304,7 +304,8 @@ impl SessionLifecycle<'_> {
         let shards = self.router.context.shards_of(filter);
         let record = self.sessions.get_mut(session).expect("the caller checked that the session exists");
         let existed = record.subscriptions.contains_key(filter);
-        // Nodes are exempt from the limit, because they subscribe on behalf of all their clients.
+        // Sessions of peer nodes are exempt from the subscription limit, because a node subscribes
+        // on behalf of all its clients.
         let is_full = record.subscriptions.len() >= self.router.context.limits.subscriptions_max as usize;
         if !existed && is_full && !is_node(&record.client_id) {
             return Err(ReasonCode::QuotaExceeded);

@@ -74,12 +74,12 @@ impl SessionTable {
         self.records.get_mut(&session)
     }
 
-    /// The record of a session, if `session` is its current attachment.
+    /// The record of a session, if `session` carries the epoch of its latest connection.
     pub(super) fn current(&mut self, session: Attachment) -> Option<&mut SessionRecord> {
         self.get_mut(session.incarnation).filter(|record| record.epoch == session.epoch)
     }
 
-    /// Whether `session` is the current attachment of an existing session.
+    /// Whether the session exists and `session` carries the epoch of its latest connection.
     pub(super) fn is_current(&self, session: Attachment) -> bool {
         self.get(session.incarnation).is_some_and(|record| record.epoch == session.epoch)
     }
@@ -113,7 +113,8 @@ impl SessionTable {
         self.owners.get_or_insert_with(&session, || LazyBox::of(user.clone()));
     }
 
-    /// Updates the index of timed sessions after a connect or disconnect.
+    /// Records whether `session` is connected and will start an expiry or will delay timer when it
+    /// disconnects.
     pub(super) fn set_timed(&mut self, session: Incarnation, is_timed: bool) {
         if is_timed {
             self.timed.insert(session);

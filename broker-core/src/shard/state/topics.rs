@@ -58,8 +58,8 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) -> Verdict {
         let Publish { session, inbound, message } = publish;
-        // The session's home shard knows the latest attachment, so only other shards need publisher
-        // fencing.
+        // Reject a publish from a superseded connection of the client. The session's home shard
+        // already knows the latest connection, so only other shards need this check.
         if !context.is_home_of(session.incarnation)
             && !self.publishers.admit(&message.publisher, *session, context.time, TOMBSTONE_TTL)
         {
@@ -175,8 +175,8 @@ impl Topics {
                 None => self.messages.release(queued.offset),
             }
         }
-        // If no other member takes a message, it is dropped. The gateway has already recorded that
-        // drop.
+        // Reassign each declined message to another member of its shared subscription. If there is
+        // none, the message is dropped; the declining gateway has already recorded the drop.
         for (group, offset) in declined {
             self.reassign(&group, offset, Some(session), limits, effects);
             self.messages.release(offset);
@@ -202,16 +202,17 @@ impl Topics {
             PeerOp::Unroute { attachment, filter } => self.unroute(attachment.incarnation, filter),
             PeerOp::Retire { incarnation } => self.retire(*incarnation, context, effects),
             PeerOp::Publish { message, expiry_s } => self.publish_will(message, *expiry_s, context, effects),
-            // A `Bind` always precedes the rules, so this shard is sent a `Retire` that removes
-            // them when the session ends.
+            // These rules cannot leak: the home shard has registered this shard with a `Bind`
+            // first, so it sends a `Retire` that removes them when the session ends.
             PeerOp::ReadRules { incarnation, rules } => {
                 self.shared.set_read_rules(*incarnation, rules.as_ref());
             }
         }
     }
 
-    /// Adds a route and queues the matching retained messages atomically. The session's home shard
-    /// has already accepted the subscription, so the epoch is not checked. \[MQTT-3.8.4-3, -4\]
+    /// Adds a session's subscription to this shard and queues the matching retained messages
+    /// atomically. The session's home shard has already accepted the subscription, so the
+    /// connection's epoch is not checked. \[MQTT-3.8.4-3, -4\]
     fn route(
         &mut self,
         session: Incarnation,
@@ -221,7 +222,8 @@ impl Topics {
         limits: &QueueLimits,
         effects: &mut Vec<Effect>,
     ) {
-        // A route follows a `Bind`, which creates the participant.
+        // The home shard sends a `Bind` before any subscription, and the `Bind` creates this
+        // shard's state for the session.
         let Some(participant) = self.participants.get_mut(session) else { return };
         let is_replaced = participant.routes.insert(filter.clone(), subscription).is_some();
         if filter.share().is_some() {
@@ -243,6 +245,7 @@ impl Topics {
             {
                 continue;
             }
+            // A retained message that is sent for a new subscription has the RETAIN flag set.
             // [MQTT-3.3.1-8]
             let recipient = Recipient { retain: true, ..Recipient::new(&message, session, &subscription) };
             if recipient.qos == QoS::AtMostOnce {
@@ -253,7 +256,8 @@ impl Topics {
         }
     }
 
-    /// Removes a route. Messages that are already queued are still delivered. \[MQTT-3.10.4-2, -3\]
+    /// Removes a session's subscription from this shard. Messages that are already queued are still
+    /// delivered. \[MQTT-3.10.4-2, -3\]
     fn unroute(&mut self, session: Incarnation, filter: &TopicFilter) {
         let Some(participant) = self.participants.get_mut(session) else { return };
         if participant.routes.remove(filter).is_some() {
@@ -308,8 +312,8 @@ impl Topics {
     ) -> bool {
         let message = self.messages.get(offset).clone();
         let member = match declined_by {
-            // Skip members known to lack permission, which would keep declining the message
-            // forever.
+            // The message was declined for lack of read permission. Choose only among authorized
+            // members, or the message could be declined and reassigned forever.
             Some(_) => self.shared.pick_reader(group, &message.topic, declined_by, &self.participants),
             None => self.shared.pick_member(group, &message.topic, &self.participants),
         };

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum GroupState {
-    /// The group has a serving leader.
+    /// The group has a leader and, as far as the reporting node knows, can commit entries.
     Led,
     /// A majority of the voters is reachable, but no leader is. An election usually resolves this.
     NoLeader,
@@ -33,13 +33,14 @@ pub struct GroupHealth {
     pub state: GroupState,
     /// The leader, if the state is [`GroupState::Led`].
     pub leader: Option<NodeId>,
-    /// The latest term in which a leader is known to have served.
+    /// The latest Raft term in which the group is known to have had a leader.
     pub term: u64,
     /// The voters. Empty until the reporting node (the *observer*) has joined its cluster.
     pub voters: Vec<NodeId>,
     /// In a joint configuration, the old voters, of which a majority is also required.
     pub outgoing: Vec<NodeId>,
-    /// The voters that the leader reaches; without a leader, those that the observer reaches.
+    /// The voters that the leader can reach. Without a leader, the voters that the reporting node
+    /// can reach.
     pub reachable: BTreeSet<NodeId>,
 }
 
@@ -68,8 +69,8 @@ impl GroupHealth {
         };
     }
 
-    /// Marks `peer` as unreachable from the observer. Has no effect if another node leads the
-    /// group.
+    /// Marks `peer` as unreachable from the reporting node, and clears the leader if it is `peer`.
+    /// Has no effect if a different node leads the group.
     pub(super) fn mark_unreachable(&mut self, peer: NodeId) {
         if self.leader.is_none_or(|leader| leader == peer) {
             self.reachable.remove(&peer);
@@ -82,12 +83,14 @@ impl GroupHealth {
         matches!(self.state, GroupState::NoLeader | GroupState::NoQuorum)
     }
 
-    /// The number of reachable voters beyond a majority, or `None` if they are not a majority.
+    /// The number of reachable voters that can fail before the group loses its majority. `None` if
+    /// the reachable voters are already fewer than a majority.
     pub(super) fn reachable_spare(&self) -> Option<usize> {
         self.spare_voters(|voter| self.reachable.contains(&voter))
     }
 
-    /// The number of working voters beyond a majority, or `None` if they are not a majority.
+    /// The number of healthy voters that can fail before the group loses its majority. `None` if
+    /// the healthy voters are already fewer than a majority.
     pub(super) fn spare_voters(&self, is_healthy: impl Fn(NodeId) -> bool) -> Option<usize> {
         let spare = |voters: &[NodeId]| {
             voters.iter().filter(|voter| is_healthy(**voter)).count().checked_sub(voters.len() / 2 + 1)

@@ -4,9 +4,9 @@ use super::{GroupHealth, GroupState, Health, Problem};
 use crate::base::ids::NodeId;
 
 impl Health {
-    /// Merges the observations of all nodes that responded into the health of the cluster. The
-    /// result keeps the first observation's `node`, `closed` and `queue_drops`, and its lists of
-    /// members and groups.
+    /// Merges the health reports of all nodes that responded into the health of the cluster. The
+    /// result keeps the first report's `node`, `closed` and `queue_drops`, and its lists of members
+    /// and groups.
     ///
     /// A member is reachable if another member has a link to it, even if it did not respond itself.
     /// Nodes with a problem may have a wrong view of the cluster, so only their problems are used.
@@ -48,8 +48,8 @@ fn problems(observations: &[Health]) -> Vec<Problem> {
     all.into_iter().map(|(problem, _)| problem.clone()).collect()
 }
 
-/// The most reliable observation of a group: that of its latest leader, or else that of the voter
-/// that reaches the most other voters.
+/// The most reliable of the nodes' health reports on a Raft group: the report of the group's latest
+/// leader, or else the report of the voter that reaches the most other voters.
 fn most_reliable<'h>(group: &GroupHealth, observations: &[&'h Health]) -> Option<&'h GroupHealth> {
     let seen: Vec<(NodeId, &GroupHealth)> = observations
         .iter()

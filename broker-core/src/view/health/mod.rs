@@ -37,20 +37,20 @@ use std::fmt;
 pub struct Health {
     /// The observer: the node that produced this report.
     pub node: NodeId,
-    /// The cluster members. Excludes the observer before it has joined and after it has left.
+    /// The cluster members. Excludes the reporting node before it has joined and after it has left.
     pub members: BTreeSet<NodeId>,
-    /// The observer, and the members with which it has a working link.
+    /// The reporting node, and the members with which it has a working link.
     pub reachable: BTreeSet<NodeId>,
     /// Pairs of reachable members without a link between them. Only [`Health::merge`] finds these.
     pub missing_links: BTreeSet<(NodeId, NodeId)>,
     /// The Raft groups: all shards, then the meta group. Empty in architectures without quorums.
     pub groups: Vec<GroupHealth>,
-    /// Problems that keep a node from serving: the observer's own, and those of peers that it
-    /// rejects.
+    /// Problems that keep a node from serving clients: those of the reporting node, and those of
+    /// peers whose links it refuses.
     pub problems: Vec<Problem>,
-    /// Why the observer deliberately refuses new clients, for example because it is drained.
+    /// Why the reporting node deliberately refuses new clients, for example because it is drained.
     pub closed: Option<String>,
-    /// The messages that the observer has dropped because a queue was full.
+    /// The messages that the reporting node has dropped because a queue was full.
     pub queue_drops: QueueDrops,
 }
 
@@ -77,8 +77,8 @@ impl Health {
         health
     }
 
-    /// Derives the health from the peer links of `node` alone, for members whose version reports
-    /// nothing else. Groups with a quorum are [`GroupState::Unknown`].
+    /// Derives the health from the peer links of `node` alone, for a node whose older software
+    /// version reports nothing else. Raft groups with a quorum are [`GroupState::Unknown`].
     pub fn from_links(node: NodeId, directory: &Directory, is_linked: impl Fn(NodeId) -> bool) -> Self {
         let peers = directory.members().keys().map(|peer| (*peer, is_linked(*peer)));
         let health = Health::unreplicated(node, peers);
@@ -94,7 +94,7 @@ impl Health {
         Health { groups: groups.collect(), ..health }
     }
 
-    /// Adds the problems and drops that the observer has logged.
+    /// Adds the problems and dropped-message counts that the reporting node has recorded in `log`.
     pub(crate) fn with_log(mut self, log: &HealthLog) -> Self {
         self.problems.extend(log.problems(self.node));
         self.queue_drops = log.queue_drops().clone();
@@ -106,7 +106,7 @@ impl Health {
         self
     }
 
-    /// Whether the observer is a member of its cluster. A single node is.
+    /// Whether the reporting node is a member of its cluster. Always true for a standalone node.
     pub fn is_member(&self) -> bool {
         self.members.contains(&self.node)
     }
@@ -166,7 +166,7 @@ impl Health {
         })
     }
 
-    /// Why the observer cannot serve clients; `None` if it can.
+    /// Why the reporting node cannot serve clients; `None` if it can.
     pub fn why_unready(&self) -> Option<String> {
         if let Some(problem) = self.problems_of(self.node).next() {
             return Some(problem.to_string());

@@ -43,7 +43,7 @@ pub struct QueueDrops {
 }
 
 impl QueueDrops {
-    /// Adds the drops of another log.
+    /// Adds the drop count of `other`, and takes its last affected client if `self` has none.
     pub(crate) fn add(&mut self, other: &QueueDrops) {
         self.count += other.count;
         self.last_client = self.last_client.take().or_else(|| other.last_client.clone());
@@ -54,12 +54,14 @@ impl QueueDrops {
 /// problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
-    /// This node. The problem stays until the process exits.
+    /// The problem is with the local node, and is kept until the process exits.
     Own,
-    /// This node, according to the given peer, which refuses it. The problem stays until the link
-    /// to that peer closes; the peer checks this node again on each new link.
+    /// The problem is with the local node, as reported by the given peer, which refuses its link.
+    /// The problem is cleared when that link closes; the peer checks the node again on each new
+    /// link.
     RefusedBy(NodeId),
-    /// A peer that this node refuses. The problem stays until the link closes.
+    /// The problem is with this peer, whose link the local node refuses. The problem is cleared
+    /// when the link closes.
     Peer(NodeId),
 }
 
@@ -103,7 +105,8 @@ impl HealthLog {
             ),
             Event::ForeignCluster { peer, .. } => {
                 // Nodes of different clusters also refuse each other as if they had lost data.
-                // Clear those `data_lost` problems, because the cluster mismatch is the real cause.
+                // Clear the `data_lost` problems recorded for this peer, because the cluster
+                // mismatch is the real cause.
                 self.on_peer_down(*peer);
                 let text = "the data directory belongs to another cluster; keep the directory, and see \
                      docs/guide/recovery.md";
