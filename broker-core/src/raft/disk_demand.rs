@@ -10,12 +10,14 @@ const PIECE: u8 = 7;
 /// The data that a follower must write to disk if it accepts a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskDemand {
-    /// No significant space: at most a hard state update.
+    /// The message needs no significant disk space: at most an update of the term, vote or commit
+    /// index.
     Nothing,
-    /// The entries in the message. An empty append counts too: answering it would make the leader
-    /// send all missing entries again.
+    /// The message is an append, whose entries need disk space. An empty append counts too:
+    /// answering it would make the leader send all missing entries again.
     Entries,
-    /// A snapshot of about this size, which is written when its last piece has arrived.
+    /// The message is a piece of a snapshot whose total size is about `bytes`. The snapshot is
+    /// written to disk when its last piece has arrived.
     Snapshot { bytes: u64, is_last_piece: bool },
 }
 

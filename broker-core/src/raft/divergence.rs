@@ -20,8 +20,8 @@ use raft::{INVALID_ID, ProgressState, StateRole};
 pub(super) struct Conflict {
     /// The two logs differ at or before this index.
     pub(super) index: Index,
-    /// Whether the leader has committed its conflicting entry. If not, the sender may just be a
-    /// deposed leader.
+    /// Whether the sender has committed its conflicting entry. If not, the sender may just be a
+    /// deposed leader whose uncommitted entries will be overwritten.
     pub(super) is_committed: bool,
 }
 
@@ -48,8 +48,9 @@ impl RaftGroup {
         self.raw.raft.become_follower(term, INVALID_ID);
     }
 
-    /// Ends a campaign because a voter has committed up to `committed`, beyond this replica's log.
-    /// Such a campaign can only win with the votes of replicas that were rolled back.
+    /// Ends this replica's election campaign if `committed`, a voter's commit index, is beyond the
+    /// end of this replica's log. Such a campaign could only win with the votes of replicas that
+    /// have lost data, for example by being restored from a backup.
     pub(super) fn abandon_campaign_if_behind(&mut self, committed: Index) {
         let is_candidate = matches!(self.raw.raft.state, StateRole::PreCandidate | StateRole::Candidate);
         if is_candidate && committed > self.last() {
@@ -65,8 +66,8 @@ impl RaftGroup {
         }
         let committed = Index(self.raw.raft.raft_log.committed);
         let (index, leader_commit) = match wire {
-            // Fast path: the append follows an entry of the leader's term that is above our commit
-            // index.
+            // Fast path: no conflict is possible if the entry before the appended ones is from the
+            // leader's own term and above our commit index.
             Wire::Append { term, previous, .. } if previous.term == *term && previous.index > committed => {
                 return None;
             }
@@ -74,8 +75,8 @@ impl RaftGroup {
                 let indices = (previous.index.0 + 1..).map(Index);
                 let positions =
                     indices.zip(entries).map(|(index, entry)| LogPosition { index, term: entry.term });
-                // Terms never decrease, so an entry above our commit index cannot be the first
-                // conflict.
+                // Check only the entries up to our commit index. Terms never decrease along a log,
+                // so if those entries match, no later entry can contradict a committed one.
                 let overlap = positions.take_while(|position| position.index <= committed);
                 let mut all = std::iter::once(*previous).chain(overlap);
                 (all.find(|position| self.contradicts(*position))?.index, *commit)
@@ -91,8 +92,8 @@ impl RaftGroup {
         Some(Conflict { index, is_committed: leader_commit >= index })
     }
 
-    /// Whether a log with an entry at `position` must conflict with this replica's committed
-    /// entries.
+    /// Whether a log with an entry of this index and term is certain to conflict with this
+    /// replica's committed entries.
     fn contradicts(&self, position: LogPosition) -> bool {
         let log = &self.raw.raft.raft_log;
         let (committed, committed_term) = log.commit_info();

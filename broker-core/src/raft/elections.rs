@@ -15,7 +15,8 @@ const CAMPAIGN_DELAY_TICKS: usize = 40;
 /// Minimum ticks between losing the link to the leader and the first campaign. Long enough for the
 /// other replicas to notice the loss too.
 const LEADER_LOST_TICKS: usize = 1;
-/// Ticks between the staggered campaigns of successive replicas. Long enough for one election.
+/// After the link to the leader is lost, the replicas campaign one after another, this many ticks
+/// apart. Long enough for one election.
 const CAMPAIGN_STAGGER_TICKS: usize = 3;
 
 impl RaftGroup {
@@ -26,8 +27,8 @@ impl RaftGroup {
         }
         let needed = !self.sending.is_empty();
         self.raw.mut_store().age_prepared_snapshot(needed);
-        // Do not campaign while installing a snapshot, because the log position to advertise is not
-        // synced yet.
+        // A quarantined replica never campaigns. Nor does a replica that is installing a snapshot,
+        // because its vote request would claim a log position that is not synced yet.
         if self.is_installing() || self.is_quarantined {
             return;
         }
@@ -53,12 +54,13 @@ impl RaftGroup {
         can_skip
     }
 
-    /// Whether this leader's next heartbeat can be coalesced into the node-level frame that lists
-    /// all groups the node still leads (see [`RaftGroup::on_coalesced_heartbeat`]).
+    /// Whether this leader's next heartbeat can be coalesced into the one message per node that
+    /// lists all groups the node still leads (see [`RaftGroup::on_coalesced_heartbeat`]).
     ///
-    /// That suffices while every follower is in `linked`, has every entry, and knows that all are
-    /// committed. Returns false if the leader has anything new to send, and once a second for the
-    /// quorum check. The caller must then call [`RaftGroup::tick_in_step`].
+    /// A coalesced heartbeat suffices while every follower is in `linked` (the connected nodes),
+    /// has every entry, and knows that all are committed. Returns false if the leader has anything
+    /// new to send, and once a second for the quorum check. The caller must then call
+    /// [`RaftGroup::tick_in_step`].
     pub fn try_coalesce_heartbeat(&mut self, linked: &[NodeId]) -> bool {
         if !self.is_leader() {
             return false;
@@ -95,9 +97,9 @@ impl RaftGroup {
         }
     }
 
-    /// Advances the timers in step with the other groups on this node. `beats` is true on every
-    /// second tick. Leaders tick only then, twice at once, so that all their heartbeats are sent
-    /// together.
+    /// Advances the Raft timers in step with the other groups on this node. A non-leader advances
+    /// by `ticks`. A leader advances only when `beats` is true (every second tick), by a whole
+    /// heartbeat interval, so that all leaders on the node send their heartbeats together.
     pub fn tick_in_step(&mut self, ticks: u32, beats: bool) {
         let ticks = if !self.is_leader() {
             ticks as usize
@@ -136,9 +138,9 @@ impl RaftGroup {
         ELECTION_TICKS + usize::try_from(drawn % range).expect("the value is below the timeout range")
     }
 
-    /// Whether a replica that avoids leadership should skip this tick, so that others campaign
-    /// first. Ticks are skipped only after the minimum election timeout has passed, because until
-    /// then raft-rs ignores vote requests.
+    /// Whether this replica, if it avoids leadership, should skip this tick so that other replicas
+    /// campaign first. Ticks are skipped only after the minimum election timeout has passed,
+    /// because until then raft-rs ignores the vote requests of those replicas.
     pub(super) fn delays_campaign(&mut self) -> bool {
         let raft = &self.raw.raft;
         if !self.avoids_leadership || self.is_leader() || raft.election_elapsed <= ELECTION_TICKS {
@@ -149,10 +151,10 @@ impl RaftGroup {
         self.delayed_ticks <= CAMPAIGN_DELAY_TICKS
     }
 
-    /// Speeds up the election if `peer`, whose link is down, is the leader. Its process has
-    /// probably exited, and all replicas lose their links at about the same time. They therefore
-    /// campaign in a fixed, staggered order without waiting for the election timeout. If the leader
-    /// is still alive, the other replicas reject the pre-vote.
+    /// Speeds up the election if `peer`, whose link is down, is the leader. The leader's process
+    /// has probably exited, so all followers lose their links at about the same time. They campaign
+    /// in a fixed, staggered order without waiting for the election timeout. If the leader is still
+    /// alive, the other replicas reject the pre-vote.
     pub(super) fn note_lost_leader(&mut self, peer: NodeId) {
         if self.role() != (Role::Follower { leader: Some(peer), term: Term(self.raw.raft.term) }) {
             return;

@@ -57,8 +57,8 @@ pub struct RaftGroup {
     pub(super) recorded: Lsn,
     pub(super) unsynced: VecDeque<Unsynced>,
     pub(super) commits: VecDeque<PendingCommit>,
-    /// Index ranges appended since the last `take_appended`. Each range replaces the log from its
-    /// first index on.
+    /// The first and last index of each append since `take_appended`; appends may overwrite
+    /// entries.
     appended: Vec<(Index, Index)>,
     applied: Index,
     pub(super) sending: SnapshotSender,
@@ -72,15 +72,15 @@ pub struct RaftGroup {
     /// Whether the membership has changed since the last [`RaftGroup::advance`], which may have
     /// produced new messages.
     is_dirty: bool,
-    /// Whether this replica avoids leadership unless no other replica is elected. `delayed_ticks`
-    /// counts how long it has delayed campaigning.
+    /// Whether this replica delays campaigning so that another replica becomes the leader.
+    /// `delayed_ticks` counts the ticks of the delay so far.
     pub(super) avoids_leadership: bool,
     pub(super) delayed_ticks: usize,
     /// The proposals of the current event-loop turn.
     pub(super) proposals: ProposalBatch,
     /// Whether this node has too little disk space to accept new requests.
     is_full: bool,
-    /// The term and last index at this leader's last full heartbeat, if all followers were
+    /// The term and last index at this leader's last uncoalesced heartbeat, if all followers were
     /// connected and up to date then.
     pub(super) idle_at: Option<(Term, Index)>,
     /// Whether the link to the leader is down, so that this replica campaigns after a fixed,
@@ -295,8 +295,8 @@ impl RaftGroup {
         self.note_lost_leader(peer);
     }
 
-    /// Finishes an event-loop turn: appends new state to the WAL and adds the messages that may be
-    /// sent to `out`. Call it again when [`NodeLog::persisted`] returns this group.
+    /// Finishes an event-loop turn: appends new state to the WAL, and adds to `out` the messages
+    /// that are ready to send. Call it again when [`NodeLog::persisted`] returns this group.
     pub fn advance(&mut self, log: &mut NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
         self.is_dirty = false;
         out.append(&mut self.outbox);
@@ -338,8 +338,8 @@ impl RaftGroup {
         self.is_dirty = true;
     }
 
-    /// Takes the index ranges appended since the last call. Each range replaces the log from its
-    /// first index on.
+    /// Takes the first and last index of each batch of entries appended since the last call. A
+    /// batch overwrites any existing entries from its first index on.
     pub fn take_appended(&mut self) -> Vec<(Index, Index)> {
         std::mem::take(&mut self.appended)
     }

@@ -14,7 +14,7 @@ use super::group::RaftGroup;
 use crate::base::ids::{Index, NodeId};
 use raft::ProgressState;
 
-/// The buffer of unstable entries is never shrunk below this capacity.
+/// raft-rs's buffer of entries that are not yet persisted is never shrunk below this capacity.
 const CAPACITY_MIN: usize = 64;
 
 impl RaftGroup {
@@ -31,15 +31,16 @@ impl RaftGroup {
         }
     }
 
-    /// Compacts the in-memory log past the match index of `followers`, so that they are sent a
-    /// snapshot. Keeps entries that other responsive followers lack, or that follow a snapshot in
-    /// transit.
+    /// Compacts the in-memory log beyond the last entry that `followers` have replicated, so that
+    /// they are sent a snapshot instead of entries. Keeps the entries that other responsive
+    /// followers lack, and the entries after a snapshot that is being sent.
     pub(crate) fn compact_past(&mut self, followers: &[NodeId]) {
         if !self.is_leader() {
             return;
         }
         let ids: Vec<u64> = followers.iter().map(|follower| raft_id(*follower)).collect();
-        // These followers have discarded the appends in flight, so switch them back to probing.
+        // These followers have dropped the appends in flight. Report them as unreachable, so that
+        // raft-rs stops pipelining appends and probes their logs again.
         for id in &ids {
             self.raw.report_unreachable(*id);
         }

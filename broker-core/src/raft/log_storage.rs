@@ -53,7 +53,8 @@ pub(super) struct GroupLog {
     limits: GroupLimits,
     /// The hard state when the log was opened. raft-rs reads it only once.
     hard: HardState,
-    /// The log position just before `entries`. Its `members` are those as of the applied index.
+    /// The position of the last compacted entry, just before `entries`. Unlike its index and term,
+    /// `base.members` is kept up to date with the applied index.
     base: SnapshotMeta,
     entries: VecDeque<Entry>,
     bytes: usize,
@@ -125,7 +126,7 @@ impl GroupLog {
         self.bytes = 0;
     }
 
-    /// Compacts applied entries that exceed the retention limits.
+    /// Discards the oldest applied entries while the in-memory log exceeds its size limits.
     pub(super) fn trim(&mut self, applied: Index) {
         let limits = self.limits;
         while let Some(first) = self.entries.front() {
@@ -146,8 +147,9 @@ impl GroupLog {
     }
 
     /// Compacts applied entries once they take more memory than a snapshot of `snapshot_bytes`,
-    /// which is then cheaper to send. Entries from `oldest_needed` on are exempt from this rule,
-    /// because the follower that is receiving them would otherwise never catch up.
+    /// because the snapshot is then cheaper to send. Entries from index `oldest_needed` on are
+    /// exempt from this rule, because a follower that still needs them would otherwise never catch
+    /// up.
     pub(super) fn compact_log(&mut self, applied: Index, snapshot_bytes: u64, oldest_needed: Option<Index>) {
         self.budget_bytes = usize::try_from(snapshot_bytes).unwrap_or(usize::MAX).max(KEPT_BYTES_MIN);
         self.oldest_needed = oldest_needed;
@@ -195,7 +197,8 @@ impl GroupLog {
         self.wanted.get()
     }
 
-    /// Prevents compaction of the entries after `base` until the snapshot at `base` is ready.
+    /// Prevents compaction of the entries after index `base` while a snapshot at that index is
+    /// being prepared for a follower.
     pub(super) fn retain_entries_after(&mut self, base: Index) {
         self.pinned_after = Some(base);
     }
@@ -280,8 +283,8 @@ impl Storage for GroupLog {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
-        // The snapshot must reach the start of the log, or the follower would need another one. Its
-        // configuration must also include the follower.
+        // The snapshot must cover all compacted entries, or the follower would need a second
+        // snapshot. The snapshot's configuration must also include the follower.
         let least = request_index.max(self.base.index.0);
         let fits = |prepared: &&PreparedSnapshot| {
             prepared.base.index.0 >= least && node_of(to).is_some_and(|to| prepared.base.members.contains(to))

@@ -65,8 +65,8 @@ impl RaftGroup {
         self.declines_leadership = true;
     }
 
-    /// Sets whether this replica avoids leadership unless no other replica is elected, because its
-    /// node is low on disk space.
+    /// Sets whether this replica delays campaigning and declines leadership transfers, so that
+    /// another replica becomes the leader. Used while its node is low on disk space.
     pub fn set_avoids_leadership(&mut self, avoids_leadership: bool) {
         (self.avoids_leadership, self.delayed_ticks) = (avoids_leadership, 0);
     }
@@ -82,15 +82,16 @@ impl RaftGroup {
     /// not the leader.
     pub fn is_caught_up(&self, peer: NodeId) -> bool {
         let progress = self.raw.raft.prs().get(raft_id(peer)).filter(|_| self.is_leader());
-        // raft-rs marks a newly added member as active before it has replicated anything.
+        // Also require a replicated entry, because raft-rs sets `recent_active` on a newly added
+        // member that has not responded yet.
         let answered = progress.filter(|progress| progress.recent_active && progress.matched > 0);
         answered
             .is_some_and(|progress| progress.matched + CAUGHT_UP_ENTRIES >= self.raw.raft.raft_log.committed)
     }
 
-    /// Whether this replica is the leader and the group's members are exactly `wanted`, the shard
-    /// assignment of `epoch`. Removed replicas are deleted once this holds, so the configuration
-    /// must also be durable on this node.
+    /// Whether this replica is the leader and the group's members are exactly `wanted`, the nodes
+    /// that the shard is assigned to in `epoch`. The configuration must also be synced on this
+    /// node, because removed replicas are deleted once this returns true.
     pub fn is_at(&self, wanted: &[NodeId], epoch: u64) -> bool {
         let is_durable = || !self.unsynced.iter().any(|step| step.reconfigures);
         self.members().epoch <= epoch && self.is_leader() && self.members().is_exactly(wanted) && is_durable()
@@ -130,7 +131,7 @@ impl RaftGroup {
         let leaving = next_to_remove(&members.voters);
         let joining = wanted.iter().copied().find(|member| !members.voters.contains(member));
         match (joining, leaving) {
-            // The last change is not durable yet.
+            // The members already match `wanted`; wait until the last change is synced to disk.
             (None, None) => {}
             (Some(joining), _) if !members.learners.contains(&joining) => {
                 self.reconfigure(&change(vec![MemberStep::Learner(joining)]));

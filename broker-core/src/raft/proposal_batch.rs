@@ -4,7 +4,8 @@ use crate::base::ids::Term;
 use bytes::Bytes;
 use raft::eraftpb::Entry;
 
-/// Upper bound on the per-entry overhead that raft-rs counts in addition to the payload.
+/// Upper bound on the bytes that raft-rs adds to an entry's payload when it computes the size of a
+/// message.
 const ENTRY_BYTES: usize = 32;
 
 /// Proposals not yet submitted to raft-rs.

@@ -63,7 +63,8 @@ impl RaftGroup {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
         message.set_entries(run.into());
-        // This fails only if this replica is no longer a member, in which case it steps down.
+        // The proposal fails only if this leader was removed from the group. The error is ignored,
+        // because a removed leader steps down.
         drop(self.raw.step(message));
     }
 

@@ -97,7 +97,7 @@ pub enum Role {
     /// The leader. It may serve requests only after applying an entry of its own term, because
     /// until then its commit index may be stale.
     Leader {
-        /// The term in which it was elected.
+        /// The term in which this replica was elected.
         term: Term,
     },
     /// A follower or learner.
@@ -122,7 +122,7 @@ pub enum Commit {
     Entry {
         /// The entry's log index.
         index: Index,
-        /// The term of the leader that appended it.
+        /// The term of the leader that appended the entry.
         term: Term,
         /// The proposed payload.
         data: Bytes,

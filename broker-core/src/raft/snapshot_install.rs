@@ -72,8 +72,8 @@ impl RaftGroup {
         Some((index, chunks))
     }
 
-    /// Takes the sender of the most recent snapshot. `None` if the snapshot was loaded from disk,
-    /// or if the sender was already taken.
+    /// Takes the ID of the node that sent the most recent snapshot. `None` if the snapshot was
+    /// loaded from disk, or if an earlier call took the ID.
     pub fn take_sender(&mut self) -> Option<NodeId> {
         self.sender.take()
     }

@@ -74,7 +74,8 @@ impl SnapshotSender {
             return None;
         }
         transfer.silent_ticks = 0;
-        // A lower count is a reordered, stale acknowledgement.
+        // Ignore a lower piece count than before: it comes from an acknowledgement that arrived
+        // late.
         transfer.taken = transfer.taken.max(taken);
         transfer.sent = transfer.sent.max(transfer.taken);
         if transfer.taken == pieces {

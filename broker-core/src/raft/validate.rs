@@ -27,15 +27,15 @@ pub enum StepError {
     /// The message is inconsistent in itself, or contradicts this replica's state.
     Impossible(&'static str),
     /// The leader relies on entries that this replica acknowledged but has since lost from its
-    /// disk. The replica must not continue under the same member identity.
+    /// disk. The node must be replaced by a new cluster member.
     LostEntries {
         /// The last index in this replica's log.
         last: Index,
-        /// A higher index that this replica had acknowledged.
+        /// The index that this replica had acknowledged to the leader. It is above `last`.
         had: Index,
     },
-    /// The leader has committed other entries than this replica, so data directories were rolled
-    /// back.
+    /// The committed logs of the leader and this replica diverge. This means that data directories
+    /// were rolled back, for example by restoring a backup.
     Diverged {
         /// The logs differ at or before this entry.
         index: Index,
@@ -58,7 +58,10 @@ impl fmt::Display for StepError {
                  copy? Replace this node with `quorate members replace`; see docs/guide/recovery.md"
             ),
             StepError::Diverged { index } => {
-                write!(f, "the leader and this replica have committed different entries up to entry {index}")
+                write!(
+                    f,
+                    "the committed logs of the leader and this replica diverge at or before entry {index}"
+                )
             }
         }
     }

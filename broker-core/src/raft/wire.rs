@@ -195,9 +195,9 @@ pub(super) fn snapshot_to_raft(base: &SnapshotMeta, term: Term, from: NodeId, to
     message
 }
 
-/// Whether `ready` commits a configuration change. The commit index must then be recorded: a
-/// replica that restarts without it returns to the old configuration, whose majority may no longer
-/// exist.
+/// Whether `ready` commits a configuration change. The commit index must then be written to the
+/// WAL: otherwise the replica would restart with the old configuration, in which a quorum may no
+/// longer be reachable.
 pub(super) fn commits_configuration(ready: &Ready) -> bool {
     ready.committed_entries().iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
 }

@@ -35,8 +35,8 @@ impl Configuration {
         Configuration { voters, ..Configuration::default() }
     }
 
-    /// Whether a group can have this configuration: no node is listed twice in a role, no learner
-    /// votes, and only a replica that is still joining has no voters.
+    /// Whether the configuration is valid: no node is listed twice in a role, no learner is also a
+    /// voter, and there is a voter unless the configuration is empty, as on a joining replica.
     pub(crate) fn is_valid(&self) -> bool {
         let is_distinct = |nodes: &[NodeId]| nodes.iter().collect::<BTreeSet<_>>().len() == nodes.len();
         [&self.voters, &self.outgoing, &self.learners].into_iter().all(|nodes| is_distinct(nodes))

@@ -16,17 +16,17 @@ use std::fmt;
 #[doc(hidden)]
 pub use crate::compat::names::replication_local::*;
 
-/// The format versions of an [`Entry`]. They are disjoint from the record versions that cluster
-/// members write.
+/// The format versions of an [`Entry`]. They differ from all record versions that cluster members
+/// write, so that the WAL of a standalone node can be told from the WAL of a cluster member.
 pub(super) const VERSIONS: Versions =
     Versions(&[(5, FeatureLevel::FIRST), (8, FeatureLevel::OWNED_SESSIONS), (16, FeatureLevel::THIRD)]);
 
 /// An error decoding a WAL record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// The record has a format version that this binary does not support.
+    /// The record with this LSN has this format version, which this binary does not support.
     Version(Lsn, u8),
-    /// The record has a valid checksum, but its body cannot be decoded.
+    /// The record with this LSN has a valid checksum, but its body cannot be decoded.
     Malformed(Lsn),
 }
 
@@ -120,7 +120,7 @@ pub struct LocalCommit<T> {
     pub entry: Option<Entry>,
     /// The context that the proposer attached to the proposal.
     pub ticket: T,
-    /// The proof of commit that is required to acknowledge the client's packet.
+    /// The token that permits acknowledging the client's packet, because its effect is committed.
     pub committed: Committed,
 }
 
@@ -147,7 +147,7 @@ pub struct LocalGroup<T> {
     unwritten: Vec<Record>,
     /// The highest record whose fsync a proposal is waiting for.
     waited_for: Lsn,
-    /// The last record submitted in an urgent write.
+    /// The last record of the most recent write that requested an immediate fsync.
     last_urgent: Lsn,
     unwritten_bytes: u64,
     writes: VecDeque<(WriteId, Lsn, Instant)>,
@@ -209,8 +209,8 @@ impl<T> LocalGroup<T> {
         self.queue.back_mut().expect("the proposal was just queued").at_once = true;
     }
 
-    /// Queues a barrier: a proposal without an entry that commits once all earlier proposals have.
-    /// With sync durability, this makes their fsync urgent.
+    /// Queues a barrier: a proposal without an entry that commits once all earlier proposals have
+    /// committed. With sync durability, their fsync may then no longer be deferred.
     pub fn propose_barrier(&mut self, ticket: T) {
         if self.durability == Durability::Sync {
             self.waited_for = self.last;
@@ -218,8 +218,8 @@ impl<T> LocalGroup<T> {
         self.queue.push_back(Proposal { needs: self.last, at_once: false, entry: None, ticket });
     }
 
-    /// Whether a proposal is now waiting for a record that was submitted as non-urgent. The caller
-    /// must then propose an urgent entry to trigger a prompt fsync.
+    /// Whether a proposal is waiting for a record that was already submitted with a deferred fsync.
+    /// The caller must then propose an entry with `urgent` set, to trigger an immediate fsync.
     pub fn needs_urgent_sync(&self) -> bool {
         self.unwritten.is_empty() && self.is_urgent()
     }
@@ -233,8 +233,8 @@ impl<T> LocalGroup<T> {
         self.last
     }
 
-    /// Returns a proof of commit for a reply that needs no entry and is not ordered after any
-    /// pending entry.
+    /// Returns the `Committed` token that permits sending a reply, without waiting. Use it only for
+    /// a reply that needs no log entry and need not follow any pending entry.
     pub fn at_once(&self) -> Committed {
         Committed(())
     }
@@ -274,13 +274,13 @@ impl<T> LocalGroup<T> {
         }
     }
 
-    /// The start of a possible disk stall: the time at which the last synced write was submitted.
-    /// `None` if no write is in flight.
+    /// The time from which a disk stall is measured: when the most recently synced write was
+    /// submitted. `None` if no write is waiting for fsync.
     pub fn stalled_since(&self) -> Option<Instant> {
         (!self.writes.is_empty()).then_some(self.durable_since)
     }
 
-    /// The last record reflected in the applied state.
+    /// The LSN of the last record whose entry was returned to the caller to be applied.
     pub fn applied(&self) -> Lsn {
         self.applied
     }

@@ -10,7 +10,8 @@ use crate::base::time::Instant;
 #[doc(hidden)]
 pub use crate::compat::names::replication_receipt::*;
 
-/// A pending response to a client. It can be consumed only once.
+/// A response that the broker owes to a client, to be sent once the request's effect is committed.
+/// Sending consumes the receipt, so the response is sent at most once.
 #[derive(Debug)]
 #[must_use = "dropping a receipt means that the client never gets its response"]
 pub struct Receipt {
@@ -37,13 +38,13 @@ pub enum ResponseKind {
     UnsubAck(PacketId),
     /// PUBREL for the message at this position of a shard's queue.
     PubRel(ShardId, Position),
-    /// Delivery of the next message in a shard's queue. The messages before it could not be sent to
-    /// this client, and their removal must be committed first.
+    /// No packet is sent: delivery from this shard's queue resumes. It was paused until the removal
+    /// of messages that could not be sent to this client was committed.
     Next(ShardId),
     /// Closing the connection after DISCONNECT.
     Close,
-    /// Further deliveries from a shard's queue. Only a limited span of positions may be sent ahead
-    /// of the committed delivery progress, and the connection has nearly reached that limit.
+    /// No packet is sent: delivery from this shard's queue resumes. Delivery may run only a limited
+    /// number of queue positions ahead of the progress that the shard has committed.
     Span(ShardId),
 }
 
@@ -76,7 +77,8 @@ impl Receipt {
         }
     }
 
-    /// Consumes the receipt, given a proof of commit, and returns the response to send.
+    /// Consumes the receipt and returns the response to send. `_proof` shows that the effect of the
+    /// client's request is committed.
     pub fn spend(self, _proof: Committed) -> ResponseKind {
         self.kind
     }

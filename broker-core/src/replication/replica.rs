@@ -64,7 +64,7 @@ impl SnapshotMeta {
 /// An entry of a shard's Raft log. Its index is implied by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEntry {
-    /// The term of the leader that appended it.
+    /// The term of the leader that appended the entry.
     pub term: Term,
     /// Whether this is a state machine command or a configuration change.
     pub kind: EntryKind,

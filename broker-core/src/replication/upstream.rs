@@ -16,7 +16,8 @@ pub type Sequence = u64;
 struct Unanswered<O, T> {
     sequence: Sequence,
     op: O,
-    /// `None` if this request was answered while an earlier one is still outstanding.
+    /// The caller's context for the request. `None` once the request is answered; it then stays in
+    /// the queue until all earlier requests are answered too.
     ticket: Option<T>,
 }
 
@@ -68,14 +69,15 @@ impl<O, T> Upstream<O, T> {
         (self.leader, self.term)
     }
 
-    /// Returns a proof of commit for a reply that needs no request and is not ordered after any
-    /// outstanding request.
+    /// Returns the `Committed` token that permits replying to a client, without waiting. Use it
+    /// only for a reply that needs no request to the shard and need not follow any outstanding
+    /// request.
     pub fn at_once(&self) -> Committed {
         Committed(())
     }
 
-    /// Marks the requests from `sequence` on for resending, because the shard expects that number
-    /// next.
+    /// Marks the requests from number `sequence` on for resending. Call this when `sequence` is the
+    /// next request that the shard has yet to apply.
     pub fn resend_from(&mut self, sequence: Sequence) {
         self.sent = self.sent.min(sequence);
     }
@@ -118,8 +120,8 @@ impl<O, T> Upstream<O, T> {
         open.map(move |one| Request { sequence: one.sequence, answered, op: &one.op })
     }
 
-    /// Completes a request and returns its ticket, the context that was passed to
-    /// [`Upstream::request`]. `None` if the response is a duplicate or the request is unknown.
+    /// Completes a request and returns the context that was passed to [`Upstream::request`], with a
+    /// proof of commit. `None` if the response is a duplicate or the request is unknown.
     pub fn on_answer(&mut self, sequence: Sequence) -> Option<(T, Committed)> {
         let first = self.unanswered.front()?.sequence;
         let index = usize::try_from(sequence.checked_sub(first)?).ok()?;
@@ -128,7 +130,7 @@ impl<O, T> Upstream<O, T> {
         Some((ticket, Committed(())))
     }
 
-    /// The tickets of all unanswered requests.
+    /// The caller's context for each unanswered request, as passed to `request`.
     pub fn tickets(&self) -> impl Iterator<Item = &T> {
         self.unanswered.iter().filter_map(|one| one.ticket.as_ref())
     }
@@ -138,7 +140,7 @@ impl<O, T> Upstream<O, T> {
         self.unanswered.front().map_or(self.next, |one| one.sequence)
     }
 
-    /// Closes the stream and returns the tickets of all unanswered requests, in order.
+    /// Closes the stream and returns the caller's context for each unanswered request, in order.
     pub fn abandon(self) -> impl Iterator<Item = T> {
         self.unanswered.into_iter().filter_map(|one| one.ticket)
     }

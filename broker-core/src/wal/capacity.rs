@@ -1,6 +1,7 @@
 //! The remaining capacity of the WAL.
 
-/// Bounds on the margin used by [`DiskSpace::has_margin`].
+/// Bounds on the unreserved space that a node with a full disk must regain before it accepts
+/// messages again: see [`DiskSpace::has_margin`].
 const MARGIN_BYTES_MIN: u64 = 64 << 10;
 const MARGIN_BYTES_MAX: u64 = 1 << 20;
 
@@ -36,7 +37,7 @@ impl DiskSpace {
         self.bytes.saturating_sub(self.reserve)
     }
 
-    /// Whether there is enough unreserved space for a node with a full disk to accept messages
+    /// Whether enough unreserved space is free for a node whose disk was full to accept messages
     /// again.
     pub(crate) fn has_margin(self) -> bool {
         let margin = (self.reserve / 4).clamp(MARGIN_BYTES_MIN, MARGIN_BYTES_MAX);

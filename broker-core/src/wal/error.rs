@@ -55,11 +55,11 @@ pub enum WalError {
     },
     /// The directory contains files from two different data directories.
     OtherData {
-        /// The file whose data ID differs.
+        /// The file whose header has a different data directory ID than the other files.
         file: String,
-        /// The data ID in that file's header.
+        /// The data directory ID in the header of `file`.
         found: DataId,
-        /// The data ID of the other files.
+        /// The data directory ID in the headers of the other files.
         expected: DataId,
     },
     /// A segment that holds required records is missing.

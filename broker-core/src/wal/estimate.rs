@@ -6,23 +6,25 @@
 use crate::base::ids::Lsn;
 use std::collections::VecDeque;
 
-/// The size of the last snapshot plus the bytes logged after it.
+/// An estimate of the next snapshot's size: the last snapshot's size plus the bytes logged since.
 #[derive(Debug)]
 pub(super) struct SnapshotEstimate {
     snapshot_bytes: u64,
     /// Bytes logged since the log was opened, including recovered records.
     logged_bytes: u64,
-    /// The value of `logged_bytes` that the last snapshot covers.
+    /// The value that `logged_bytes` had at the last record of the latest snapshot, or a lower
+    /// bound.
     covered_bytes: u64,
-    /// Samples of `logged_bytes` by LSN, needed because a snapshot is stored some time after its
-    /// last record.
+    /// Samples of `logged_bytes` by LSN. They show how many logged bytes a snapshot covers when
+    /// more records were appended before the snapshot was stored.
     samples: VecDeque<(Lsn, u64)>,
     sample_step_bytes: u64,
     last: Lsn,
 }
 
 impl SnapshotEstimate {
-    /// Creates the estimate for an empty log. Sampling may add up to `sample_step_bytes` to it.
+    /// Creates the estimate for an empty log. The log size is sampled every `sample_step_bytes`, so
+    /// the estimate may be too high by about that much.
     pub(super) fn new(sample_step_bytes: u64) -> Self {
         SnapshotEstimate {
             snapshot_bytes: 0,

@@ -26,7 +26,8 @@ pub(super) const fn frame_bytes(body: usize) -> usize {
     (HEADER_BYTES + body).next_multiple_of(ALIGN)
 }
 
-/// The on-disk size of an attestation frame.
+/// The on-disk size of an attestation: a frame without a record that marks earlier records as
+/// synced.
 pub(super) const ATTEST_BYTES: usize = frame_bytes(0);
 
 /// Appends a record frame to `out`. The frame also states that all records up to `durable` are on
@@ -36,7 +37,8 @@ pub(super) const ATTEST_BYTES: usize = frame_bytes(0);
 /// If `durable` is not below `lsn`, or the body is longer than 2^32 - 1 bytes.
 pub(super) fn put_record(out: &mut Vec<u8>, salt: u32, lsn: Lsn, durable: Lsn, body: &[u8]) {
     assert!(durable < lsn, "record {lsn} is not written yet, but counted as durable");
-    // Saturating the distance is safe: the frame then understates the durable LSN.
+    // `distance` is exact unless 2^32 or more records are unsynced. In that case it saturates, and
+    // the frame overstates the durable LSN.
     let distance = u32::try_from(lsn.0 - durable.0).unwrap_or(u32::MAX);
     put(out, salt, lsn, distance, body);
 }
@@ -53,9 +55,9 @@ pub(super) struct Scan {
     pub(super) records: Vec<(usize, Record)>,
     /// The offset at which the scan stopped: the end of the last valid frame.
     pub(super) end: usize,
-    /// The LSN that was expected at `end`.
+    /// The LSN after the last valid record, which a frame at offset `end` would have had.
     pub(super) next: Lsn,
-    /// The highest durable LSN stated by any scanned frame.
+    /// The highest LSN that any scanned frame reports as already synced.
     pub(super) durable: Lsn,
 }
 
@@ -85,7 +87,7 @@ pub(super) fn scan(bytes: &Bytes, start: usize, salt: u32, first: Lsn, stop: Opt
 /// The result of searching for intact frame headers after an invalid frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TailScan {
-    /// The highest durable LSN stated by any intact header.
+    /// The highest LSN that any intact frame header reports as already synced.
     pub(super) durable: Lsn,
     /// The end offset of the last frame with an intact header.
     pub(super) end: usize,

@@ -23,12 +23,15 @@ pub(super) const HEADER_BYTES: usize = 64;
 /// The format version that this build writes, and the newest that it can read.
 pub(super) const VERSION: u32 = 1;
 
-/// The file type, which determines the meaning of the header's three numbers.
+/// The file type, which determines the meaning of the three `u64` fields at offset 32 of the
+/// header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A segment. The numbers are its sequence number, its first LSN and its salt.
+    /// A segment file. The header's three numbers are the segment's sequence number, its first LSN
+    /// and the seed of its frame checksums.
     Segment,
-    /// A snapshot. The numbers are the last LSN covered, the chunk count and the total chunk bytes.
+    /// A snapshot file. The header's three numbers are the last LSN covered, the chunk count and
+    /// the total chunk bytes.
     Snapshot,
 }
 

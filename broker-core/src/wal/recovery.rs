@@ -26,7 +26,7 @@ use bytes::Bytes;
 /// The validated contents of a data directory.
 #[derive(Debug)]
 pub(super) struct RecoveryScan {
-    /// The data ID shared by the directory's files.
+    /// The ID of the data directory, which is the same in the headers of all its files.
     pub(super) data: DataId,
     /// All segments, in order; at least one.
     pub(super) segments: Vec<Segment>,
@@ -51,9 +51,9 @@ pub(super) struct RecoveryScan {
 /// The valid frames at the end of the last segment that are not proven to be durable.
 #[derive(Debug)]
 pub(super) struct Tail {
-    /// The offset of the first unproven frame.
+    /// The offset in the segment of the first frame that is not proven to have been synced.
     pub(super) unproven_at: usize,
-    /// The bytes of the unproven frames.
+    /// The bytes of the frames that are valid but not proven to have been synced.
     pub(super) unproven: Bytes,
 }
 
@@ -148,7 +148,7 @@ impl Tail {
     }
 }
 
-/// Checks that all files have the same data ID.
+/// Checks that the headers of all files have the same data directory ID.
 struct DataOwner {
     node: NodeId,
     data: Option<DataId>,
@@ -233,8 +233,8 @@ fn first_needed(
     for pair in segments[needed..].windows(2) {
         let [one, next] = pair else { continue };
         if one.seq + 1 != next.seq {
-            // The exact range is unknown without reading the segment before the gap, so include its
-            // records.
+            // A segment is missing. Its first LSN is unknown without reading the preceding segment,
+            // so report a range that includes the preceding segment's records.
             let (from, upto) = (one.first.max(from), Lsn(next.first.0 - 1));
             return Err(WalError::Missing { from, upto, before: next.name.clone(), unreadable });
         }
@@ -242,8 +242,8 @@ fn first_needed(
     Ok(needed)
 }
 
-/// Reads a sealed segment. All its records were synced before `next` was created, so any invalid
-/// frame is corruption.
+/// Reads the segment `one`, which is followed by the segment `next`. All records of `one` were
+/// synced before `next` was created, so any invalid frame is corruption.
 fn read_sealed<D: Disk>(disk: &mut D, one: &Segment, next: &Segment) -> Result<Vec<Record>, WalError> {
     let bytes = Bytes::from(disk.read_at(&one.name, 0, to_usize(one.bytes))?);
     let scan = frame::scan(&bytes, DATA_START, one.salt, one.first, Some(next.first));

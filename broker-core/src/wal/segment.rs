@@ -28,7 +28,8 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Describes segment number `seq` of the data directory `data`.
+    /// Creates the metadata of segment number `seq` in the data directory with ID `data`. The
+    /// segment starts at record `first`, and its file is `bytes` long.
     pub(super) fn new(data: DataId, seq: u64, first: Lsn, bytes: u64) -> Segment {
         let salt = u32::try_from(mix(data.0 ^ mix(seq)) >> 32).expect("the upper half of a u64 fits u32");
         Segment { name: name(seq), seq, first, salt, bytes }

@@ -21,7 +21,7 @@ const CHUNK_HEADER_BYTES: usize = 8;
 #[derive(Debug)]
 pub struct SnapshotJob {
     snapshot: Snapshot,
-    /// The job's sequence number within its WAL, used to detect an abandoned job.
+    /// Identifies this snapshot job. The job was abandoned if the WAL's current job number differs.
     number: u64,
     /// The index of the next chunk to write.
     chunk: usize,
@@ -140,7 +140,8 @@ pub(super) fn decode(node: NodeId, file: &str, bytes: &Bytes) -> Result<(Snapsho
 
 fn chunk_crc(position: usize, chunk: &[u8]) -> u32 {
     let position = u32::try_from(position).expect("the chunk count fits u32");
-    // The checksum also covers the length, so that a chunk of zeros cannot pass for a shorter one.
+    // The checksum also covers the length, so that a chunk of zeros does not have the same checksum
+    // as a shorter chunk of zeros.
     let seed = crc32c::crc32c_append(position, &(chunk.len() as u64).to_le_bytes());
     crc32c::crc32c_append(seed, chunk)
 }

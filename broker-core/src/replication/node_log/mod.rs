@@ -34,9 +34,9 @@ pub struct NodeLog {
     /// The hard state of replicas that were removed from this node.
     removed_replicas: BTreeMap<ShardId, HardState>,
     data_dir_id: Option<u64>,
-    /// The latest introduction (data directory and process identity) received from each member.
+    /// The data directory ID, boot epoch and process ID that each member last reported.
     introductions: BTreeMap<NodeId, Introduction>,
-    /// The offset of the node's wall clock from the time of each shard.
+    /// For each shard, the offset between this node's wall clock and the shard's expiry clock.
     clocks: BTreeMap<ShardId, ClockOffset>,
     last: Lsn,
     durable: Lsn,
@@ -115,7 +115,7 @@ impl NodeLog {
         self.boot_epoch
     }
 
-    /// Appends a no-op record, which repeats the current boot epoch.
+    /// Appends a record that changes no state: it stores the current boot epoch again.
     pub fn append_noop(&mut self) -> Lsn {
         self.push(&Body::BootEpoch(self.boot_epoch))
     }
@@ -145,7 +145,7 @@ impl NodeLog {
             groups: std::mem::take(&mut self.groups),
         });
         self.unwritten_bytes = 0;
-        // Always urgent: a group that appends a record has Raft messages waiting for the fsync.
+        // Never defer the fsync: a group that appends a record has Raft messages waiting for it.
         Some(Write { id, records: std::mem::take(&mut self.unwritten), urgent: true })
     }
 
@@ -165,8 +165,8 @@ impl NodeLog {
         self.durable
     }
 
-    /// The start of a possible disk stall: the time at which the last synced write was submitted.
-    /// `None` if no write is in flight.
+    /// The time from which a disk stall is measured: when the most recently synced write was
+    /// submitted. `None` if no write is waiting for fsync.
     pub fn stalled_since(&self) -> Option<Instant> {
         (!self.writes.is_empty()).then_some(self.durable_since)
     }
@@ -228,8 +228,8 @@ impl NodeLog {
         self.data_dir_id.unwrap_or(new_id)
     }
 
-    /// Validates the introduction of a peer that claims to be `member` against its previous one,
-    /// and records it.
+    /// Checks `introduction`, the data directory ID, boot epoch and process ID of a peer that
+    /// claims to be `member`, against the values that this member last reported, and records it.
     ///
     /// # Errors
     /// If the peer cannot be that member. Nothing is recorded in that case.
@@ -247,7 +247,7 @@ impl NodeLog {
         Ok(())
     }
 
-    /// The latest recorded introduction of a member.
+    /// The data directory ID, boot epoch and process ID that `member` last reported.
     pub(crate) fn introduction_of(&self, member: NodeId) -> Option<Introduction> {
         self.introductions.get(&member).copied()
     }
@@ -264,19 +264,20 @@ impl NodeLog {
         self.push(&Body::PeerIntroduced { member: IDENTITY_SLOT, introduction });
     }
 
-    /// The last recorded offset of this node's wall clock from the time of each shard. A missing
-    /// shard has offset 0.
+    /// For each shard, the last recorded offset between this node's wall clock and the shard's
+    /// clock for session and message expiry. A missing shard has offset 0.
     pub fn clocks(&self) -> &BTreeMap<ShardId, ClockOffset> {
         &self.clocks
     }
 
-    /// Records the clock offsets, replacing all previous ones.
+    /// Records each shard's offset from this node's wall clock, replacing all previous offsets.
     pub fn set_clocks(&mut self, clocks: BTreeMap<ShardId, ClockOffset>) {
         self.push(&Body::Clocks(clocks.clone()));
         self.clocks = clocks;
     }
 
-    /// Records this node's current copy of the cluster directory.
+    /// Records this node's current copy of the cluster directory: the members and their replica
+    /// assignments.
     pub fn directory(&mut self, directory: &Directory) {
         self.directory = Some(directory.clone());
         self.push(&match directory.level() {
@@ -302,8 +303,8 @@ impl NodeLog {
         self.removed_replicas.contains_key(&group)
     }
 
-    /// Records an update of a group: its hard state, if changed, and new entries, which replace its
-    /// log from `first` on.
+    /// Records an update of a group: its hard state, if changed, and new entries, which overwrite
+    /// the group's Raft log from index `first` on.
     pub(crate) fn append_update(
         &mut self,
         group: ShardId,
@@ -324,7 +325,8 @@ impl NodeLog {
         self.last
     }
 
-    /// Records that a group restarts from the snapshot `chunks` at `base`, with an empty log.
+    /// Records that the state of `group` is replaced by the snapshot `chunks`, taken at log
+    /// position `base`, and that its Raft log is emptied.
     pub(crate) fn append_snapshot(&mut self, group: ShardId, base: &SnapshotMeta, chunks: &[Bytes]) -> Lsn {
         self.groups.insert(group);
         self.removed_replicas.remove(&group);

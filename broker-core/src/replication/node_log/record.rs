@@ -28,16 +28,16 @@ pub(super) enum Body {
     /// An update of one group's hard state and log.
     GroupUpdate {
         group: ShardId,
-        /// `None` if unchanged.
+        /// The group's new term, vote and commit index; `None` if they are unchanged.
         hard: Option<HardState>,
-        /// The index of the first of `entries`, which replace the log from that index on.
+        /// The Raft log index of `entries[0]`. Existing entries from this index on are overwritten.
         first: Index,
         entries: Vec<LogEntry>,
     },
     /// One piece of a group's snapshot.
     SnapshotPiece { group: ShardId, piece: Bytes },
-    /// The group restarts with an empty log, from the snapshot in its preceding `SnapshotPiece`
-    /// records. `pieces` is the number of those records.
+    /// Replaces the group's state with a snapshot and empties its log. The snapshot data is in the
+    /// group's last `pieces` `SnapshotPiece` records before this record.
     Base { group: ShardId, base: SnapshotMeta, pieces: u32 },
     /// The group's replica was removed from this node. Its hard state is kept.
     ReplicaRemoved { group: ShardId },
@@ -45,12 +45,12 @@ pub(super) enum Body {
     Directory(Directory),
     /// The ID of this data directory, generated on first use.
     DataDirId(u64),
-    /// The introduction received from a member.
+    /// The data directory ID, boot epoch and process ID that a member reported.
     PeerIntroduced { member: NodeId, introduction: Introduction },
     /// The cluster directory, encoded by [`Directory::encode`].
     Cluster(Bytes),
-    /// The offset of this node's wall clock from the time of each shard that it hosts. Replaces all
-    /// earlier offsets.
+    /// For each shard on this node, the offset between the node's wall clock and the shard's expiry
+    /// clock. Replaces all earlier offsets.
     Clocks(BTreeMap<ShardId, ClockOffset>),
 }
 
@@ -103,7 +103,7 @@ pub enum NodeLogError {
         lsn: Lsn,
         /// The affected group.
         group: ShardId,
-        /// The next index of the group's log.
+        /// The index that follows the last entry of the group's log.
         expected: Index,
         /// The index of the record's first entry.
         found: Index,

@@ -27,9 +27,9 @@ pub(super) struct RecoveredNodeState {
     pub(super) directory: Option<Directory>,
     /// The ID of the data directory; `None` on the first start.
     pub(super) data_dir_id: Option<u64>,
-    /// The latest introduction (data directory and process identity) received from each member.
+    /// The data directory ID, boot epoch and process ID that each member last reported.
     pub(super) introductions: BTreeMap<NodeId, Introduction>,
-    /// The offset of the node's wall clock from the time of each shard.
+    /// For each shard, the offset between this node's wall clock and the shard's expiry clock.
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
     /// The LSN of the last record.
     pub(super) last: Lsn,
@@ -73,8 +73,9 @@ pub(super) fn read(
                     .map(|begin| all.split_off(begin))
                     .ok_or(NodeLogError::Malformed(record.lsn))?;
                 let mut replica = Replica::at(base, snapshot_chunks);
-                // Keep the previous hard state, unless the snapshot's term is higher. That happens
-                // if a crash lost the following record, which stores the new term.
+                // Keep the replica's previous term and vote, unless the snapshot's term is higher.
+                // The snapshot's term can be higher if a crash lost the next record, which stores
+                // that term.
                 let before = found.removed_replicas.remove(&group);
                 let before = found.replicas.get(&group).map(|old| old.hard).or(before);
                 if let Some(hard) = before.filter(|hard| hard.term >= replica.hard.term) {
@@ -119,9 +120,9 @@ pub(super) fn read(
     Ok(found)
 }
 
-/// Clamps the commit index to the recovered log. A large append spans several records, the first of
-/// which holds the commit index, and a power loss can drop the later ones. No message that depends
-/// on them has been sent.
+/// Clamps the commit index to the recovered log. A large append spans several WAL records, the
+/// first of which holds the commit index, and a power loss can drop the later records. Clamping is
+/// safe, because no message that depends on the lost records has been sent.
 fn clamp_commit_index(replica: &mut Replica) {
     let bounds: (Index, Index) = (replica.base.index, replica.last());
     replica.hard.commit = replica.hard.commit.clamp(bounds.0, bounds.1);

@@ -11,12 +11,13 @@ use crate::wal::snapshot;
 use crate::wal::snapshot::SnapshotJob;
 use crate::wal::space::disk_full_error;
 
-/// The fallback is kept only while the free space is at least this multiple of its size.
+/// The previous snapshot and the segments after it, a fallback in case the newest snapshot is
+/// damaged, are kept only while the free disk space is at least this multiple of their size.
 const FREE_PER_FALLBACK: u64 = 4;
 
 impl<D: Disk> Wal<D> {
-    /// Frees space for a snapshot of `bytes` up to record `upto`. A snapshot that cannot fit is
-    /// refused before it is written, because it would take the last space from appends.
+    /// Frees space for a snapshot of `bytes` that covers the records up to `upto`. Fails if the
+    /// snapshot cannot fit, because trying to write it would use up the space that appends need.
     pub(super) fn free_space_for_snapshot(&mut self, upto: Lsn, bytes: u64) -> Result<(), DiskError> {
         snapshot::discard(&mut self.disk)?;
         self.space.temporary_bytes = 0;
@@ -45,7 +46,8 @@ impl<D: Disk> Wal<D> {
         if self.snapshots.last().is_some_and(|newest| *newest >= upto) {
             return self.disk.remove(snapshot::TEMPORARY);
         }
-        // Recovery takes the snapshot's name as proof that all records it covers were durable.
+        // Sync first: recovery assumes that all records covered by a snapshot with its final file
+        // name were durable.
         if self.durable < upto {
             self.sync_frames()?;
         }
@@ -73,15 +75,16 @@ impl<D: Disk> Wal<D> {
         if self.space.is_low() { self.release_fallback() } else { Ok(()) }
     }
 
-    /// Releases as much as the newest snapshot allows, if the disk needs the space.
+    /// Deletes the older snapshot and the segments that the newest snapshot covers, if the disk is
+    /// short of space, and allocates the reserve file.
     fn compact(&mut self) -> Result<(), DiskError> {
         let Some(free) = self.space.free_bytes else { return Ok(()) };
         if self.space.is_low() || self.fallback_bytes()? > free / FREE_PER_FALLBACK {
             self.release_fallback()?;
         }
         self.space.allocate_reserve(&mut self.disk)?;
-        // Start a new segment before the active one is full. The active segment cannot be released,
-        // and a node with a full disk writes too little to ever fill it.
+        // Roll over early once the active segment is half full. The active segment cannot be
+        // deleted, and a node with a full disk writes too little to ever fill it.
         if self.space.is_low()
             && self.end - DATA_START > self.segment_bytes_left()
             && !self.space.is_write_refused()

@@ -55,10 +55,11 @@ pub struct Wal<D> {
     end: usize,
     last: Lsn,
     durable: Lsn,
-    /// The highest LSN that recovery can prove to be durable, from an attestation frame or from the
-    /// existence of a later segment. See [`Wal::attest`].
+    /// The highest LSN that recovery could prove to have been synced, from a marker frame written
+    /// by [`Wal::attest`] or from the existence of a later segment.
     attested: Lsn,
-    /// The LSNs of the retained snapshots, oldest first; at most two.
+    /// The last LSN covered by each snapshot on disk, oldest first. There are at most two
+    /// snapshots.
     snapshots: Vec<Lsn>,
     /// The number of the current snapshot job. Jobs with a lower number are abandoned.
     snapshot_job: u64,
@@ -329,8 +330,9 @@ impl<D: Disk> Wal<D> {
         Ok(is_added)
     }
 
-    /// Writes the buffered frames and advances `written`. If the disk is full, drops the frames and
-    /// rolls the last LSN back to `written`.
+    /// Writes the buffered frames and sets `written`, the last LSN written to the file,
+    /// accordingly. If the disk is full, drops the frames and resets the log's last LSN to
+    /// `written`.
     fn write_records(&mut self, written: &mut Lsn) -> Result<(), DiskError> {
         let bytes = self.frames.len() as u64;
         match self.write_frames() {
@@ -385,8 +387,9 @@ impl<D: Disk> Wal<D> {
 
     fn write_attest(&mut self) -> Result<(), DiskError> {
         self.sync_frames()?;
-        // Skip the attestation if it does not fit. The next append then creates a new segment,
-        // whose existence proves that all records of this segment were durable.
+        // Skip the attestation frame, which marks the records as synced, if the segment has no
+        // space for it. The next append then creates a new segment, whose existence proves the
+        // same.
         if self.attested < self.durable
             && self.segment_bytes_left() >= ATTEST_BYTES
             && !self.space.is_write_refused()

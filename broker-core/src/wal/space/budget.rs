@@ -16,7 +16,8 @@ use crate::wal::capacity::DiskSpace;
 use crate::wal::disk::{Disk, DiskError};
 use crate::wal::segment::DATA_START;
 
-/// The reserve file is at least this large, unless four segments are smaller than this.
+/// The minimum size of the file reserved for a full disk. If four segments are smaller than this,
+/// their total size is the minimum instead.
 const RESERVE_BYTES_MIN: u64 = 1 << 20;
 /// File systems allocate space in blocks of this size.
 pub(super) const BLOCK_BYTES: u64 = 4096;
@@ -35,39 +36,45 @@ impl Space {
         DiskSpace { bytes, reserve: reserve.max(self.segment_bytes_min()) }
     }
 
-    /// How many bytes the state may still grow by. Negative if it is too large already.
+    /// How many bytes the node's state may still grow by while a snapshot of it fits on the disk,
+    /// given `rest` bytes left in the active segment. Negative if the state is already too large.
     fn growth(&self, rest: u64) -> i128 {
         let slack = i128::from(self.pool()) - i128::from(self.headroom(0));
-        // Each byte of growth needs 5/4 bytes of slack for the next snapshot and its margin. The
-        // active segment is already allocated; a byte beyond it also needs one byte in a new
-        // segment, which makes 9/4.
+        // `slack` is the disk space beyond what the current state needs. While new records fit in
+        // the active segment, which is already allocated, each byte of growth uses 5/4 bytes of
+        // slack: one in the next snapshot, plus a 25 % margin. Beyond that segment, each byte also
+        // needs one byte in a new segment, which makes 9/4.
         let (rest, for_rest) = (i128::from(rest), i128::from(with_margin(rest)));
         let growth = match slack {
             ..0 => slack * 4 / 9,
             _ if slack < for_rest => slack * 4 / 5,
             _ => rest + (slack - for_rest) * 4 / 9,
         };
-        // The first segment is allocated regardless of the budget, and may take most of a small disk.
+        // The first segment is allocated without leaving space for a snapshot, and may take most of
+        // a small disk. Let the state grow into it anyway, except for a minimum segment length.
         if self.active().seq == 1 { growth.max(rest - i128::from(self.segment_bytes_min())) } else { growth }
     }
 
-    /// Whether a snapshot still fits after a new segment of `bytes` has been filled with new state.
+    /// Whether a snapshot would still fit on the disk after a new segment of `bytes` is filled with
+    /// records that all add to the node's state.
     pub(super) fn can_afford(&self, bytes: u64) -> bool {
         self.free_bytes.is_none() || self.pool() >= bytes + self.headroom(bytes)
     }
 
-    /// Whether disk space is low enough to delete the older snapshot and to seal segments early.
+    /// Whether the next snapshot would no longer fit after two more segments of new data. The WAL
+    /// then deletes its older snapshot and rolls over to a new segment early.
     pub(in crate::wal) fn is_low(&self) -> bool {
         !self.can_afford(2 * self.segment_bytes)
     }
 
-    /// Allocates the reserve file, shortened if necessary to leave space for a snapshot. Does
-    /// nothing if the disk does not report its free space.
+    /// Preallocates the reserve file, which becomes a segment when the disk is full. The file is
+    /// shortened if necessary to leave space for a snapshot. Does nothing if the disk does not
+    /// report its free space.
     pub(in crate::wal) fn allocate_reserve<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
         let Some(free) = self.free_bytes else { return Ok(()) };
         let available = free.saturating_sub(with_margin(self.estimate.bytes()) + 2 * BLOCK_BYTES);
         let bytes = self.reserve_bytes().min(available / BLOCK_BYTES * BLOCK_BYTES);
-        // A short reserve file is replaced only by a full-size one.
+        // Replace an undersized reserve file only if the new file would have the full size.
         let is_better = |current: &Spare| current.bytes < bytes && bytes == self.reserve_bytes();
         if bytes == 0 || !self.reserve.as_ref().is_none_or(is_better) {
             return Ok(());
@@ -109,13 +116,15 @@ impl Space {
         Ok(true)
     }
 
-    /// The bytes that a snapshot could use: free space, spares, and the snapshot being written.
+    /// The disk space available to the next snapshot: free space, preallocated files that can be
+    /// deleted, and the bytes of that snapshot already written.
     fn pool(&self) -> u64 {
         self.free() + self.all_spares().map(|spare| spare.bytes).sum::<u64>() + self.temporary_bytes
     }
 
-    /// The part of [`Space::pool`] that must remain after the state has grown by `growth` bytes:
-    /// enough for the next snapshot, the reserve file and a minimum-size segment.
+    /// The disk space, out of [`Space::pool`], that must stay available after the node's state has
+    /// grown by `growth` bytes: enough for the next snapshot, the reserve file and a minimum-size
+    /// segment.
     fn headroom(&self, growth: u64) -> u64 {
         with_margin(self.estimate.bytes() + growth) + self.reserve_bytes() + self.segment_bytes_min()
     }
@@ -128,7 +137,8 @@ impl Space {
         self.spares.iter().chain(&self.reserve)
     }
 
-    /// The full size of the reserve file.
+    /// The target size of the reserve file, which is preallocated to become a segment when the disk
+    /// is full.
     pub(in crate::wal) fn reserve_bytes(&self) -> u64 {
         self.segment_bytes_min()
             .max(RESERVE_BYTES_MIN.min(4 * self.segment_bytes))
@@ -136,7 +146,8 @@ impl Space {
     }
 }
 
-/// The size of a snapshot, plus space for the records that are logged until it is stored.
+/// The snapshot size `bytes` plus 25 %, for the records that are logged until the snapshot is
+/// stored.
 fn with_margin(bytes: u64) -> u64 {
     bytes + bytes / 4
 }

@@ -17,14 +17,16 @@ use super::segment::{DATA_START, SECTOR, Segment, parse_hex};
 use crate::base::ids::Lsn;
 use std::collections::VecDeque;
 
-/// Maximum number of spares kept by recycling. Further old segments are deleted.
+/// Maximum number of obsolete segment files kept for reuse. Further obsolete segments are deleted.
 const SPARES_MAX: usize = 2;
 /// The ratio of the configured segment length to the minimum segment length.
 const SEGMENT_SHRINK_FACTOR_MAX: u64 = 8;
-/// The snapshot size estimate is accurate to the segment length divided by this number.
+/// How often the log size is sampled, per segment length of appended bytes, to estimate the size of
+/// the next snapshot. More samples make the estimate more accurate.
 const SAMPLES_PER_SEGMENT: u64 = 64;
 
-/// The segments and spares of a data directory.
+/// Allocates and tracks the segment files of a data directory, and the spare files for future
+/// segments.
 #[derive(Debug)]
 pub(super) struct Space {
     pub(super) identity: Identity,
@@ -32,7 +34,7 @@ pub(super) struct Space {
     pub(super) segment_bytes: u64,
     /// Oldest first. The last one is the active segment.
     pub(super) segments: VecDeque<Segment>,
-    /// Files available for new segments. Their content is arbitrary.
+    /// Preallocated or recycled files that can become new segments. Their content is arbitrary.
     pub(super) spares: Vec<Spare>,
     /// The reserve file: a spare of last resort, used when the disk has no space for a new segment.
     reserve: Option<Spare>,
@@ -57,7 +59,7 @@ pub(super) struct Spare {
 }
 
 impl Space {
-    /// Creates an allocator without any files.
+    /// Creates an allocator of segment files that does not track any file yet.
     pub(super) fn new(identity: Identity, segment_bytes: u64) -> Self {
         Space {
             identity,
@@ -73,14 +75,15 @@ impl Space {
         }
     }
 
-    /// Registers a spare found on disk. Returns a spare that is not needed, for the caller to
-    /// delete.
+    /// Registers a preallocated file found on disk at startup. Returns a file that is not needed,
+    /// this one or the previous reserve file, for the caller to delete.
     pub(super) fn adopt(&mut self, spare: Spare) -> Option<Spare> {
         if spare.bytes == self.segment_bytes {
             self.spares.push(spare);
             return None;
         }
-        // Reuse the file as the reserve file: if the disk is full, a new one cannot be allocated.
+        // Keep a file of any other size as the reserve for a full disk, because a new reserve file
+        // cannot be allocated if the disk is already full.
         let is_usable = spare.bytes > 0 && spare.bytes.is_multiple_of(budget::BLOCK_BYTES);
         if is_usable && self.reserve.as_ref().is_none_or(|current| current.bytes < spare.bytes) {
             self.reserve.replace(spare)
@@ -131,16 +134,17 @@ impl Space {
         Ok(true)
     }
 
-    /// Returns a file of at least `needed` bytes for the next segment. When space is low, a short
-    /// new file is preferred to a long spare, because a spare can still be deleted to fit a
-    /// snapshot.
+    /// Returns a file of at least `needed` bytes for the next segment. When space is low, creating
+    /// a short file is preferred to using a long preallocated one, which can still be deleted to
+    /// make space for a snapshot as long as it is unused.
     fn take_spare<D: Disk>(&mut self, disk: &mut D, needed: u64) -> Result<Option<Spare>, DiskError> {
         let mut fitting = self.spares.iter().rposition(|spare| spare.bytes >= needed);
         if let Some(place) = fitting.filter(|place| self.can_afford(self.spares[*place].bytes)) {
             return Ok(Some(self.spares.remove(place)));
         }
-        // No spare fits the budget. If the budget has space left only because it counts a long
-        // spare as free, delete that spare to make space for a short file.
+        // No preallocated file can be used while leaving space for a snapshot. If there is no free
+        // space for a short segment either, but the current state's snapshot still fits, delete a
+        // long preallocated file so that a short one can be created.
         let least = needed.max(self.segment_bytes_min());
         let must_split = self.last_refusal.is_none() && !self.has_free(least) && self.can_afford(0);
         if let Some(place) = fitting
@@ -166,7 +170,8 @@ impl Space {
         let longest = self.spares.iter().map(|spare| spare.bytes).max();
         let least = match longest {
             None if self.can_afford(self.segment_bytes_min()) => self.segment_bytes_min(),
-            // A short spare exists, so only a full-size one is worth creating.
+            // A preallocated file exists but is shorter than a segment, so only a full-size file is
+            // worth creating.
             Some(bytes) if bytes < self.segment_bytes && self.may_create(self.segment_bytes) => {
                 self.segment_bytes
             }
@@ -198,7 +203,8 @@ impl Space {
         Ok(())
     }
 
-    /// The size of the segments that [`Space::recycle`] would release.
+    /// The total size of the segments that hold no record above `upto`, excluding the active
+    /// segment. [`Space::recycle`] would release these segments.
     pub(super) fn covered_bytes(&self, upto: Lsn) -> u64 {
         let pairs = self.segments.iter().zip(self.segments.iter().skip(1));
         pairs.take_while(|(_, next)| next.first <= upto.next()).map(|(segment, _)| segment.bytes).sum()
@@ -243,9 +249,9 @@ impl Space {
             } else {
                 disk_full_error(&name)
             };
-            // The file for an oversized record failed for a reason other than a full disk, so a
-            // retry may never succeed. Report the error, because waiting would block all later
-            // records forever.
+            // A record larger than a normal segment needs its own large file. If creating that file
+            // failed for a reason other than a full disk, a retry may never succeed. Report the
+            // error, because waiting would block all later records forever.
             if bytes > self.segment_bytes && refused.kind != DiskErrorKind::Full {
                 return Err(refused);
             }
@@ -257,7 +263,8 @@ impl Space {
         }
     }
 
-    /// Whether a segment of `bytes` fits both the disk's free space and the budget.
+    /// Whether a segment of `bytes` fits in the disk's free space and leaves space for the next
+    /// snapshot.
     fn may_create(&self, bytes: u64) -> bool {
         self.has_free(bytes) && self.can_afford(bytes)
     }
